@@ -26,6 +26,8 @@ from fleet.troubles.report import Problem, some
 from kernel.errors import ArgosyError, Failed, Missing
 
 from ..operator.commands.app_rehearsals import service_of
+from ..operator.commands.apps import AppRow
+from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs import image as image_verbs
 from ..operator.verbs.app_backup import Task
@@ -50,11 +52,14 @@ async def search(work: Work) -> None:
 
     The time at which each image was first seen is recorded, so that its minimum age can be enforced. If the schedule is
     due and an image is old enough, a run is added. When a due search starts to fail, a notification is sent.
+    A stopped application skips its turn: the update would start it, and holding the update would raise an alarm.
     """
     schedule = work.record.schedules[Purpose.UPDATE]
     newest_release = work.app.releases[-1].number
     try:
-        tags = await work.send(schedule.sponsor, app_rehearsal.CHECK(work.name), list[Tag])
+        status = await work.send(schedule.sponsor, app_verbs.STATUS(work.name), AppRow)
+        is_stopped = status.state == "stopped"
+        tags = [] if is_stopped else await work.send(schedule.sponsor, app_rehearsal.CHECK(work.name), list[Tag])
         problem = updates.problem_of(tags)
     except ArgosyError as error:
         tags = []

@@ -219,18 +219,14 @@ class Model:
         if self.failure is not None and ROWS in data:
             self.failure = FailedMigration(self.failure.damage, is_repaired=True)
 
-    def give_up_copies(self) -> None:
-        """Note a command that is documented to delete snapshots."""
+    def forget_releases(self) -> None:
+        """Note that the application is gone with its history."""
         self.undo = ()
         if self.failure is not None:
             self.failure = replace(self.failure, has_way_back=False)
-
-    def forget_releases(self) -> None:
-        """Note that the application is gone with its history."""
-        self.give_up_copies()
         self.exists = False
         self.is_stopped = False
-        self.is_held = False
+        self.is_held &= self.is_damaged
         self.has_repository = False
         self.newest = 0
         self.releases.clear()

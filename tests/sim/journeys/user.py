@@ -159,6 +159,8 @@ class User(ExitStack):
         self.counts["commands"] += 1
         if status:
             self.counts["interrupted" if outcome.was_struck else "failed" if outcome.release else "refused"] += 1
+        if self.model.is_stopped and outcome.release is not None and not outcome.is_live:
+            self.insist("app", "stop", APP)  # As with Compose, what a failed deployment has started keeps running.
         if status not in (0, INTERRUPTED):
             self.note_problem()
         return outcome

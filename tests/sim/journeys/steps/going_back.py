@@ -127,9 +127,9 @@ class FollowAdvice(Step, frozen=True):
             is_damaged = model.data[ROWS] in failure.damage and VOLUMES[ROWS] not in words
             require(not is_damaged, Rule.ADVICE, f"the advised rollback returns to {model.data[ROWS]}")
         elif words := advised(advice, f"app restore {APP}"):
-            moment = model.backups.get(words[-1])
-            require(moment is not None, Rule.ADVICE, f"the advised backup {words[-1]} is gone")
-            _restore(user, words, moment)
+            moment = model.backups.get(words[words.index("--snapshot") + 1])
+            require(moment is not None, Rule.ADVICE, "the advised backup is gone")
+            _restore(user, [*words, *_consent(user, moment)], moment)
             require(model.data[ROWS] not in failure.damage, Rule.ADVICE, "the advised backup has the damage")
         else:
             require(not failure.has_way_back, Rule.ADVICE, "the data from before the migration is no longer offered")
@@ -168,13 +168,17 @@ class Restore(Step, frozen=True):
         options = flags(old_routes=self.old_routes)
         if name != list(model.backups)[-1] or moment.failure is not None:
             options += ["--snapshot", name]
-        if FILES not in moment.data:
-            options += ["--trust", "--partial", "--machine", user.home]
-        elif not model.exists or moment.release != model.live:
-            options.append("--trust")
+        options += _consent(user, moment)
         if self.old_routes:
             user.guarded = Release()
         _restore(user, ["app", "restore", APP, ADDRESS, *options], moment)
+
+
+def _consent(user: User, moment: Moment) -> list[str]:
+    """Return the options for a backup that reaches outside the application. No advice may give that consent."""
+    if FILES not in moment.data:
+        return ["--trust", "--partial", "--machine", user.home]
+    return flags(trust=not user.model.exists or moment.release != user.model.live)
 
 
 def _restore(user: User, words: Sequence[str], moment: Moment) -> None:
@@ -233,6 +237,7 @@ class Rebuild(Step, frozen=True):
         require(NEIGHBOUR in user.applications(), Rule.NEIGHBOUR, f"{NEIGHBOUR} was not restored")
         model.go_live(wanted)
         model.failure = None
+        model.is_held = False
         if had_window and (user.stays_closed or user.window_advice()):
             model.is_held = model.cluster_backup.is_held
             if model.cluster_backup.failure is not None:

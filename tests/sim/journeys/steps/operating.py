@@ -119,11 +119,13 @@ class Convert(Step, frozen=True):
         model = user.model
         if model.is_adopted:
             verb = "localize" if self.target in model.replicated else "replicate"
-            user.run("volume", verb, VOLUMES[self.target]).require_success()
-            model.give_up_copies()
+            outcome = user.run("volume", verb, VOLUMES[self.target])
+            if model.failure is None:  # Otherwise it may be refused, to keep the way back.
+                outcome.require_success()
+            model.undo = ()
             return
         outcome = user.run("volume", "replicate", HOST_PATH)
-        if not model.is_stopped:
+        if model.failure is None:
             outcome.require_success()
         if outcome.is_live:
             model.is_adopted = True
