@@ -62,7 +62,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     content: str = ""
     mounts: tuple[tuple[str, str], ...] = ()  # the replicated volumes of its placement
     follows_storage: bool = False  # as in its placement
-    was_healthy: bool = False  # of a container that heals: it has passed its health check in this run
+    was_healthy: bool = False  # of a unit that heals or fails open: it has passed its health check in this run
 
     @property
     def start(self) -> tuple[str, int, int]:

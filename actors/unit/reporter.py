@@ -52,7 +52,6 @@ class Reporter:
         self._latest: StateRecord | None = None
         self._timer: Timer | None = None
         self._settling = self._settled = 0.0  # ``since`` of the last state that was young, and that has lasted
-        self._is_unproven = False  # this host has seen the run start, and has not seen it pass its check
 
     def state(
         self, service: Service | None, loaded: Placement | None, since: float, problem: str, withdrawal: int
@@ -92,11 +91,7 @@ class Reporter:
         is_running = service.is_up or (service.active == "activating" and bool(workload.main_pid))
         is_listed = is_withdrawn or is_healthy or (is_running and service.spec.reachable == "running")
         endpoint = self.endpoint(service.spec, loaded, withdrawal) if is_listed else None
-        if is_healthy:
-            self._is_unproven = False
-        elif health.starting and not health.unchecked:
-            self._is_unproven = True
-        if service.is_up and not is_listed and not self._is_unproven:
+        if service.is_up and not is_listed and workload.notes.was_healthy:
             endpoint = self._fallback_endpoint(service.spec, loaded)
         has_ended = service.is_idle and (workload.empty or service.spec.container is None)  # KillMode= may spare some
         key = service.spec.announcement

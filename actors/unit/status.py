@@ -100,6 +100,8 @@ class Status:
 
         ``was_fenced``: the fence has ended it, which is neither a failure nor a completion; it starts again.
         """
+        if service is not None and service.is_up and self._health.status == "passing" and fallback_routes(service.spec):
+            self._workload.note(replace(self._workload.notes, was_healthy=True))
         expects_main = service is not None and service.main_running and service.main_known and not service.is_overdue
         if expects_main and not self._workload.main_pid and not is_blocked:
             return  # the main process is being started: report when the shim answers

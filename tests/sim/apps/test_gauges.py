@@ -5,10 +5,14 @@ from __future__ import annotations
 import pytest
 
 from actors.leader.gauges import ClusterGauges
+from fleet.records import key_of
+from fleet.storage.volumes import USAGE, VolumeUsage
 from kernel.sim import Faults, World
 from metrics.catalogue import CATALOGUE
 
 from ..ingress.edge import Edge
+from ..storage.test_releases import keeping
+from ..storage.volume_site import VolumeSite
 from . import shop as units
 from .test_maintenance import Site
 
@@ -44,6 +48,17 @@ def test_a_failed_release_and_its_window_show(site):
     site.in_window(migrate="bad")
     site.ended()
     assert [gauges(site)[name] for name in names] == [1, 1, 1]
+
+
+def test_the_space_of_a_replicated_volume_shows(monkeypatch):
+    with World(1, Faults()) as world:
+        stage = VolumeSite(world)
+        shop = units.Shop(stage, monkeypatch)
+        assert not shop.outcome({"db": keeping("data")})
+        [row] = stage.fleet.do("volume.list")
+        stage.store(key_of(USAGE, stage.record(row["volume"]).name), VolumeUsage(1000, 400))
+        assert gauges(shop)[f"volume_free_bytes shop {row['volume']} block"] == 600
+        assert gauges(shop)["app_backup_timestamp_seconds shop"] == gauges(shop)["machines_stalled"] == 0
 
 
 def test_only_the_leader_exports_them_and_only_while_it_is_scraped(monkeypatch):

@@ -33,7 +33,7 @@ class Shop(Edge):
         self.ask("ingress.enable")
         self.ask("unit.submit", files=[file("shop@", KEYS)])
         self.do("unit.start", "shop@1", "shop@2")
-        self.wait(lambda: len(self.serving("open.test")) == 2)
+        self.wait(lambda: all(len(proxy.instances("open.test")) == 2 for proxy in self.proxies.values()))
 
     def endpoints(self) -> list[EndpointRecord]:
         return [EndpointRecord.load(item.value) for item in self.stored(ENDPOINTS).values()]
@@ -70,6 +70,18 @@ def test_an_instance_that_has_never_passed_gets_no_requests(shop: Shop) -> None:
     shop.do("unit.start", "shop@3", no_block=True)
     shop.world.run(40)
     assert shop.where("shop@3") and shop.serving("open.test") == {"shop@1", "shop@2"}
+    shop.do("unit.restart", "shop@1", no_block=True)
+    shop.world.run(10)
+    assert shop.where("shop@1") and shop.serving("open.test") == {"shop@2"}, "each run must pass by itself"
+
+
+def test_failing_instances_keep_serving_after_their_hosts_restart(shop: Shop) -> None:
+    shop.fail_all()
+    for machine in shop.fleet.machines:
+        machine.crash(power=False)
+        machine.start()
+        shop.world.run(10)
+    assert shop.serving("open.test") == {"shop@1", "shop@2"}
 
 
 def test_a_failing_instance_finishes_its_requests_before_it_stops(shop: Shop) -> None:

@@ -266,3 +266,10 @@ def test_the_command_line_sets_and_ends_the_grace_period(site: HalfDeadSite) -> 
         site.machine("m3").pause(100)
         site.wait(lambda: "host stalled" in shell.ok("machine", "list"))
         assert shell.ok("machine", "end-grace", "m3") == "m3: lost\n"
+
+
+def test_a_stall_shows_in_the_metrics(site: HalfDeadSite) -> None:
+    site.start(web=WEB)
+    site.machine(home_of(site, "web")).pause(100)
+    site.world.run(10)
+    assert [one["value"] for one in site.fleet.do("host.gauges") if one["name"] == "argosy_machines_stalled"] == [1]

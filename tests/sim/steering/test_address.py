@@ -50,6 +50,7 @@ def test_one_command_puts_the_address_on_one_machine_without_vrrp(pair):
     assert pair.cloud.moves == [("m1", "a1")] and pair.cloud.holder == "a1"
     assert pair.cloud.accepted == {"a1": (ADDRESS,), "m1": (ADDRESS,)}
     assert pair.running() == {"argosy-ingress"}
+    assert [list(one["labels"]) for one in pair.ask("host.gauges") if one["name"].endswith("_held")] == [["a1"]]
     assert states(pair.ask("ingress.enable")) == states(rows)
     pair.ask("ingress.enable", floating_addresses=[""])
     pair.wait(lambda: pair.cloud.accepted == {"a1": (), "m1": ()})
