@@ -66,6 +66,8 @@ def trimmed(record: AppRecord) -> AppRecord:
     good = [release.number for release in record.releases if not release.failure][-record.keep :]
     if (first := record.first_attempt) is not None and first.before is not None:
         good += [first.number, first.before.live]
+        # A rollback to that moment must know which volumes were host paths then.
+        good += [one.number for one in record.releases if one.conversion and not one.failure]
     kept = tuple(one for one in record.releases if one.number in good or one in record.releases[-record.keep :])
     return replace(record, releases=kept)
 

@@ -14,7 +14,7 @@ from fleet.apps.project import ProjectError, check_name
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, Phase, owner_of, release_key
 from fleet.apps.rehearsals.records import REHEARSALS, Rehearsals, Run, Verdict
 from fleet.apps.remembered import REMEMBERED, Remembered
-from fleet.records import key_of
+from fleet.records import key_of, name_in
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.app_units import UnitStates
@@ -54,6 +54,16 @@ async def remembered_of(call: Call, name: str) -> Remembered | None:
     """What is kept of an application since its removal, or for its rebuild."""
     item = await call.read(lambda store: store.live.get(key_of(REMEMBERED, name)))
     return Remembered.load(item.value) if item is not None else None
+
+
+def held_snapshots(fleet: FleetMirror, volume: str) -> dict[str, str]:
+    """The snapshots of a volume from before a failed migration, each with the application whose window holds it."""
+    found = {}
+    for key, item in fleet.items(APPS).items():
+        first = AppRecord.load(item.value).first_attempt if b'"window"' in item.value else None
+        if first is not None and first.before is not None and volume in first.before.copies:
+            found[first.before.copies[volume]] = name_in(APPS, key)
+    return found
 
 
 def returning_files(fleet: FleetMirror, applications: Iterable[str]) -> list[tuple[str, str]]:

@@ -19,7 +19,7 @@ from fleet.conflicts import Kind, Request
 from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage.ledger import Ledger
 from fleet.version import UNDOES_RESTORES
-from fleet.volumes import kept
+from fleet.volumes import host_paths, kept
 from fleet.volumes.usage import contains, mounted
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -68,7 +68,7 @@ async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:
         raise Missing(f"{name} no longer keeps release {moment.live}; see 'argosy app releases {name}'")
     _, route_notes = await read_earlier(call, name, moment.live, args.old_routes)
     ledger, _ = await call.read(storage_ledger.read)
-    volumes, left_out = await _volumes(call, args, moment.live, ledger)
+    volumes, left_out = await _volumes(call, args, moment.live, ledger, _converted_since(name, record, undone))
     if record.half_restored is not None and undone.undoes and undone.number > record.current:  # it is to be given up
         moment = record.half_restored
         volumes = [one for one in volumes if one in moment.copies]
@@ -131,8 +131,14 @@ def _choose(call: Call, record: AppRecord, args: DataRollbackArguments) -> tuple
     return undone, undone.before
 
 
+def _converted_since(name: str, record: AppRecord, undone: Release) -> set[str]:
+    """The volumes that have replaced host paths after a release."""
+    later = (one.conversion for one in record.releases if one.number > undone.number)
+    return {host_paths.volume_of(name, conversion.path) for conversion in later if conversion is not None}
+
+
 async def _volumes(
-    call: Call, args: DataRollbackArguments, release: int, ledger: Ledger
+    call: Call, args: DataRollbackArguments, release: int, ledger: Ledger, converted: set[str]
 ) -> tuple[list[str], list[str]]:
     """The volumes of a release that are to return, and the data that is left out."""
     name, specs = args.name, await specs_of(call, contents(call.fleet, args.name, release))
@@ -142,6 +148,7 @@ async def _volumes(
     for volume in set(args.leave).difference(volumes):
         raise BadRequest(f"--leave: {volume[:200]} is not one of the volumes {', '.join(volumes[:10])}")
     reasons = dict.fromkeys(args.leave, "--leave names it")
+    reasons |= dict.fromkeys(converted.intersection(volumes), "it was a host path then, and has no copy")
     async with view_of(call) as view:
         others = [spec for unit in sorted(view.with_volumes) if (spec := view.state.units[unit]).application != name]
     for spec in others:

@@ -6,8 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import way_back
-from fleet.apps.records import APPS, AppRecord
+from fleet.apps import maintenance
 from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, key_of
 from fleet.sizes import format_size
@@ -32,6 +31,7 @@ from ..fleet_view import view_of
 from ..verbs.volume import OperationRow, ReplicateArguments, ResizeArguments, SnapshotsArguments, VolumeArguments
 from . import path_conversions
 from .admission import admit
+from .app_records import held_snapshots
 from .path_volumes import existing_volumes
 from .volume_operations import begin_operation, draft_operation, draft_replicated, require_mounter
 from .volume_restores import choose_snapshot, kept_of, snapshots_of
@@ -110,6 +110,11 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
 async def localize(call: Call, args: VolumeArguments) -> OperationRow:
     """Begin to convert a replicated volume into a local one, or find that conversion under way."""
     ledger, _ = await call.read(storage_ledger.read)
+    for name in held_snapshots(call.fleet, args.volume).values():
+        raise Failed(
+            f"this would delete the snapshot of {args.volume} from before the failed migration of {name}; first "
+            f"restore the data as 'argosy app status {name}' says, and run '{maintenance.off_command(name)}'"
+        )
     draft = await draft_replicated(call, args.volume, _record(ledger, args.volume), args.machine)
     return await begin_operation(call, replace(draft, conversion="localize"))
 
@@ -186,8 +191,7 @@ async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]
     entries = snapshots_of(call.fleet, ledger, args.volume)
     if not entries and not any(name == args.volume for name, _ in all_copies(call.fleet)):
         _record(ledger, args.volume)
-    apps = (AppRecord.load(item.value) for item in call.fleet.items(APPS).values() if b'"window"' in item.value)
-    held = {name for app in apps for name in way_back.held_copies(app)}
+    held = held_snapshots(call.fleet, args.volume)
     newest = {one.label: one for one in entries}
     return [
         SnapshotRow(

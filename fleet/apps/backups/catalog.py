@@ -192,6 +192,9 @@ def expired(
     own = {one.id: one for one in snapshots if one.series == series_of(application) and may_delete(one)}
     counted = [one for one in backups if one.id in own]
     kept = backup_policy.kept([_candidate(one) for one in counted], policy)
+    if counted and (mark := counted[-1].failed_migration):
+        # The backup from before this migration is marked too if an earlier one had left the same window open.
+        kept.update([number for number, one in enumerate(counted) if one.failed_migration != mark][-1:])
     needed = _ids([*(counted[number] for number in kept), *(one for one in backups if one.id not in own)])
     known, newest = _ids(backups), backups[-1].time if backups else 0.0
     if any(

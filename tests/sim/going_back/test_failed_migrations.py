@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from ..journeys.project import DATABASE, TEARS
+from ..journeys.project import DATABASE, HOST_PATH, TEARS
 from .owner import ADOPT, REPOSITORY, Owner
 
 thorough = pytest.mark.thorough
@@ -135,3 +135,26 @@ def test_after_a_removal_the_advised_restore_needs_no_backups_to_be_set_up(owner
     owner.deploy()
     owner.follow(owner.run("app status shop"), "app restore")
     assert owner.rows() == "whole"
+
+
+@thorough
+def test_conversions_in_the_window_do_not_spoil_the_way_back(owner):
+    owner.deploy()
+    owner.write("whole")
+    said = owner.deploy("--maintenance", flaw=TEARS)
+    assert "from before the failed migration" in owner.run("volume localize shop.rows", status=1)
+    owner.run(f"volume replicate {HOST_PATH}")
+    owner.site.world.run(15)
+    assert "it was a host path then" in owner.follow(said, "app rollback")
+    assert owner.rows() == "whole"
+
+
+@thorough
+def test_the_backup_before_a_second_migration_in_one_window_is_kept(tmp_path):
+    with Owner(tmp_path, has_storage=False) as owner:
+        _fail_migration(owner, "--backup")
+        owner.run("app rollback shop --data")
+        said = owner.deploy("--maintenance --backup", flaw=TEARS)
+        owner.back_up()
+        owner.follow(said, "app rollback")
+        assert owner.rows() == "whole"

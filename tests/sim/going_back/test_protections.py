@@ -126,8 +126,7 @@ def test_a_remembered_route_that_was_taken_keeps_its_port_closed(protected):
     protected.run("app deploy shop2 --route web=shop.test")
     assert "it belongs to shop2-web.service now" in protected.deploy()
     assert "nothing to change" in protected.run("app deploy shop")
-    (protected.folder / "settings.yaml").write_text(protected.site.ok("cluster", "export"))
-    protected.run("cluster apply settings.yaml")
+    assert protected.run("cluster export").count("web=shop.test") == 1
     protected.run("app remove shop2")
     protected.deploy()
     assert protected.visit(OFFICE) == 200
