@@ -11,6 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import cache
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import cycle, islice
@@ -30,6 +31,8 @@ class RestServer(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.folder = folder
         self.address = f"rest:http://127.0.0.1:{self.server_port}/"
+        #: The files of a repository never change, so each is measured once.
+        self.size_of = cache(os.path.getsize)
         #: the seconds that each request takes
         self.delay_s = 0.0
         #: how often each snapshot was requested
@@ -45,6 +48,7 @@ class _Handler(BaseHTTPRequestHandler):
     server: RestServer
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
+    wbufsize = -1
 
     def _file(self) -> Path:
         kind, _, name = self.path.partition("?")[0].strip("/").partition("/")
@@ -57,7 +61,8 @@ class _Handler(BaseHTTPRequestHandler):
             if not self.server.admit():
                 return self._answer(HTTPStatus.SERVICE_UNAVAILABLE)
         if self.path.endswith("/"):
-            files = [{"name": found.name, "size": found.stat().st_size} for found in file.rglob("?" * 64)]
+            names = ((folder, name) for folder, _, names in os.walk(file) for name in names if "." not in name)
+            files = [{"name": name, "size": self.server.size_of(f"{folder}/{name}")} for folder, name in names]
             return self._answer(HTTPStatus.OK, json.dumps(files).encode())
         if not file.exists():
             return self._answer(HTTPStatus.NOT_FOUND)

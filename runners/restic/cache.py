@@ -20,7 +20,8 @@ _PRIVATE = "restic-cache"
 _SNAPSHOT_BYTES = 4096
 #: The disk space that a listing leaves free.
 _RESERVE_BYTES = 64 * 2**20
-_ID_PATTERN = "?" * 64
+#: Files with other names are still being written.
+_ID_CHARS = 64
 
 
 def choose(base: Path | None, snapshots: int) -> Path | None:
@@ -52,7 +53,11 @@ def prune(cache: Path, ids: Set[str], keep: Set[str]) -> None:
 def _files_of_repository(cache: Path, ids: Set[str]) -> dict[str, str]:
     """Return the path of each cached snapshot.  The repository is recognized by its snapshots, which saves a call."""
     for folder in glob.iglob(f"{glob.escape(str(cache))}/*/snapshots"):
-        files = {os.path.basename(path): path for path in glob.iglob(f"{glob.escape(folder)}/??/{_ID_PATTERN}")}
+        files: dict[str, str] = {}
+        with suppress(OSError):
+            for prefix in os.listdir(folder):
+                names = os.listdir(f"{folder}/{prefix}")
+                files |= {name: f"{folder}/{prefix}/{name}" for name in names if len(name) == _ID_CHARS}
         if not ids.isdisjoint(files):
             return files
     return {}

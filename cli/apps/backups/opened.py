@@ -21,6 +21,7 @@ class OpenedBackup:
     """A backup with its checked manifest.  Its images get tags of ``clone`` if that is given."""
 
     def __init__(self, application: str, wanted: str, is_trusted: bool = False, clone: str = "") -> None:
+        logger.info("reading the repository's snapshots")
         self.backup = catalog.choose(repository.snapshots(), application, wanted)
         with repository.opened_dump(self.backup.id) as read:
             self.manifest = Manifest.read(read)
