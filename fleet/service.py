@@ -73,8 +73,6 @@ class Service:
     wanted: bool = False
     #: Whether the service restarts after this run, whatever ``Restart=`` says.
     must_restart: bool = False
-    #: Whether the start of a Compose service has outlasted its timeout, and still goes on.
-    is_overdue: bool = False
     _step: int = 0  # This is the index of the current command in the sub-state's list.
     _reloads_itself: bool = False  # The reload ends with READY=1, not with the end of a command.
     _restarting: bool = False  # The stop is part of a restart, so `RestartKillSignal=` applies.
@@ -82,6 +80,8 @@ class Service:
     _left: bool = False  # Other processes were still running when the last command ended.
     _starts: list[float] = field(default_factory=list)  # These recent start times count towards the start limit.
     _auto_restarts: int = 0  # This count, which a requested start resets, lengthens the restart delay.
+    #: Whether the start of a Compose service has outlasted its timeout, and still goes on.
+    is_overdue: bool = False
 
     @property
     def active(self) -> str:
