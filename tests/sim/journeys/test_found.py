@@ -1,0 +1,35 @@
+"""Journeys that have found a fault, each shortened to the steps that it needs."""
+
+from __future__ import annotations
+
+import pytest
+
+from .journey import replay
+from .project import HOST, ROWS, TEARS
+from .site import Setting
+from .steps import Apply, BackUp, Convert, Deploy, FollowAdvice, LendHost, Night, Remove, Stop, Undo, Update
+
+LOCAL = Setting(2)
+REPLICATED = Setting(1, has_storage=True)
+FIRST = Deploy(adopts=True)
+BAD = Deploy(flaw=TEARS, maintenance=True, backup=True)
+
+FOUND = {
+    "the advised restore works after a removal": (LOCAL, [FIRST, BackUp(), BAD, Remove(), Deploy(), FollowAdvice()]),
+    "an export with a suspended route applies": (LOCAL, [Deploy(route=HOST), Remove(), LendHost(), Deploy(), Apply()]),
+    "localizing a volume keeps the way back": (REPLICATED, [FIRST, BAD, Convert(target=ROWS), FollowAdvice()]),
+    "converting a path keeps the way back to a snapshot": (REPLICATED, [Deploy(), BAD, Convert(), FollowAdvice()]),
+    "converting a path keeps the way back to a backup": (LOCAL, [Deploy(), BackUp(), BAD, Convert(), FollowAdvice()]),
+    "the backup before a second failure in one window is kept": (
+        LOCAL,
+        [FIRST, BackUp(), BAD, Undo(), BAD, BackUp(), BackUp(), FollowAdvice()],
+    ),
+    "a stopped application's update raises no alarm": (LOCAL, [FIRST, BackUp(), Update(nightly=True), Stop(), Night()]),
+}
+
+
+@pytest.mark.parametrize(("setting", "steps"), FOUND.values(), ids=FOUND)
+def test_a_fault_stays_fixed(setting, steps):
+    journey = replay(setting, steps)
+    assert journey.violation is None, journey.report(with_output=True)
+    assert journey.steps == steps, "a step no longer applies"
