@@ -103,7 +103,9 @@ class Status:
         if service is not None and service.is_up and self._health.status == "passing" and fallback_routes(service.spec):
             self._workload.note(replace(self._workload.notes, was_healthy=True))
         expects_main = service is not None and service.main_running and service.main_known and not service.is_overdue
-        if expects_main and not self._workload.main_pid and not is_blocked:
+        # A run that ends while a hook prepares it never gets its main process.
+        has_ended = service is not None and (service.is_idle or service.sub is Sub.AUTO_RESTART)
+        if expects_main and not self._workload.main_pid and not is_blocked and not has_ended:
             return  # the main process is being started: report when the shim answers
         if not self.is_muted and (self.withdrawal or not self._health.unchecked):
             state = self.state(service)

@@ -210,3 +210,19 @@ def test_a_machine_that_shuts_down_writes_its_volumes_out(site: VolumeSite, kind
     home = site.where("db")
     shut_down(site, home)
     assert not site.storage.clients[home] and not site.storage.volumes[site.record().name].writers
+
+
+def test_a_unit_that_is_stopped_while_its_volume_is_being_mounted_reports_its_end(site: VolumeSite) -> None:
+    def states() -> list[str]:
+        return [row["active"] for row in site.fleet.do("unit.list") if row["unit"] == "db.service"]
+
+    site.put(db=f"Type=exec\n{unit()}")
+    site.storage.is_down = True  # The first attempt to mount takes seconds.
+    site.fleet.do("unit.start", units=["db"], no_block=True)
+    site.world.run(1)
+    assert states() == ["activating"]
+    site.fleet.do("unit.stop", units=["db"], no_block=True)
+    site.world.run(1)
+    site.storage.is_down = False
+    site.world.run(20)
+    assert states() == ["inactive"]
