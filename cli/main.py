@@ -11,9 +11,10 @@ import click
 from fleet.version import VERSION
 from kernel._aliases import keep_old_names
 from runners.machine import garbage_collector
+from transport.client import ClientTimeout, UnreachableError
 
 from .output.terminal import protect
-from .session import USAGE, ClientSession, die
+from .session import TIMED_OUT, UNREACHABLE, USAGE, ClientSession, ExpiredContext, die
 
 #: Where each command is: its module, and its name there.  Only the command that runs is loaded.
 COMMANDS: dict[str, tuple[str, str]] = {
@@ -134,6 +135,12 @@ def main() -> None:
     except click.ClickException as error:
         error.show()
         raise SystemExit(USAGE) from None
+    except ExpiredContext as error:
+        die(str(error), UNREACHABLE)
+    except UnreachableError as error:  # from an optional request, whose caller expects only refusals
+        die(f"the cluster is not reachable: {error}", UNREACHABLE)
+    except ClientTimeout as error:
+        die(str(error), TIMED_OUT)
     except BrokenPipeError:
         raise SystemExit(0) from None
     except UnicodeEncodeError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
@@ -203,3 +204,11 @@ def test_json_is_what_was_answered(monkeypatch: pytest.MonkeyPatch, capsys: pyte
     assert json.loads(capsys.readouterr().out) == rows
     assert _run(monkeypatch, "kv", "get", "/a", "--json") == 0
     assert json.loads(capsys.readouterr().out)["value"] == "\u00e9\ufffd"
+
+
+@pytest.mark.parametrize(("error", "status"), [(UnreachableError("refused"), 3), (ClientTimeout("no answer"), 4)])
+def test_an_optional_request_without_an_answer_ends_without_a_traceback(
+    monkeypatch: pytest.MonkeyPatch, error: Exception, status: int
+) -> None:
+    FakeClient.answers = defaultdict(lambda: error)
+    assert _run(monkeypatch, "--endpoint", "127.0.0.1:1", "app", "backups", "shop") == status

@@ -193,6 +193,7 @@ class Guestbook:
         """A visitor can write, nothing is lost, and the scheduled service makes a new backup."""
         self.write()
         assert not self.lost()
+        wait_until("the host", lambda: f"h{self.site.asked}" in self.site.ready())  # Visitors do not need it.
         before = self.backups()
         self.argosy("app", "backup", "guestbook")
         assert set(self.backups()).difference(before)
