@@ -35,7 +35,9 @@ def test_labels_are_adopted_with_their_passwords_which_belong_to_the_release(tmp
         wiki.deploy("--adopt-routes", USERS=":".join(users("two")[0]))
         wait_until("the new password", lambda: status("two") == 200)
         assert status("one") == 401
-        wiki.run(0, "rollback")
+        assert "keeps its present protection" in wiki.run(0, "rollback")
+        assert status("one") == 401
+        wiki.run(0, "rollback", "--to", "2", "--old-routes")
         wait_until("the old password", lambda: status("one") == 200)
         wiki.deploy("--no-adopt-routes")
         assert "wiki.test" not in site.ok("ingress", "list")
