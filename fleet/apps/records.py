@@ -211,6 +211,8 @@ class Window(Record, frozen=True, omit_defaults=True):
     backup: str = ""
     #: The further arguments that its restore needs, because backups may no longer be set up.
     restore_with: tuple[str, ...] = ()
+    #: Of a migration that has outlived a removal: the snapshot of each volume from before it.
+    copies: dict[str, str] = {}
 
 
 class MaintenancePlan(Record, frozen=True, omit_defaults=True):
@@ -305,6 +307,14 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
         if self.window is None or self.window.is_inherited:
             return None
         return self.find_release(self.failed_migration)
+
+    @property
+    def held_snapshots(self) -> dict[str, str]:
+        """The snapshot of each volume from before that release."""
+        first = self.first_attempt
+        if first is not None and first.before is not None:
+            return first.before.copies
+        return self.window.copies if self.window is not None else {}
 
     @property
     def damaged_by(self) -> int:

@@ -35,13 +35,22 @@ class Remembered(Record, frozen=True, omit_defaults=True):
         files = self.contents.by_name().items()
         return any(claim.options.protections for unit, text in files for claim in claims_of(unit, text))
 
+    @property
+    def has_decisions(self) -> bool:
+        """Whether it has choices or protections, which then replace any that were remembered before."""
+        return bool(self.choices) or self.has_protections
+
+    def without_snapshots(self) -> Remembered:
+        """Return the record for another cluster."""
+        return replace(self, window=self.window and replace(self.window, copies={}))
+
 
 def at_removal(record: AppRecord, live: Contents, earlier: Remembered | None) -> Remembered | None:
     """Return what to remember of an application, if anything.  ``earlier`` is what no release has applied yet."""
     found = at_rebuild(record, live, earlier)
     if found.window is not None and (found.window.is_restored or not found.window.migration):
         found = replace(found, window=None)
-    return found if found.choices or found.window or found.has_protections else None
+    return found if found.has_decisions or found.window else None
 
 
 def with_repository(kept: Remembered | None, repository: str) -> Remembered | None:
@@ -57,4 +66,4 @@ def with_repository(kept: Remembered | None, repository: str) -> Remembered | No
 def at_rebuild(record: AppRecord, live: Contents, earlier: Remembered | None) -> Remembered:
     """Return what an application of a lost cluster starts with in the new one."""
     found = Remembered(live, record.checkout, maintenance.inherited(record))
-    return replace(earlier, window=found.window) if earlier is not None and not found.choices else found
+    return replace(earlier, window=found.window) if earlier is not None and not found.has_decisions else found

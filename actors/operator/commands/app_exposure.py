@@ -96,8 +96,8 @@ async def show_waiting(call: Call, args: WaitingArguments) -> Waiting:
 async def _waiting(call: Call, name: str) -> tuple[Contents, list[Choice], Remembered | None]:
     """Return the choices that wait for a deployment, after the release that has them, and its record if removed."""
     live = _live(call, name)
-    remembered = None if Remembered(live).choices else await remembered_of(call, name)
-    if remembered is not None and remembered.contents.parts:
+    remembered = await remembered_of(call, name)
+    if remembered is not None and remembered.contents.parts and not Remembered(live).has_decisions:
         return remembered.contents, remembered.choices, remembered
     return live, [one for one in choices.suspended(live.texts()) if one.kind != choices.FILE_ROUTE], None
 

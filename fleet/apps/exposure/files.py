@@ -105,6 +105,11 @@ class ServiceFile:
         return dialect.marked(self.text, like=self._stored) if is_marked else self.text
 
     @property
+    def image(self) -> str:
+        """The image of the service, if it is a container."""
+        return self.spec.container.image if self.spec.container is not None else ""
+
+    @property
     def published(self) -> list[Publish]:
         """The ports that were published for the service."""
         container = self.publisher.spec.container

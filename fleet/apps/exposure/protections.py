@@ -22,9 +22,10 @@ def inherited(entrance: Entrance, present: Mapping[str, Entrance], siblings: Seq
 
     ``present`` has the present routes by name, and ``siblings`` those that may lead to the same port of its service.
     """
-    if entrance.name in present:
-        return [protected_like(entrance, present[entrance.name])]
-    outer = next((present[name] for name in covering(entrance.name) if name in present), None)
+    namesake = present.get(entrance.name)
+    if namesake is not None and namesake in siblings and not namesake.route.options.redirect:
+        return [protected_like(entrance, namesake)]
+    outer = namesake or next((present[name] for name in covering(entrance.name) if name in present), None)
     if outer is not None:
         entrance = protected_like(entrance, outer)
     if entrance.route.options.redirect:
@@ -36,7 +37,7 @@ def inherited(entrance: Entrance, present: Mapping[str, Entrance], siblings: Seq
         elif _is_below(_inner_path(sibling), _inner_path(entrance)):
             path = protected_like(_for_path(entrance, sibling), sibling)
             paths[path.name] = path
-    return [entrance, *(path for name, path in paths.items() if name not in present)]
+    return [entrance, *(path for name, path in paths.items() if name not in present or not present[name].protections)]
 
 
 def protected_like(entrance: Entrance, model: Entrance) -> Entrance:

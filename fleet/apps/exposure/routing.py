@@ -140,9 +140,9 @@ class _Routing:
         """Give the target a present route, or leave it out.  Either way, its ports stay closed."""
         transfer = self._transfer
         try:
-            kept = self._merged(group) or [self._fitted(entrance) for entrance in group]
+            kept = self._merged(group) or [self._moved(entrance) for entrance in group]
             self._add(kept)
-        except ValueError as error:
+        except (ValueError, protections.Unprotectable) as error:
             kept = []
             self._leave_out(group, str(error))
         for entrance in kept:
@@ -165,7 +165,14 @@ class _Routing:
             return []
         if self._transfer.occasion is Occasion.RESTORE:
             earlier = [replace(entrance, choice=None) for entrance in earlier]
-        return [protections.protected_like(entrance, self._by_name[entrance.name]) for entrance in earlier]
+        return self._inheriting(earlier)
+
+    def _moved(self, entrance: Entrance) -> Entrance:
+        """Return a present route as the target can have it, unless it would then lead to what others protect."""
+        fitted = self._fitted(entrance)
+        if self._leads_elsewhere(entrance, fitted) and self._inheriting([fitted]) != [fitted]:
+            raise protections.Unprotectable(f"it would bypass the protection of {fitted.service}")
+        return fitted
 
     def _fitted(self, entrance: Entrance) -> Entrance:
         """Return a present route as the target can have it; raises ``ValueError``."""
@@ -182,12 +189,19 @@ class _Routing:
                 raise ValueError(f"{file.service} has no port {entrance.route.port}")
             return entrance
         ports = file.ports - {routes.DISCARD_PORT}
-        if entrance.port in ports or not ports or _names_port(entrance.choice):
+        routed = {one.port for one in self._earlier.get(entrance.subject, ()) if one.name == entrance.name}
+        is_fixed = _names_port(entrance.choice) and not (routed & ports and self._has_other_image(file, entrance))
+        if entrance.port in ports or not ports or is_fixed:
             return entrance.leading_to(entrance.port) if entrance.port else entrance
-        ports = {one.port for one in self._earlier.get(entrance.subject, ()) if one.name == entrance.name} or ports
+        ports = routed or ports
         if len(ports) > 1 or 0 in ports or routes.is_stream(entrance.name):
             raise ValueError(f"{file.service} has other ports in this release")
         return entrance.leading_to(min(ports))
+
+    def _has_other_image(self, file: ServiceFile, entrance: Entrance) -> bool:
+        """Return whether the port of a present route was chosen for another image than that of the target's file."""
+        now = self._transfer.present.get(entrance.service)
+        return now is not None and now.image != file.image
 
     # -- the earlier routes -----------------------------------------------------------------------
 
@@ -204,8 +218,7 @@ class _Routing:
                 return
             group = [replace(entrance, choice=None) for entrance in group]  # It has moved into the Compose file.
         try:
-            found = (protections.inherited(one, self._by_name, self._siblings_of(one)) for one in group)
-            self._add([entrance for own in found for entrance in own if entrance.subject not in self._result])
+            self._add(self._inheriting(group))
         except (ValueError, protections.Unprotectable) as error:
             successors = [one.subject for one in self._siblings.get(first.service, ())]
             self._leave_out([replace(one, choice=None) for one in group] if transfer.present else group, str(error))
@@ -213,10 +226,28 @@ class _Routing:
                 if not any(subject in known for known in (self._result, self._left_out, self._earlier)):
                     self._keep(self._present[subject])
 
+    def _inheriting(self, group: list[Entrance]) -> list[Entrance]:
+        """Return routes with the present protections of what they lead to, and the protected paths that they lack."""
+        found = (protections.inherited(one, self._by_name, self._siblings_of(one)) for one in group)
+        return [one for own in found for one in own if one is own[0] or one.subject not in self._result]
+
     def _siblings_of(self, entrance: Entrance) -> list[Entrance]:
         """Return the present routes of a route's service, except for those that certainly lead to another port."""
         others = self._transfer.target[entrance.service].ports - {entrance.port}
-        return [sibling for sibling in self._siblings.get(entrance.service, ()) if sibling.port not in others]
+        return [
+            sibling
+            for sibling in self._siblings.get(entrance.service, ())
+            if sibling.port not in others
+            # In doubt, a protection is inherited, but no route proves that the service is public.
+            if (sibling.protections and sibling.name != entrance.name) or not self._leads_elsewhere(sibling, entrance)
+        ]
+
+    def _leads_elsewhere(self, present: Entrance, coming: Entrance) -> bool:
+        """Return whether a present route leads to another service or port, although that of ``coming`` exists now."""
+        now = self._transfer.present.get(coming.service)
+        if now is None or present.service not in self._transfer.present:
+            return False
+        return present.service != coming.service or (present.port != coming.port and coming.port in now.ports)
 
     def _publish_again(self, group: list[Entrance]) -> None:
         """Give a service whose stored route has been removed since the ports that it publishes in its place."""

@@ -6,10 +6,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from fleet.apps import choices, stored_routes
+from fleet.apps import choices, remembered, stored_routes
 from fleet.apps.exposure import carrying
 from fleet.apps.exposure.files import ServiceFile, Services, link, spelled
 from fleet.apps.exposure.transfer import Occasion, Transfer
+from fleet.apps.records import AppRecord, Contents, Part
 from fleet.ingress.claims import Claim
 from fleet.ingress.records import Tls
 from fleet.unitfile.dialect import marked
@@ -189,3 +190,54 @@ def test_a_restore_has_the_present_choice_of_healing():
 
 def test_every_kind_of_choice_is_carried_or_is_made_anew():
     assert {*carrying.CARRIERS, choices.Kind.NETWORK} == set(choices.Kind)
+
+
+@both_ways
+@pytest.mark.parametrize(
+    ("holder", "options"),
+    [("web", "port=80,redirect=new.test"), ("web", "port=81"), ("docs", "port=80"), ("blog", "port=80")],
+)
+@pytest.mark.parametrize("path", ["", "/admin"])
+def test_a_name_that_leads_elsewhere_now_is_no_way_around_a_protection(occasion, holder, options, path):
+    earlier = {"web": service("Route=old.test,port=80"), "docs": service()}
+    lines = {"web": [f"Route=new.test{path},port=80,{OFFICE}"], "docs": [], "blog": []}
+    lines[holder].append(f"Route=old.test,{options}")
+    present = {name: service(*own) for name, own in lines.items()}
+    assert f"old.test{path},port=80,{OFFICE}" in Returned(occasion, earlier, present).routes
+    assert Returned(occasion, present, present).texts == present
+
+
+@both_ways
+def test_a_name_that_returns_to_another_service_has_the_protections_of_both(occasion):
+    earlier = {"web": service("Route=old.test,port=80"), "docs": service()}
+    present = {
+        "web": service(f"Route=new.test,port=80,{PASSWORD}"),
+        "docs": service(f"Route=old.test,port=80,{OFFICE}"),
+    }
+    assert f"old.test,port=80,{OFFICE},{PASSWORD}" in Returned(occasion, earlier, present).routes
+
+
+def test_a_restore_leads_no_public_route_of_a_new_service_to_a_protected_one():
+    earlier = {"web": service(stored("shop.test"))}
+    present = {"web": service(stored(f"staff.test,{OFFICE}")), "blog": service(stored("shop.test", "blog"))}
+    back = Returned(Occasion.RESTORE, earlier, present)
+    assert back.routes == {f"staff.test,port=80,{OFFICE}"}
+    assert "shop.test is left out, because it would bypass the protection of web" in back.said
+
+
+@pytest.mark.parametrize(("image", "port"), [("app:1", 8080), ("app:2", 80)])
+def test_a_restored_image_is_reached_on_the_port_that_it_had(image, port):
+    def routed(number: int) -> str:
+        route = f"shop.test,port={number}"
+        return service(stored_routes.choice_of(f"web={route}").line, f"Route={route}")
+
+    back = Returned(Occasion.RESTORE, {"web": routed(80)}, {"web": routed(8080).replace("app:1", image)})
+    assert (back.routes, back.choices) == ({f"shop.test,port={port}"}, ["shop.test,port=8080"])
+    again = Returned(Occasion.RESTORE, {"web": routed(80)}, back.texts)
+    assert again.routes == back.routes
+
+
+def test_a_live_protection_prevails_over_a_record_that_an_earlier_version_has_left_in_place():
+    stale = remembered.Remembered(Contents({"shop-web.service": Part(service(stored("shop.test")), "1")}))
+    live = Contents({"shop-web.service": Part(service(f"Route=shop.test,port=80,{OFFICE}"), "2")})
+    assert remembered.at_removal(AppRecord(()), live, stale).contents == live
