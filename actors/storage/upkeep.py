@@ -13,6 +13,7 @@ from brain import commands
 from brain.store import Item
 from fleet.apps import release_history, way_back
 from fleet.apps.records import APPS, AppRecord, Phase
+from fleet.apps.remembered import REMEMBERED, Remembered
 from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VolumeOperation, key_of, name_in
 from fleet.sizes import format_size
 from fleet.storage import pressure, snapshots
@@ -57,6 +58,7 @@ class VolumeUpkeep(LeaderActor):
         USAGE,
         SNAPSHOTS,
         APPS,
+        REMEMBERED,
         VOLUME_OPERATIONS,
         MACHINES,
         ALIVE,
@@ -189,7 +191,7 @@ class VolumeUpkeep(LeaderActor):
             )
             known, guards = ledger.snapshots_of(record), self._recording(record, Snapshots())[0]
             old = snapshots.expired(known, self._ports.clock.wall(), app.current if app else 0, _ways_back(apps))
-            held = {name for one in apps for name in way_back.held_copies(one)}
+            held = {name for one in apps for name in way_back.held_copies(one)} | self._held_for_removed()
             old = [one for one in old if one.name not in held]
             old += [one for one in known if _is_stray(one, volume, apps)]
             found = await self._workers.snapshots(self._taker(), record.stored, delete=[one.name for one in old])
@@ -226,9 +228,18 @@ class VolumeUpkeep(LeaderActor):
         item = self.items(APPS).get(key_of(APPS, volume.partition(".")[0]))
         return AppRecord.load(item.value) if item is not None else None
 
+    def _held_for_removed(self) -> set[str]:
+        """The snapshots from before the failed migrations of removed applications."""
+        windows = (
+            Remembered.load(item.value).window
+            for key, item in self.items(REMEMBERED).items()
+            if b'"copies"' in item.value and key_of(APPS, name_in(REMEMBERED, key)) not in self.items(APPS)
+        )
+        return {name for window in windows if window is not None for name in window.copies.values()}
+
     def _needed(self, ledger: Ledger) -> set[str]:
         """The snapshots from before the first of several failed releases."""
-        found = set[str]()
+        found = self._held_for_removed()
         for volume, record in ledger.volumes.items():
             app = self._application(volume)
             found |= {one.name for one in snapshots.precious(ledger.snapshots_of(record), app.current if app else 0)}

@@ -91,8 +91,10 @@ def inherited(record: AppRecord) -> Window | None:
     window = record.window
     if window is None or not window.migration:
         return window and replace(window, release=0)
-    first = record.first_attempt
-    return replace(window, is_inherited=True, backup=first.backed_up if first is not None else window.backup)
+    first = None if window.is_inherited else record.find_release(window.migration)  # It may still be running.
+    if first is not None:
+        window = replace(window, backup=first.backed_up, copies=first.before.copies if first.before else {})
+    return replace(window, is_inherited=True)
 
 
 def with_data(window: Window | None, saved: Window | None) -> Window | None:
@@ -103,7 +105,7 @@ def with_data(window: Window | None, saved: Window | None) -> Window | None:
         return replace(window, is_restored=bool(window.migration))
     if window.migration and not (window.is_inherited and saved.backup):
         return replace(window, is_restored=False)
-    return replace(saved, who=window.who, since=window.since, release=window.release)
+    return replace(saved, who=window.who, since=window.since, release=window.release, copies=window.copies)
 
 
 def before_data_rollback(record: AppRecord, now: float) -> AppRecord:

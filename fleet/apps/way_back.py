@@ -63,8 +63,7 @@ def alternatives(record: AppRecord, now: float) -> list[int]:
 
 def held_copies(record: AppRecord) -> set[str]:
     """The snapshots that do not expire, because they have the data from before a failed migration."""
-    first = record.first_attempt
-    return set(first.before.copies.values()) if first is not None and first.before is not None else set()
+    return set(record.held_snapshots.values())
 
 
 def command(name: str, leave: Sequence[str] = (), before: int = 0) -> str:
@@ -95,6 +94,10 @@ def advice(name: str, record: AppRecord, now: float) -> tuple[str, str]:
             record.window.backup[:8],
         ]
         return "To return to the data from before the migration, restore its last backup", shlex.join(restore)
+    if record.window is not None and record.window.copies and record.damaged_by:
+        copies = sorted(record.window.copies.items())
+        restores = (shlex.join(["argosy", "volume", "restore", volume, "--snapshot", copy]) for volume, copy in copies)
+        return "To return to the data from before the migration, restore its snapshots", " && ".join(restores)
     if undone is not None and undone.before is not None and undone.before.migration and record.damaged_by:
         undone = None  # Its copies have the damage.
     if undone is not None and undone.before is not None and undone.number in alternatives(record, now):

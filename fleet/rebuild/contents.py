@@ -181,7 +181,7 @@ class SavedState:
             record = self._records[name]
             live = Contents.load(releases.get(release_key(name, record.current), b"{}"))
             found[name] = remembered.at_rebuild(record, live, found.get(name))
-        return {name: record for name, record in found.items() if name not in left}
+        return {name: record.without_snapshots() for name, record in found.items() if name not in left}
 
     def _secrets(self, versions: set[str], left: Collection[str], now: float) -> Iterator[tuple[bytes, bytes]]:
         for key, value in self._scan(SECRETS):

@@ -186,7 +186,7 @@ def warning(snapshot: Snapshot) -> str:
     elif not snapshot.is_safe:
         reason = snapshot.unsafe if snapshot.is_complete else "some files could not be read"
         found.append(f"is unsafe ({reason}): a database in it may start with wrong data, so check it")
-    if any(tag.startswith(MIGRATION_TAG) for tag in snapshot.tags):
+    if _is_marked(snapshot):
         found.append("was made after a failed migration, so its data may be half-migrated")
     return f"backup {snapshot.id[:8]} {' and '.join(found)}" if found else ""
 
@@ -212,7 +212,11 @@ def takeover(snapshots: Sequence[Snapshot], volume: str, policy: Policy, now: fl
 
 
 def _candidate(backup: Snapshot) -> Candidate:
-    return Candidate(backup.time, backup.is_complete and not backup.is_damaged, backup.is_safe)
+    return Candidate(backup.time, backup.is_complete and not backup.is_damaged, backup.is_safe, _is_marked(backup))
+
+
+def _is_marked(backup: Snapshot) -> bool:
+    return any(tag.startswith(MIGRATION_TAG) for tag in backup.tags)
 
 
 def unit_stem(volume: str) -> str:

@@ -16,12 +16,13 @@ class Writer(Struct, frozen=True):
 
     unit: str
     dump: tuple[str, ...] = ()  # the command that dumps this volume, if the unit has one and is up
+    failed_migration: int = 0  # the release that keeps its application in maintenance
 
 
-def of(spec: UnitSpec, volume: str, is_up: bool) -> Writer:
+def of(spec: UnitSpec, volume: str, is_up: bool, failed_migration: int = 0) -> Writer:
     """A unit as a writer of a volume."""
     dumps = is_up and spec.dump_command and dumped_volume(spec) == volume
-    return Writer(spec.name.full, spec.dump_command if dumps else ())
+    return Writer(spec.name.full, spec.dump_command if dumps else (), failed_migration)
 
 
 def writes_to(spec: UnitSpec, volume: str) -> bool:

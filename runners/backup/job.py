@@ -256,6 +256,9 @@ class BackupRun:
     def _options(self, volume: str, *tags: str, is_dump: bool = False) -> list[str]:
         host = host_name(volume, self._job.series, is_dump)
         tags += (RUN_TAG + self._id, f"{POLICY_TAG}{self._job.rules}", *self._job.tags)
+        migration = max((writer.failed_migration for writer in self._writers[volume]), default=0)
+        if migration and catalog.migration_tag(migration) not in tags:
+            tags += (catalog.migration_tag(migration),)
         if self._moment and volume in self._replicated and not is_dump:
             tags += (MOMENT_TAG + self._moment,)
         return [f"--host={host}", *(f"--tag={tag}" for tag in tags)]

@@ -60,9 +60,9 @@ def held_snapshots(fleet: FleetMirror, volume: str) -> dict[str, str]:
     """The snapshots of a volume from before a failed migration, each with the application whose window holds it."""
     found = {}
     for key, item in fleet.items(APPS).items():
-        first = AppRecord.load(item.value).first_attempt if b'"window"' in item.value else None
-        if first is not None and first.before is not None and volume in first.before.copies:
-            found[first.before.copies[volume]] = name_in(APPS, key)
+        held = AppRecord.load(item.value).held_snapshots if b'"window"' in item.value else {}
+        if volume in held:
+            found[held[volume]] = name_in(APPS, key)
     return found
 
 

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from fleet.apps.backups import tasks
 from fleet.apps.backups.parts import dump_for
+from fleet.apps.records import APPS, AppRecord
 from fleet.programs import RESTIC
 from fleet.records import MACHINES, MachineRecord
 from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older, lacking, refusal
@@ -153,9 +154,19 @@ def writers_here(call: Call, args: WritersArguments) -> dict[str, list[writers.W
     if not services:  # not even the one that asks
         raise Failed("this host does not know its units yet")
     return {
-        volume: [writers.of(one.spec, volume, one.is_up) for one in services if writers.writes_to(one.spec, volume)]
+        volume: [
+            writers.of(one.spec, volume, one.is_up, _failed_migration(call.fleet, one.spec.application))
+            for one in services
+            if writers.writes_to(one.spec, volume)
+        ]
         for volume in args.volumes
     }
+
+
+def _failed_migration(fleet: FleetMirror, application: str) -> int:
+    """Return the release that keeps an application in maintenance.  An agent does not know it."""
+    record = fleet.find(AppRecord, APPS, application) if application else None
+    return record.failed_migration if record is not None else 0
 
 
 async def loan_here(call: Call, args: LoanArguments) -> int | str:

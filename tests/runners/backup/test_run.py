@@ -13,8 +13,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from fleet.volumes import backups
 from fleet.volumes.backup_jobs import MOMENT_TAG, BackupJob, Unsafe
 from fleet.volumes.backup_policy import Policy
+from fleet.volumes.writers import Writer
 from kernel.backups import UNKNOWN_INSTANT
 from kernel.ports import VolumeError
 from runners.backup import processes, repository, scratch
@@ -228,3 +230,12 @@ def test_an_interrupted_restic_leaves_no_lock_for_other_machines_to_wait_for(mac
     with pytest.raises(VolumeError, match="the dump has failed"):
         repository.save_dump(failing, [])
     assert locks() == []
+
+
+def test_backups_after_a_failed_migration_are_marked_and_push_out_no_other(machine: Machine, monkeypatch):
+    (machine.lib / "a/rows").write_text("whole")
+    assert machine.back_up(keep=1) == 0
+    monkeypatch.setattr(machine, "writers", lambda *_: {"/var/lib/a": [Writer("db.service", failed_migration=2)]})
+    (machine.lib / "a/rows").write_text("torn")
+    assert machine.back_up(keep=1) == 0
+    assert ["failed migration" in backups.warning(one) for one in saved()] == [False, True]

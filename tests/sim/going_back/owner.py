@@ -67,7 +67,8 @@ class Owner(ExitStack):
 
     def follow(self, advice: str, beginning: str) -> str:
         """Run the last command in a text that begins like this."""
-        return self.run(re.findall(rf"'argosy ({beginning}[^']*)'", advice)[-1])
+        line = re.findall(rf"'argosy ({beginning}[^']*)'", advice)[-1]
+        return "".join(map(self.run, line.split(" && argosy ")))
 
     def set_password(self, number: int) -> None:
         self.site.ask("secret.set", {"name": "shop.staff", "value": f"staff:{password_hash(number)}".encode()})

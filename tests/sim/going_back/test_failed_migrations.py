@@ -158,3 +158,29 @@ def test_the_backup_before_a_second_migration_in_one_window_is_kept(tmp_path):
         owner.back_up()
         owner.follow(said, "app rollback")
         assert owner.rows() == "whole"
+
+
+@thorough
+def test_the_snapshots_from_before_the_migration_outlive_a_removal(torn):
+    torn.run("app remove shop")
+    torn.wait_days(8)
+    torn.deploy()
+    torn.deploy("--maintenance", flaw=TEARS)  # This is release 2 again.
+    torn.wait_days(1)
+    assert "not during maintenance" in torn.run("volume snapshots shop.rows")
+    torn.follow(torn.run("app status shop"), "volume restore")
+    torn.site.world.run(15)
+    assert (torn.rows(), torn.visit()) == ("whole", 503)
+
+
+@thorough
+def test_the_backup_of_a_single_volume_learns_of_the_failed_migration(torn):
+    def marks() -> list[int]:
+        writers = torn.site.ask("host.volume-writers", {"volumes": ["shop.rows"]})["shop.rows"]
+        return [writer["failed_migration"] for writer in writers]
+
+    assert marks() == [2]
+    torn.run("app stop shop")
+    assert marks() == [2]
+    torn.run("app maintenance off shop")
+    assert marks() == [0]

@@ -166,3 +166,16 @@ def test_a_rebuild_starts_with_the_newest_routes_omissions_and_window(owner, new
     assert "pending" not in said and owner.visit(OFFICE, password=1) == 503
     owner.follow(said, "app maintenance off")
     assert (owner.visit(OFFICE, password=1), owner.services()) == (200, {"db", "web"})
+
+
+@thorough
+def test_a_remembered_route_whose_password_was_deleted_does_not_block_a_restore(protected):
+    protected.set_password(1)
+    protected.deploy("--route web=shop.test,password-secret=staff")
+    protected.watch_strangers()
+    protected.run("app remove shop --secrets")
+    protected.run(f"app restore shop {REPOSITORY} --trust")
+    assert protected.rows() == "saved"
+    protected.set_password(2)
+    protected.site.world.run(10)
+    assert protected.visit(password=2) == 200
