@@ -17,6 +17,7 @@ from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
 from fleet.ingress.request_log import Request
 from fleet.ingress.routes import is_stream
+from fleet.ingress.server_errors import AnswerHistory, Answers
 from fleet.ingress.table import RouteTable, instance_id
 from fleet.records import PLACES, EndpointRecord, key_of
 from fleet.steering.ports import LocalAddresses
@@ -35,6 +36,7 @@ from .messages import (
     KeepServing,
     PrepareProxy,
     ReleaseProxy,
+    ShowAnswers,
 )
 from .presence import Presence
 from .sources import Sources
@@ -78,6 +80,7 @@ class Ingress(StoreClient):
         self._reloads = 0
         self._in_maintenance: frozenset[str] = frozenset()  # the routes for which HAProxy serves the page
         self._statistics: Statistics | None = None
+        self._history = AnswerHistory()
 
     def on_start(self) -> None:
         """Take over a proxy that is already there."""
@@ -130,6 +133,7 @@ class Ingress(StoreClient):
         if self._steered is not None:
             self._steered.stop()
         self._sources = self._stalled = self._steered = self._statistics = None
+        self._history = AnswerHistory()
         self._proxy.remove()
         self._report("")
         if self._presence is not None:
@@ -238,6 +242,10 @@ class Ingress(StoreClient):
         statistics: Statistics = await self.outcome(partial(self._proxy.statistics, routes))
         return {route: counts.servers_up for route, counts in statistics.routes.items()}
 
+    @handles(ShowAnswers)
+    def _on_show_answers(self, _: ShowAnswers) -> dict[str, Answers]:
+        return self._history.answers(self.now())
+
     @handles(FindRequests)
     async def _on_find_requests(self, message: FindRequests) -> list[Request]:
         routes = tuple(self._sources.table.routes) if self._sources is not None else ()
@@ -255,6 +263,8 @@ class Ingress(StoreClient):
     async def _count(self, sources: Sources) -> None:
         while sources is self._sources:
             await self._read_statistics(sources)
+            if self._statistics is not None:
+                self._history.observe(self._statistics.routes, self._in_maintenance, self.now())
             await self.sleep(STATISTICS_S if self._statistics is not None else STATISTICS_S / 10)
 
     def metrics(self) -> Iterator[Sample]:

@@ -24,6 +24,11 @@ class ReleaseProxy:
 
 
 @dataclass(frozen=True, slots=True)
+class ShowAnswers:
+    """Request the recent successes and errors of each route, as :class:`~fleet.ingress.server_errors.Answers`."""
+
+
+@dataclass(frozen=True, slots=True)
 class CountInstances:
     """Answer: for each route that HAProxy has, the number of instances that it can connect to."""
 

@@ -30,10 +30,12 @@ from fleet.notify.records import (
     REPORTED,
     TARGETS,
     TESTS,
+    WAITING,
     Notice,
     Reported,
     Result,
     Target,
+    Waiting,
     notice_key,
 )
 from fleet.notify.services import stored_service
@@ -112,6 +114,7 @@ class Notifier(LeaderActor):
         self._looked_at = -math.inf  # when the troubles were last listed
         self._reported_at = -math.inf  # when all that was due had last been stored
         self._failure: str | None = None  # of the last look that has failed
+        self._unchecked_routes = ""  # why the last look could not check the routes
         self._is_upgraded = False
         self._versions_due = -math.inf
         self._sending: set[str] = set()  # names of targets, also from an earlier term
@@ -148,7 +151,6 @@ class Notifier(LeaderActor):
         """What was seen in an earlier term may have changed unseen."""
         self._damper = Damper()
         self._gauge = ProblemGauge()
-        self._waiting = {}
         self._reported_at = -math.inf
         self._failure = None
         self._is_upgraded = False
@@ -176,7 +178,10 @@ class Notifier(LeaderActor):
             self._failure = f"problems cannot be listed or stored: {error}"
             self._damper.skip(self.now())
         else:
-            self._reported_at = self.now()
+            if self._unchecked_routes:
+                self._failure = f"an outage would go unnoticed: {self._unchecked_routes}"
+            else:
+                self._reported_at = self.now()
         if self._has_targets:
             self._deliver()
         return Round(again_s=POLL_S)
@@ -192,6 +197,7 @@ class Notifier(LeaderActor):
         troubles = msgspec.convert(answer, Troubles)
         self._gauge.observe(troubles, self.now())
         self._looked_at = self.now()
+        self._unchecked_routes = troubles.unchecked.get(Kind.ROUTE_DOWN, "")
         if not self._has_targets:
             return
         if not self._is_upgraded:
@@ -201,6 +207,9 @@ class Notifier(LeaderActor):
         changes = self._removals(reported)
         now = self.now()
         wall = self._ports.clock.wall()
+        stored = self.items(NOTIFY).get(WAITING)
+        waited = Waiting.load(stored.value) if stored is not None else Waiting()
+        self._damper.resume(waited, now, wall)
         if change := self._damper.observe(troubles, reported, now, wall, departures):
             # Logs are read only when a notice is due, which is then worded again.
             troubles = await with_restic_errors(self, troubles, change.reported.open.keys() - reported.open.keys())
@@ -209,6 +218,11 @@ class Notifier(LeaderActor):
             change = self._damper.observe(troubles, reported, now, wall, departures) or change
             notice = commands.put(notice_key(change.notice.number), change.notice.dump())
             changes += [notice, commands.put(REPORTED, change.reported.dump())]
+        # A trouble whose end is being reported does not wait, and neither does one whose beginning is.
+        known = {*reported.open, *(change.reported.open if change else ())}
+        waiting = self._damper.waiting(known, now, wall)
+        if waiting.since.keys() != waited.since.keys():
+            changes.append(commands.put(WAITING, waiting.dump()) if waiting.since else commands.delete(WAITING))
         if changes:
             await self.decide([commands.modified_at(REPORTED, item.mod)], changes)
 

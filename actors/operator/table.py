@@ -487,6 +487,7 @@ _ROWS = (
     _define(ingress_verbs.HOLDING_HERE, ADMINISTER, ingress_front.holding_here, is_logged=False),
     _define(ingress_verbs.CHECK_MAINTENANCE_HERE, ADMINISTER, app_maintenance.check_here, is_logged=False),
     _define(ingress_verbs.CHECK_PORTS_HERE, ADMINISTER, routes.check_ports_here, is_logged=False),
+    _define(ingress_verbs.ANSWERS_HERE, ADMINISTER, routes.answers_here, is_logged=False),
     _define(ingress_verbs.COUNT_HERE, ADMINISTER, routes.count_here, is_logged=False),
     # locks, keys and actors
     _define(lock.STATUS, LOOK, locks.show),

@@ -1,13 +1,14 @@
 """Decides when the beginning and the end of troubles are reported, and which are reported together.
 
-What has been reported is in the store.  The waiting times are only in memory, so a new leader starts them again: that
-delays a notice, but neither loses nor repeats it.
+The store has what was reported, and since when the other troubles have been waiting.  Only the wait for a trouble's end
+starts again under a new leader.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from itertools import groupby
+from collections.abc import Collection
+from itertools import groupby, islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -17,7 +18,7 @@ from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
 from ..troubles.planned import OUTAGES
 from ..troubles.trouble import Kind, Subject, Trouble, Troubles
 from .messages import NOUNS, SITE_DOWN, one_line
-from .records import Entry, Group, Notice, Open, Reported
+from .records import Entry, Group, Notice, Open, Reported, Waiting
 
 #: Seconds that a trouble must last before it is reported, unless its kind has a longer delay.
 BEGIN_S = PROMPT_S
@@ -31,6 +32,8 @@ GROUP_S, PAUSE_S = 20.0, 30.0
 ENTRIES_MAX, NAMES_CHARS_MAX = 3, 1500
 #: The most open troubles of a kind (others wait), and the most ended ones that are remembered.
 OPEN_MAX, ENDED_MAX = 200, 500
+#: The most waiting troubles that are stored.  The oldest are enough to raise the alarm.
+WAITING_MAX = 100
 #: Troubles that show within so many seconds of the first look existed before it.  Usage figures take that long.
 BACKLOG_S = 15.0
 #: Troubles that can take any site down.
@@ -82,6 +85,18 @@ class Damper:
         self._first_seen: dict[str, float] = {}
         self._last_seen: dict[str, float] = {}  # or when it was last impossible to tell
         self._first_look: float | None = None
+
+    def resume(self, waiting: Waiting, now: float, wall: float) -> None:
+        """Continue the delays that an earlier leader has begun.  This has no effect after the first look."""
+        if self._first_look is None and waiting.since:
+            self._first_seen = {key: now - max(0.0, wall - since) for key, since in waiting.since.items()}
+            self._last_seen = dict.fromkeys(waiting.since, now)
+            self._first_look = min(self._first_seen.values())
+
+    def waiting(self, reported: Collection[str], now: float, wall: float) -> Waiting:
+        """Return the oldest troubles whose ids are not among the reported ones."""
+        unreported = (key for key in self._first_seen if key not in reported)
+        return Waiting({key: wall - (now - self._first_seen[key]) for key in islice(unreported, WAITING_MAX)})
 
     def skip(self, now: float) -> None:
         """Note that the troubles could not be listed.  That time does not count as their absence."""

@@ -13,6 +13,8 @@ TARGETS, TESTS = NOTIFY + b"targets/", NOTIFY + b"tests/"
 NOTICES = NOTIFY + b"notices/"
 #: :class:`Reported`; it exists while a target does.
 REPORTED = NOTIFY + b"reported"
+#: :class:`Waiting`; it exists while a trouble waits for its notice.
+WAITING = NOTIFY + b"waiting"
 #: The secrets that hold URLs.  Units and the commands about secrets accept no name with a slash.
 SECRETS_PREFIX = "notify/"
 #: The most targets, and the most notices that are kept for one that fails.
@@ -90,6 +92,12 @@ class Reported(Record, frozen=True, omit_defaults=True):
     at: float = 0.0
     open: dict[str, Open] = {}  # by the trouble's id
     ended: dict[str, float] = {}  # when the end of a recent trouble was reported
+
+
+class Waiting(Record, frozen=True):
+    """The troubles whose delays are running, so that the next leader does not start them again."""
+
+    since: dict[str, float] = {}  # by the trouble's id
 
 
 def notice_key(number: int) -> bytes:

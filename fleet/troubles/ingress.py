@@ -57,6 +57,18 @@ def unreachable(route: str, copy: Copy, machines: Sequence[str]) -> Trouble:
     )
 
 
+def only_errors(route: str, copy: Copy) -> Trouble:
+    """A route has instances that get its requests, and none of those succeeds."""
+    return replace(
+        route_down(route, copy),
+        summary=f"the route {route} answers with errors",
+        reason=f"{copy.unit} is running, but visitors get only server errors (5xx)",
+        remedy="Fix the error in the unit's log, and check the services that it needs",
+        fix=argosy("unit", "logs", copy.unit),
+        details=argosy("ingress", "logs", "--route", route, "--status", "5xx"),
+    )
+
+
 def with_causes(troubles: Sequence[Trouble]) -> list[Trouble]:
     """Let the alert about a route name the trouble of its unit, which an earlier message may have reported."""
     causes = {

@@ -124,9 +124,9 @@ KINDS = {
     Kind.ROUTE_DOWN: Row(
         Check.UNITS,
         ("routing problem of", "routing problems"),
-        "A route has no healthy instance that an ingress can connect to, "
-        "the ingress is not running anywhere, the floating IP address is not held "
-        "by exactly one machine, or [that address or the DNS records](../guides/one-address.md) would not follow a "
+        "A route has no healthy instance that an ingress can connect to, or answers only with server errors; "
+        "the ingress is not running anywhere; the floating IP address is not held "
+        "by exactly one machine; or [that address or the DNS records](../guides/one-address.md) would not follow a "
         "failover.",
         delay_s=OUTAGE_S,
     ),

@@ -6,7 +6,7 @@ See docs/decisions/149-trusted-alerts.md.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
@@ -14,13 +14,15 @@ from ..apps import maintenance
 from ..apps.records import AppRecord, Change, Contents, Phase, Stage
 from ..ingress.claims import family
 from ..records import Orders
-from ..storage.status import StorageStatus
+from ..storage.status import Health, StorageStatus
 from .trouble import Kind, Subject, Trouble, id_of
 
 #: Seconds after the beginning of a drain in which a site may be down because its units move.
 MOVE_S = 600.0
-#: Seconds after the beginning of a drain in which the storage may lack that machine's copies.
+#: Seconds for which the storage may lack a drained machine's copies, and for which it may then repair them.
 DEGRADED_S = 3600.0
+#: Seconds for which a machine still counts as out of service, because a script may end that before it has booted.
+RETURN_S = 45.0
 #: What a unit goes through while it is replaced or moved.
 _TRANSITIONS = (Kind.UNIT_UNPLACED, Kind.UNIT_UNHEALTHY, Kind.ROUTE_DOWN)
 #: What may also happen to a unit while a service that it needs is away.
@@ -41,16 +43,26 @@ class Application:
 
 
 @dataclass(frozen=True, slots=True)
+class Absence:
+    """A machine was out of service."""
+
+    orders: Orders
+    until: float
+
+
+@dataclass(frozen=True, slots=True)
 class Work:
     """The planned work in a cluster."""
 
     now: float
-    #: The orders of the machines that are drained or rebooting, by name.
+    #: The orders of the machines that are drained or rebooting, by name.  Holding the reboot lock counts as a drain.
     machines: Mapping[str, Orders]
     #: The applications that have troubles, by name.
     applications: Mapping[str, Application]
     storage: StorageStatus
     has_reboot_round: bool
+    #: The machines that have returned to service within ``DEGRADED_S``, by name.
+    returned: Mapping[str, Absence] = field(default_factory=dict)
 
 
 def marked(troubles: Sequence[Trouble], work: Work) -> list[Trouble]:
@@ -65,6 +77,9 @@ class _Judge:
         # A reboot that has gone wrong explains nothing any more, and neither does a drain beside a real failure.
         is_stuck = any(trouble.kind in (Kind.REBOOTS_HALTED, Kind.LOCK_OVERDUE) for trouble in troubles)
         self._away = {name: orders for name, orders in work.machines.items() if _is_by_hand(orders) or not is_stuck}
+        for name, absence in work.returned.items():
+            if not is_stuck and work.now < absence.until + RETURN_S:
+                self._away[name] = absence.orders
         self._has_loss = any(
             trouble.kind is Kind.MACHINE_LOST and not self._is_serviced(trouble) for trouble in troubles
         )
@@ -116,6 +131,8 @@ class _Judge:
         if down := [member for member in members if not member.is_up]:
             return all(self._left_within(member.name, DEGRADED_S) for member in down)
         # A member that has returned is catching up.
+        if self._work.storage.health is Health.REPAIRING and any(one.name in self._work.returned for one in members):
+            return True
         return self._work.has_reboot_round or any(self._left_within(member.name, DEGRADED_S) for member in members)
 
 

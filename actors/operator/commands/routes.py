@@ -19,7 +19,7 @@ from fleet.version import KNOWS_NEW_KEYS
 from kernel.errors import Failed
 from kernel.host_port import join_host_port
 
-from ...ingress.messages import INGRESS, OUTDATED, CheckPorts, CountInstances
+from ...ingress.messages import INGRESS, OUTDATED, CheckPorts, CountInstances, ShowAnswers
 from ...ingress.route_keeper import stored_claims
 from ...ingress.sources import routed_endpoint
 from ...pace import Pace
@@ -74,6 +74,12 @@ async def check_ports_here(call: Call, args: ingress_verbs.CheckPortsArguments) 
     if ingress is None:
         raise Failed("this machine has no ingress")
     return ingress_verbs.RoutedUnits(await call.ask(ingress, CheckPorts(args.name)))
+
+
+async def answers_here(call: Call, _: Arguments) -> ingress_verbs.RouteAnswers:
+    """Return how this machine's HAProxy has recently answered on each route."""
+    ingress = call.actor.system.find(INGRESS)
+    return ingress_verbs.RouteAnswers(await call.ask(ingress, ShowAnswers()) if ingress is not None else {})
 
 
 async def count_here(call: Call, _: Arguments) -> dict[str, int]:

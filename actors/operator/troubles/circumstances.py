@@ -5,7 +5,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleet.apps.records import APPS, AppRecord
-from fleet.records import MACHINES, ORDERS, Orders, key_of, name_in
 from fleet.storage.status import STATUS
 from fleet.troubles import ingress, planned
 from fleet.troubles.report import NAMES_MAX
@@ -19,6 +18,7 @@ from ..call import Call
 from ..commands.app_records import contents, unit_states
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
+from .serviced_machines import ServicedMachines
 
 
 async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trouble]) -> list[Trouble]:
@@ -27,7 +27,7 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
         return []
     fleet = call.fleet
     pace = Pace(call.actor)
-    machines = await _machines_out_of_service(fleet, pace)
+    machines, returned = await fleet.index(ServicedMachines).find(pace)
     applications = {}
     sites = {}
     for name in sorted({trouble.app for trouble in troubles if trouble.app}):
@@ -36,14 +36,14 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
         newest = contents(fleet, name, record.releases[-1].number)
         if not newest.parts:  # The contents of a failed release are not kept.
             newest = contents(fleet, name, record.current)
-        is_pending = bool(machines) and _has_pending_service(fleet, name, record)
+        is_pending = bool(machines or returned) and _has_pending_service(fleet, name, record)
         applications[name] = planned.Application(record, newest, is_pending)
         units = [unit for part in newest.parts.values() for unit in part.units]
         sites[name] = tuple(sorted({route for unit in units for route in examiner.routes_of(unit)})[:NAMES_MAX])
         await pace.count(len(units) + 1)
     storage = status_of(fleet.items(STATUS).get(STATUS))
     has_round = round_of(fleet.items(ROUND).get(ROUND)).state == "running"
-    found = planned.marked(troubles, planned.Work(call.wall(), machines, applications, storage, has_round))
+    found = planned.marked(troubles, planned.Work(call.wall(), machines, applications, storage, has_round, returned))
     return [
         replace(trouble, sites=sites.get(trouble.app, ())) if _may_affect_sites(trouble) else trouble
         for trouble in ingress.with_causes(found)
@@ -52,18 +52,6 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
 
 def _may_affect_sites(trouble: Trouble) -> bool:
     return trouble.subject is not Subject.ROUTE and trouble.kind in (*planned.OUTAGES, Kind.RELEASE_FAILED)
-
-
-async def _machines_out_of_service(fleet: FleetMirror, pace: Pace) -> dict[str, Orders]:
-    found = {}
-    for key in list(fleet.items(ORDERS)):
-        machine = name_in(ORDERS, key)
-        orders = fleet.orders(machine)
-        has_turn = orders.turn is not None and orders.turn.deadline > 0 and not orders.turn.is_over
-        if (orders.drain or orders.rebooting or has_turn) and key_of(MACHINES, machine) in fleet.items(MACHINES):
-            found[fleet.machine_name(machine)] = orders
-        await pace.count()
-    return found
 
 
 def _has_pending_service(fleet: FleetMirror, name: str, record: AppRecord) -> bool:

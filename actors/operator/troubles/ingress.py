@@ -8,6 +8,7 @@ from contextlib import suppress
 from copy import copy
 from functools import partial
 from itertools import islice
+from typing import NamedTuple
 
 import msgspec
 
@@ -18,12 +19,15 @@ from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import rows
 from fleet.ingress.certificates import Source
 from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING, RouteRecord
+from fleet.ingress.server_errors import Answers, has_only_errors
 from fleet.ingress.servers import target
 from fleet.records import endpoints_prefix, key_of, name_in
 from fleet.troubles import ingress
 from fleet.troubles.steering import of_steering
-from fleet.troubles.trouble import Trouble
+from fleet.troubles.trouble import Subject, Trouble
+from fleet.troubles.units import Copy
 
+from ...ingress.ingress import STATISTICS_S
 from ...ingress.sources import routed_endpoint
 from ..call import Call
 from ..commands.certificates import unreadable_secrets
@@ -41,12 +45,20 @@ ENDPOINTS_MAX = 50
 REST, REST_S_MAX = 20.0, 30.0
 #: Seconds that a machine has to say whether it holds the floating address.
 HOLDING_S = 1.5
-#: The most ingresses that are asked which instances they can connect to.
+#: The most ingresses that are asked about their connections and responses.
 ASKED_MAX = 8
 #: Seconds that they have to answer.
 COUNT_S = 1.0
-#: Seconds before they are asked again, if they could connect to every route.
+#: Seconds before they are asked again, if no route is down.
 RECOUNT_S = 10.0
+
+
+class _Seen(NamedTuple):
+    """What the ingresses know of each route, and no record shows."""
+
+    #: The machines whose HAProxy can connect to no instance.
+    unconnected: dict[str, list[str]]
+    answers: dict[str, list[Answers]]
 
 
 class IngressTroubles:
@@ -72,9 +84,9 @@ class IngressTroubles:
         is_enabled = await call.read(lambda store: CONFIG in store.live, linearizable=False)
         found = []
         if is_enabled:
-            unconnected = await _unconnected(call) if examiner.routed and began >= self._recount_at else {}
-            found = await _find(call, examiner, unconnected)
-            if began >= self._recount_at and unconnected.keys().isdisjoint(examiner.routed):
+            seen = await _ask_ingresses(call) if examiner.routed and began >= self._recount_at else _Seen({}, {})
+            found = await _find(call, examiner, seen)
+            if began >= self._recount_at and not any(trouble.subject is Subject.ROUTE for trouble in found):
                 self._recount_at = began + RECOUNT_S
         now = call.actor.now()
         if is_complete:
@@ -82,23 +94,27 @@ class IngressTroubles:
         return found
 
 
-async def _unconnected(call: Call) -> dict[str, list[str]]:
-    """Return, by route, the machines whose HAProxy can connect to no instance.  No record shows that."""
+async def _ask_ingresses(call: Call) -> _Seen:
     serving = await call.read(
         lambda store: store.range(SERVING, prefix_end(SERVING), limit=ASKED_MAX), linearizable=False
     )
     machines = [name_in(SERVING, key) for key, _ in serving]
-    answers = await call.on_all([(machine, ingress_verbs.COUNT_HERE()) for machine in machines], COUNT_S)
-    found: dict[str, list[str]] = {}
-    for machine, answer in zip(machines, answers, strict=True):
+    questions = (ingress_verbs.COUNT_HERE(), ingress_verbs.ANSWERS_HERE())
+    replies = await call.on_all([(machine, question) for machine in machines for question in questions], COUNT_S)
+    seen = _Seen({}, {})
+    for machine, counts, history in zip(machines, replies[::2], replies[1::2], strict=True):
         with suppress(msgspec.ValidationError):  # It has not answered.
-            for route, count in msgspec.convert(answer, dict[str, int]).items():
+            for route, count in msgspec.convert(counts, dict[str, int]).items():
                 if not count:
-                    found.setdefault(route, []).append(call.fleet.machine_name(machine))
-    return found
+                    seen.unconnected.setdefault(route, []).append(call.fleet.machine_name(machine))
+        with suppress(msgspec.ValidationError):  # It has not answered, or is older than 0.7.0.
+            for route, answers in msgspec.convert(history, ingress_verbs.RouteAnswers).routes.items():
+                seen.answers.setdefault(route, []).append(answers)
+        await call.actor.sleep(0)
+    return seen
 
 
-async def _find(call: Call, examiner: Examiner, unconnected: dict[str, list[str]]) -> list[Trouble]:
+async def _find(call: Call, examiner: Examiner, seen: _Seen) -> list[Trouble]:
     inventory, by_id = await _inventory(call), dict[str, Trouble]()
     unreadable = await unreadable_secrets(call) if not call.fleet.last_seen_s else {}  # it needs a quorum
     for part in _parts(inventory):
@@ -116,17 +132,27 @@ async def _find(call: Call, examiner: Examiner, unconnected: dict[str, list[str]
     while some := list(islice(routes, TURN_ROUTES)):
         unserved = set(await call.read(partial(_unserved, some), linearizable=False))
         for route in some:
-            if (route in unserved or route in unconnected) and (unit := next(iter(examiner.routed.get(route, ())), "")):
-                server = examiner.copy(unit)
-                if key_of(CLONES, server.app) in call.fleet.items(CLONES):
-                    continue
-                if route in unserved:
-                    down = ingress.route_down(route, server)
-                else:
-                    down = ingress.unreachable(route, server, unconnected[route])
-                record = call.fleet.find(AppRecord, APPS, down.app) if down.app else None
-                found.append(ingress.during_deployment(down, record, call.wall()))
+            is_suspect = route in unserved or route in seen.unconnected or has_only_errors(seen.answers.get(route, ()))
+            if is_suspect and (unit := next(iter(examiner.routed.get(route, ())), "")):
+                found += _of_route(call, route, examiner.copy(unit), route in unserved, seen)
     return found
+
+
+def _of_route(call: Call, route: str, server: Copy, is_unserved: bool, seen: _Seen) -> list[Trouble]:
+    if key_of(CLONES, server.app) in call.fleet.items(CLONES):
+        return []
+    record = call.fleet.find(AppRecord, APPS, server.app) if server.app else None
+    # A reading also has the errors of the seconds before it.
+    release_s = call.wall() - record.releases[-1].ended - STATISTICS_S if record is not None else math.inf
+    if is_unserved:
+        down = ingress.route_down(route, server)
+    elif route in seen.unconnected:
+        down = ingress.unreachable(route, server, seen.unconnected[route])
+    elif has_only_errors(seen.answers[route], release_s):
+        down = ingress.only_errors(route, server)
+    else:
+        return []
+    return [ingress.during_deployment(down, record, call.wall())]
 
 
 async def _inventory(call: Call) -> Inventory:

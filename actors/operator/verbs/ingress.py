@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from fleet.cluster.firewall_commands import FirewallKind
+from fleet.ingress.server_errors import Answers
 
 from ..arguments import Arguments
 from ..verb import Verb
@@ -83,6 +84,12 @@ class RoutedUnits(Struct, frozen=True):
     is_open: dict[str, bool]
 
 
+class RouteAnswers(Struct, frozen=True):
+    """The recent successes and errors at one ingress, by route."""
+
+    routes: dict[str, Answers]
+
+
 class Entrance(Struct, frozen=True):
     """The ports on which a machine's HAProxy accepts visitors at any address."""
 
@@ -103,6 +110,7 @@ CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)
 HOLDING_HERE = Verb("host.floating", HoldingArguments)
 CHECK_MAINTENANCE_HERE = Verb("host.check-maintenance", CheckMaintenanceArguments)
 CHECK_PORTS_HERE = Verb("host.check-ports", CheckPortsArguments).answering(RoutedUnits)
+ANSWERS_HERE = Verb("host.route-answers", Arguments).answering(RouteAnswers)
 COUNT_HERE = Verb("host.ingress", Arguments)
 ENTRANCES = Verb("ingress.entrances", Arguments)
 FIREWALL_HERE = Verb("host.firewall", Arguments)

@@ -31,6 +31,14 @@ frontend own
   bind :9443 ssl crt {certificate} {options}
   http-request return status {status}
 """
+BROKEN_SITE = """defaults
+  mode http
+  timeout client 5s
+frontend broken
+  bind :9500
+  http-request return status 500 if { path / }
+  http-request return status 200
+"""
 
 
 @pytest.fixture(scope="module")
@@ -42,8 +50,8 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
         yield project
 
 
-def visit(site: Site) -> int:
-    with closing(connect(site.client.process, site[1].address, "shop.test")) as connection:
+def visit(site: Site, host: str = "shop.test") -> int:
+    with closing(connect(site.client.process, site[1].address, host)) as connection:
         connection.request("GET", "/")
         return connection.getresponse().status
 
@@ -126,6 +134,29 @@ def test_a_message_has_the_error_of_restic_and_a_site_that_only_seems_to_run(sho
         site.ok("notify", "remove", "json")
     text = "\n".join(post.json["message"] for post in hook.posts)
     assert "the ingress of h1 cannot connect" in text and "Reason: exit status 1; restic: " in text, text
+
+
+@pytest.mark.thorough
+def test_a_site_that_answers_only_errors_behind_a_passing_check_is_reported(shop: Project) -> None:
+    site = shop.site
+    (site.folder / "broken.cfg").write_text(BROKEN_SITE)
+    haproxy = shutil.which("haproxy", path=SEARCH_PATH)
+    text = f"[Service]\nExecStart={haproxy} -db -f {site.folder}/broken.cfg\n[X-Argosy]\n{STAYS}\nPort=http:9500\n"
+    site.submit({"broken.service": f"{text}HealthCheck=http://:9500/health\nRoute=broken.test,tls=none\n"})
+    site.ok("unit", "start", "broken")
+    with ExitStack() as stack:
+        with in_network(site[1].process):
+            hook = stack.enter_context(webhook())
+        site.ok("notify", "add", hook.url)
+
+        def is_reported() -> bool:
+            messages = "".join(post.json["message"] for post in hook.posts)
+            return visit(site, "broken.test") == 500 and "broken.test answers with errors" in messages
+
+        wait_until("the alarm", is_reported, 120 + PATIENCE_S)
+        site.ok("notify", "remove", "json")
+    assert "500" in site.ok("ingress", "logs", "--route", "broken.test", "--status", "5xx")
+    site.ok("unit", "destroy", "broken")
 
 
 @pytest.mark.thorough

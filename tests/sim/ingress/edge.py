@@ -66,6 +66,7 @@ class SimProxy:
         self.can_connect = True
         self.has_exited = False
         self.health_checks = 0
+        self.responses = [0] * 5  # of every route, with a status of 1xx to 5xx
         self.counted: dict[tuple[str, str], Traffic] = {}  # by route and instance
         self.logged = [Request(1.0, "192.0.2.7", "GET", "shop.test", "/", "shop.test", 200, 0.01, 100, "", "")]
         self.announcer = SimAnnouncer()
@@ -95,7 +96,8 @@ class SimProxy:
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         servers = self.wanted.servers if self.wanted is not None else {}
-        counts = {route: RouteCounts((), len(found) * self.can_connect) for route, found in servers.items()}
+        responses = tuple(self.responses)
+        counts = {route: RouteCounts(responses, len(found) * self.can_connect) for route, found in servers.items()}
         done(Statistics(counts, 0, 0, self.health_checks), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:

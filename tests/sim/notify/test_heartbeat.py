@@ -6,6 +6,7 @@ import pytest
 
 from actors.host_actors import Environment
 from actors.leader.notifier import STALE_S, Notifier
+from actors.operator.troubles.ingress import IngressTroubles
 from fleet.notify.heartbeat import BEAT_S
 from fleet.notify.port import Outcome
 from kernel.errors import ArgosyError
@@ -77,13 +78,14 @@ def test_it_stops_while_no_target_accepts_an_alarm(monkeypatch):
         assert calls_in(site, 10) == 1
 
 
-def test_it_stops_while_the_notifier_sees_nothing(monkeypatch):
-    async def time_out(_):
+@pytest.mark.parametrize("step", [(Notifier, "_read_departures"), (IngressTroubles, "find")], ids=["all", "routes"])
+def test_it_stops_while_the_notifier_sees_nothing(monkeypatch, step):
+    async def time_out(*_):
         raise TimeoutError
 
     with watched(monkeypatch) as site:
         site.pager.note_problem()
-        monkeypatch.setattr(Notifier, "_read_departures", time_out)
+        monkeypatch.setattr(*step, time_out)
         site.world.run(STALE_S)
         assert calls_in(site, 2 * BEAT_S) == 0
 
