@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from ..deploy.rollout import TRIAL_S
 from ..records import RolloutKind, RolloutPhase
-from . import relapses, synced
+from . import readiness, relapses, synced
 from ._release_turn import Step, Turn
 from .parts import Seen
 from .records import ROLLBACK_STOPPED, Stage
@@ -54,6 +54,8 @@ class RollbackTurn(Turn):
             verdict = relapses.find(facts.old, facts.seen, self._progress, self._now)
             if verdict is None:  # It is not known yet whether the old services work.
                 return self._step()
+            if not verdict and self._awaits_old_ports():
+                return self._step()
             relapse = verdict
             # A restart brings the old files back into volumes that are synchronized with a folder of the project.
             stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
@@ -61,6 +63,21 @@ class RollbackTurn(Turn):
         release = replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck))
         self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
         return self._end()
+
+    def _awaits_old_ports(self) -> bool:
+        """Return whether the window would close now, although a returned service still has time to open its port."""
+        window = self._record.window
+        if self._deployment.maintenance is None or window is None or not window.release or window.migration:
+            return False
+        facts = self._facts
+        in_time = [
+            name
+            for name, part in facts.old.parts.items()
+            if name in self._progress and self._now - self._progress[name].since <= part.policy.deadline
+        ]
+        units = readiness.awaited(in_time, facts.old, facts.seen)
+        closed = facts.closed(units) if units else ()
+        return closed is None or bool(closed)
 
     def _is_stuck(self, name: str) -> bool:
         """Return whether the rollback of a part must stop, because its old version has failed too.

@@ -308,7 +308,7 @@ class _Turn(RollbackTurn):
         The release notes those whose ports are closed. After their deadline it goes live all the same, with that note.
         """
         facts = self._facts
-        part_of = readiness.awaited(self._deployment, facts.new, facts.seen)
+        part_of = readiness.awaited(self._deployment.waits, facts.new, facts.seen)
         closed = facts.closed(part_of) if part_of else ()
         if closed is None:
             return True

@@ -107,13 +107,17 @@ def test_a_failed_migration_leaves_the_window_open_until_a_person_or_a_repair_cl
     assert site.ended()["state"] == "current" and not site.record().window and not site.troubles()
 
 
-def test_a_release_that_ends_before_its_job_closes_the_window_after_the_rollback(site):
-    site.in_window(migrate="2", web="2")
+def _stop_services_and_hold(site, **versions):
+    site.in_window(**versions)
     site.stage.wait(lambda: site.record().deployment.maintenance.since)
     record = site.record()  # a snapshot that never comes holds the release between the stop and the job
     held = replace(record, deployment=replace(record.deployment, snapshots=("shop.x",)))
     site.fleet.leader().host.raft.ask(Propose(commands.put(APPS + b"shop", held.dump())), block=False)
     site.stage.wait(lambda: site.record().deployment.snapshots_due)
+
+
+def test_a_release_that_ends_before_its_job_closes_the_window_after_the_rollback(site):
+    _stop_services_and_hold(site, migrate="2", web="2")
     assert site.running() == {"db": "1"}, "snapshots are taken after the stop"
     site.fleet.do("app.rollback", name="shop")
     site.stage.wait(lambda: not site.pages())
@@ -220,6 +224,20 @@ def test_a_port_that_never_opens_is_a_warning_and_no_failure(site):
     _deploy_without_check_or_listener(site)
     site.stage.wait(lambda: not site.pages(), 310)
     assert site.ended()["state"] == "current" and list(site.ended()["not_listening"]) == ["shop-web@.service"]
+
+
+@pytest.mark.parametrize("opens", [True, False])
+def test_after_a_rollback_the_window_waits_for_the_old_port(site, opens):
+    _deploy_without_check_or_listener(site)
+    site.stage.proxies["m1"].can_connect = True
+    assert site.ended()["state"] == "current"
+    _stop_services_and_hold(site, migrate="3", web="3")
+    site.stage.proxies["m1"].can_connect = False
+    site.fleet.do("app.rollback", name="shop")
+    site.stage.world.run(15)
+    assert site.pages() and site.running()["web@1"] == "2"
+    site.stage.proxies["m1"].can_connect = opens
+    site.stage.wait(lambda: not site.pages(), 2 if opens else 300)
 
 
 def test_a_service_with_a_check_is_judged_by_that_alone(site):
