@@ -62,7 +62,8 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     content: str = ""
     mounts: tuple[tuple[str, str], ...] = ()  # the replicated volumes of its placement
     follows_storage: bool = False  # as in its placement
-    was_healthy: bool = False  # of a unit that heals or fails open: it has passed its health check in this run
+    was_healthy: bool = False  # of a container that heals: it has passed its health check in this run
+    has_served: bool = False  # of a unit that fails open: it has passed its check, perhaps before an automatic restart
 
     @property
     def start(self) -> tuple[str, int, int]:
@@ -164,7 +165,9 @@ def recover(service: Service, notes: Notes, found: Found) -> list[Action]:
         return service.settled(notes.finished, _exit(notes.exit))
     if notes.stopping is not None:
         return _recover_stop(service, notes.stopping, found)
-    if found.main and spec.notifies and found.said.get("READY") != "1":
+    # A container has no shim that remembers its readiness, so only the notes show that its start is over.
+    has_started = spec.container is not None and notes.sub in (Sub.RUNNING.value, Sub.RELOAD.value)
+    if found.main and spec.notifies and not has_started and found.said.get("READY") != "1":
         return service.resume_main()
     if found.main or (notes.unknown_main and not found.empty):
         service.watchdog_sec = seconds_of(found.said.get("WATCHDOG_USEC", "")) or spec.watchdog_sec

@@ -41,9 +41,10 @@ class Healer:
             self._timer = None
 
     def _heal(self) -> None:
-        """Have the container replaced, but not while it could only be stopped, as without a lease that it needs."""
+        """Have the container replaced, but not while a missing lease or a full disk would prevent its start."""
         context = self._context
-        if context.workload.link is Link.UP and (context.holds_lease() or not context.workload.fenced):
+        may_start = context.holds_lease() or not context.workload.fenced
+        if context.workload.link is Link.UP and may_start and not context.system.problems.cannot_write:
             self._timer = None
             self._on_due()
         else:

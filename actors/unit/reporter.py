@@ -91,7 +91,7 @@ class Reporter:
         is_running = service.is_up or (service.active == "activating" and bool(workload.main_pid))
         is_listed = is_withdrawn or is_healthy or (is_running and service.spec.reachable == "running")
         endpoint = self.endpoint(service.spec, loaded, withdrawal) if is_listed else None
-        if service.is_up and not is_listed and workload.notes.was_healthy:
+        if is_running and not is_listed and workload.notes.has_served:
             endpoint = self._fallback_endpoint(service.spec, loaded)
         has_ended = service.is_idle and (workload.empty or service.spec.container is None)  # KillMode= may spare some
         key = service.spec.announcement

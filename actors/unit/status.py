@@ -101,7 +101,7 @@ class Status:
         ``was_fenced``: the fence has ended it, which is neither a failure nor a completion; it starts again.
         """
         if service is not None and service.is_up and self._health.status == "passing" and fallback_routes(service.spec):
-            self._workload.note(replace(self._workload.notes, was_healthy=True))
+            self._workload.note(replace(self._workload.notes, has_served=True))
         expects_main = service is not None and service.main_running and service.main_known and not service.is_overdue
         # A run that ends while a hook prepares it never gets its main process.
         has_ended = service is not None and (service.is_idle or service.sub is Sub.AUTO_RESTART)

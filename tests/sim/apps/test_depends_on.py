@@ -59,7 +59,7 @@ class Composed(Shop):
     def up(self, services: dict[str, Any], *jobs: str, fails: str = "") -> str:
         """Deploy, and let these jobs complete; returns why the release has failed."""
         self.started.clear()
-        alone = {name: keys | {"network_mode": "none"} for name, keys in services.items()}
+        alone = {name: {"network_mode": "none"} | keys for name, keys in services.items()}
         units = units_of(project(alone, volumes=VOLUMES))
         self.fleet.do("app.deploy", name="shop", files=msgspec.to_builtins(units.files), replicas=units.replicas)
         for job in jobs:

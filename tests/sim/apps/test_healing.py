@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from .test_depends_on import CHECKED, HEALTHY, Composed
-from .test_slowness import delay_stops, report_health, single
+from .test_slowness import delay_stops, report_health, restart_host, single
 
 __all__ = ["single"]
 
@@ -55,19 +55,26 @@ def test_one_that_recovers_during_the_back_off_is_left_alone(single: Composed) -
 
 
 def test_healing_outlasts_restarts_of_the_host(single: Composed) -> None:
-    def restart_host() -> None:
-        single.fleet.stop_host(single.fleet.machines[0])
-        single.fleet.machines[0].start()
-        single.world.run(5)
-
     assert not single.up({"web": HEALS | {"restart": "no"}, "proxy": {"depends_on": {"web": HEALTHY}}})
     single.started.clear()
     delay_stops(single, 8)
-    restart_host()
+    restart_host(single)
     report_health(single, "web", "unhealthy")
     single.world.run(1)
-    restart_host()
+    restart_host(single)
     single.stage.wait(lambda: single.started == ["web", "web healthy"])
+
+
+def test_it_is_not_stopped_while_a_full_disk_would_prevent_its_start(single: Composed) -> None:
+    assert not single.up({"web": HEALS})
+    single.started.clear()
+    problems = single.fleet.machines[0].host.system.problems
+    problems.report("test", "disk full: no space left", cannot_write=True)
+    report_health(single, "web", "unhealthy")
+    single.world.run(10)
+    assert single.running() and not single.started
+    problems.report("test", "")
+    single.stage.wait(lambda: single.started)
 
 
 def test_without_healing_the_doctor_names_the_option(single: Composed) -> None:

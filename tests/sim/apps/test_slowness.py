@@ -42,6 +42,12 @@ def report_health(shop: Composed, name: str, status: str) -> None:
     home(shop, name).place.shims[f"shop-{name}.service"].emit(HealthChanged(status))
 
 
+def restart_host(single: Composed) -> None:
+    single.fleet.stop_host(single.fleet.machines[0])
+    single.fleet.machines[0].start()
+    single.world.run(5)
+
+
 def problems(shop: Composed) -> list[str]:
     return [problem["summary"] for problem in shop.fleet.do("doctor")["problems"]]
 
