@@ -54,7 +54,7 @@ class BackupServices(logging.Handler):
 
     @property
     def are_running(self) -> bool:
-        return any(not program.dead for program, _ in self._programs.values())
+        return any(not program.is_killed for program, _ in self._programs.values())
 
     def ids(self, application: str) -> list[str]:
         """Return the short IDs of an application's backups, the oldest first."""

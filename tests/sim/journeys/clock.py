@@ -44,8 +44,12 @@ class Program(greenlet):
         if self:
             self.resume()
 
+    @property
+    def is_killed(self) -> bool:
+        return self._is_killed or not self._has_power()
+
     def exit_if_killed(self) -> None:
-        if self._is_killed or not self._has_power():
+        if self.is_killed:
             raise GreenletExit
 
 

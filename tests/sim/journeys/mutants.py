@@ -50,6 +50,10 @@ def _rebuilt_with(**changes: object) -> Callable[..., Any]:
     return lambda real, *args: {name: structs.replace(record, **changes) for name, record in real(*args).items()}
 
 
+def _removed_with(**changes: object) -> Callable[..., Any]:
+    return lambda real, *args: (record := real(*args)) and structs.replace(record, **changes)
+
+
 def _forget_choices(kind: str) -> Callable[..., Any]:
     def carry(real, transfer):
         if transfer.occasion is Occasion.RESTORE:
@@ -75,74 +79,79 @@ def _without_number(real, *args):
 
 MUTANTS = {
     # Going back in time removes no protection.
-    "restore_drops_protections": Mutant(
-        f"{_COMMANDS}.app_exposure.for_restore", _with_old_routes(True), Rule.PROTECTION, 0
+    "restore_returns_to_old_routes": Mutant(
+        f"{_COMMANDS}.app_exposure.for_restore", _with_old_routes(True), Rule.ANSWERS, 24
     ),
-    "restore_drops_stored_routes": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("route"), Rule.ANSWERS, 0),
-    "restore_drops_omissions": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("omission"), Rule.SERVICES, 0),
+    "restore_drops_stored_routes": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("route"), Rule.PROTECTION, 30),
+    "restore_drops_omissions": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("omission"), Rule.SERVICES, 30),
     "rebuild_drops_choices": Mutant(
-        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 0
+        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 20
     ),
     "rebuild_drops_window": Mutant(
-        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 0
+        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 46
     ),
     "rollback_drops_protections": Mutant(
-        f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(True), Rule.PROTECTION, 0
+        f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(True), Rule.PROTECTION, 28
     ),
-    "rollback_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_rollback", _without_notes, Rule.TELLING, 0),
-    "old_routes_is_ignored": Mutant(f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(False), Rule.ANSWERS, 0),
+    "rollback_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_rollback", _without_notes, Rule.TELLING, 29),
+    "old_routes_is_ignored": Mutant(
+        f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(False), Rule.ANSWERS, 26
+    ),
     "protections_of_the_file_are_dropped": Mutant(
         f"{_EXPOSURE}.routing._is_protected",
         lambda real, group: real(group) and group[0].choice is not None,
-        Rule.PROTECTION,
-        0,
+        Rule.ANSWERS,
+        28,
     ),
     "old_password_returns": Mutant(
         f"{_EXPOSURE}.protections.protected_like",
         lambda real, old, new: replace(real(old, new), password=old.password or new.password),
         Rule.PROTECTION,
-        0,
+        34,
     ),
-    "former_name_is_a_bypass": Mutant(f"{_EXPOSURE}.protections._without_bypass", lambda *_: [], Rule.PROTECTION, 0),
-    "port_is_published_again": Mutant(f"{_EXPOSURE}.transfer.Transfer.close", _nothing, Rule.PROTECTION, 0),
-    "removal_forgets": Mutant("fleet.apps.remembered.at_removal", _nothing, Rule.PROTECTION, 0),
-    "remembering_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_deployment", _without_notes, Rule.TELLING, 0),
-    "remembering_ignores_rights": Mutant(f"{_EXPOSURE}.carrying.carry", _ignore_rights, Rule.COMMAND, 0),
-    "taken_route_blocks_recovery": Mutant(f"{_COMMANDS}.app_exposure.claims_of_others", _empty, Rule.COMMAND, 0),
-    "renamed_service_blocks_recovery": Mutant(f"{_EXPOSURE}.routing._Routing._leave_out", _refuse, Rule.COMMAND, 0),
+    "former_name_is_a_bypass": Mutant(f"{_EXPOSURE}.protections._without_bypass", lambda *_: [], Rule.PROTECTION, 39),
+    "port_is_published_again": Mutant(f"{_EXPOSURE}.transfer.Transfer.close", _nothing, Rule.PROTECTION, 28),
+    "removal_drops_choices": Mutant(
+        "fleet.apps.remembered.at_removal", _removed_with(contents=Contents()), Rule.TELLING, 22
+    ),
+    "removal_drops_window": Mutant("fleet.apps.remembered.at_removal", _removed_with(window=None), Rule.WINDOW, 32),
+    "remembering_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_deployment", _without_notes, Rule.TELLING, 22),
+    "remembering_ignores_rights": Mutant(f"{_EXPOSURE}.carrying.carry", _ignore_rights, Rule.COMMAND, 32),
+    "taken_route_blocks_recovery": Mutant(f"{_COMMANDS}.app_exposure.claims_of_others", _empty, Rule.COMMAND, 50),
+    "renamed_service_blocks_recovery": Mutant(f"{_EXPOSURE}.routing._Routing._leave_out", _refuse, Rule.COMMAND, 48),
     "renamed_service_publishes_its_port": Mutant(
         f"{_EXPOSURE}.transfer.Transfer.counterparts",
         lambda real, transfer, service: real(transfer, service) if service in transfer.target else [],
         Rule.PROTECTION,
-        0,
+        18,
     ),
-    "path_falls_to_shorter_route": Mutant(f"{_EXPOSURE}.routing._Routing._guard", _nothing, Rule.PROTECTION, 0),
+    "path_falls_to_shorter_route": Mutant(f"{_EXPOSURE}.routing._Routing._guard", _nothing, Rule.PROTECTION, 5741),
     # Every feature respects a failed migration.
-    "updates_do_not_wait": Mutant("fleet.claims.of_failed_migration", _nothing, Rule.UPDATES, 0),
-    "way_back_expires": Mutant("fleet.apps.way_back.held_copies", lambda *_: set(), Rule.ADVICE, 0),
+    "updates_do_not_wait": Mutant("fleet.claims.of_failed_migration", _nothing, Rule.UPDATES, 1333),
+    "way_back_expires": Mutant("fleet.apps.way_back.held_copies", lambda *_: set(), Rule.ADVICE, 47),
     "last_attempt_is_undone": Mutant(
         "fleet.apps.maintenance.with_attempt",
         lambda real, window, release: real(structs.replace(window, migration=0), release),
         Rule.ADVICE,
-        0,
+        40,
     ),
-    "backups_are_not_marked": Mutant("fleet.apps.backups.catalog.migration_tag", lambda *_: "none", Rule.BACKUPS, 0),
+    "backups_are_not_marked": Mutant("fleet.apps.backups.catalog.migration_tag", lambda *_: "none", Rule.BACKUPS, 40),
     "marked_backups_push_out_others": Mutant(
         "fleet.apps.backups.catalog._candidate",
         lambda real, backup: real(backup)._replace(is_marked=False),
         Rule.BACKUPS,
-        0,
+        40,
     ),
     "marked_backup_is_restored_silently": Mutant(
-        "fleet.apps.maintenance.about_damaged", lambda *_: "", Rule.TELLING, 0
+        "fleet.apps.maintenance.about_damaged", lambda *_: "", Rule.TELLING, 26
     ),
     "marked_backup_opens_no_window": Mutant(
         f"{_COMMANDS}.app_restores.window_for_restore",
         lambda real, call, name, saved: real(call, name, None),
         Rule.WINDOW,
-        0,
+        26,
     ),
-    "advice_names_no_release": Mutant("fleet.apps.way_back.advice", _without_number, Rule.ADVICE, 0),
+    "advice_names_no_release": Mutant("fleet.apps.way_back.advice", _without_number, Rule.ADVICE, 33),
 }
 
 

@@ -144,6 +144,10 @@ def _check_status(site: Site, model: Model) -> None:
     problems = site.ask("doctor", {})["problems"]
     if model.is_damaged:
         require("maintenance" in str(problems), Rule.STATUS, "doctor does not report the failed migration")
+        fixes = {problem["fix"] for problem in problems if " --data" in problem["fix"]}
+        require(fixes or not model.failure.has_way_back, Rule.ADVICE, "doctor does not offer the way back")
+        for fix in fixes:
+            require(f"'{fix}'" in status["maintenance_advice"], Rule.ADVICE, f"only doctor advises '{fix}'")
     elif model.failure is None:
         critical = [problem for problem in problems if problem["severity"] == "critical"]
         require(not critical, Rule.STATUS, f"all is as it was asked for, but doctor reports {critical}")

@@ -17,6 +17,7 @@ from actors.leader.leader_actor import LeaderActor
 from actors.operator.access import FromToken, FromUser
 from actors.operator.command import Command
 from actors.replica.messages import Propose
+from actors.storage.upkeep import VolumeUpkeep
 from brain import commands
 from cli.session import ClientSession
 from fleet.images.manifest import digest_of
@@ -176,6 +177,8 @@ class Site(Yard):
         for machine in self.fleet.machines:
             machine.offset += seconds
             for mailbox in machine.host.system.mailboxes() if machine.alive else ():
+                if isinstance(mailbox.actor, VolumeUpkeep):
+                    mailbox.actor._due.clear()  # It looks for expired snapshots only every ten minutes.
                 if isinstance(mailbox.actor, LeaderActor):
                     mailbox.actor.wake()
 

@@ -1,4 +1,4 @@
-"""Random journeys pass, repeat themselves, and are shortened when they fail."""
+"""Random journeys pass, catch planted defects, repeat themselves, and are shortened when they fail."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 
 from ..seeds import few_of
 from .journey import LENGTH, replay, shorten, travel
-from .mutants import planted
+from .mutants import MUTANTS, planted
 from .rules import Rule
 from .site import Setting
 from .steps import BackUp, Deploy, Restart, Restore, RollBack
@@ -14,11 +14,25 @@ from .user import PowerCut
 from .visitors import OFFICES
 
 
-@pytest.mark.parametrize("seed", few_of(range(1, 81), 3))
+@pytest.mark.parametrize(
+    "seed", few_of(range(1, 33), 3, found=[31, *sorted(mutant.seed for mutant in MUTANTS.values())])
+)
 def test_a_random_journey_keeps_every_rule(seed):
     journey = travel(seed)
     assert journey.violation is None, shorten(journey).report(with_output=True)
     assert journey.counts["steps"] == LENGTH
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_random_journey_catches_a_planted_defect(name):
+    """The test above shows that the same journey passes without the defect."""
+    mutant = MUTANTS[name]
+    with planted(name):
+        journey = travel(mutant.seed)
+    advice = f"if the steps have changed, find another seed with 'python -m tests.sim.journeys --mutant {name}'"
+    assert journey.violation is not None, advice
+    assert journey.violation.rule is mutant.rule, journey.report()
 
 
 @pytest.mark.thorough

@@ -23,7 +23,7 @@ from .site import Setting, Site, open_site
 from .visitors import password_hash
 
 #: Virtual seconds within which a command, or the operation that it has begun, must end.
-_PATIENCE_S = 900
+_PATIENCE_S = 400
 #: Virtual seconds that a cluster gets to recover after a machine has returned.
 _RECOVERY_S = 20.0
 #: Virtual seconds between two visits in the middle of a step.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from random import Random
 from typing import Self
@@ -189,7 +190,7 @@ def _restore(user: User, words: Sequence[str], moment: Moment) -> None:
     _go_back(model, moment.release if is_as_saved else model.live.restored_to(moment.release, model.taken), outcome)
     _note_window(user, moment, must_open=True)
     if model.is_damaged and not outcome.was_struck:
-        require("half-migrated" in outcome.output, Rule.TELLING, "the backup's mark is not mentioned")
+        require(re.search("migration.*maintenance", outcome.output), Rule.TELLING, "the backup's mark is not mentioned")
     if not outcome.was_struck:
         model.undo = advised(outcome.output, DATA_ROLLBACK)
 
