@@ -231,7 +231,6 @@ class ReplicaStatus(Record, frozen=True):
     log_end: tuple[int, int] = (0, 0)  # term and index of its last entry; hosts of 0.2.0 do not report it
     is_current: bool = True  # whether it has caught up with a leader since it started
     is_indexed: bool = True  # whether its host has read the units, in the answer to ``raft.status``
-    access_ends: float | None = None  # when the caller's role expires, likewise
 
     def name_of(self, member: str) -> str:
         """A member's name, or its id if it has none."""

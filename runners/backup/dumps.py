@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from uuid import uuid4
 
@@ -30,7 +31,7 @@ class _Dump:
         driver = restic.driver(repository, base)
         # A repository that is never pruned has an index file for each snapshot, and restic first reads them all.
         arguments = ["dump", *more_connections(driver), snapshot, f"/{DUMP_FILE}"]
-        self._reading = lambda: driver.reading(arguments, traffic_check(_SILENT_S))
+        self._reading = partial(driver.reading, arguments)
         self._call: Call | None = None  # it begins with the first request, which has time for that
         self._timer = self._close_later()
 
@@ -44,7 +45,7 @@ class _Dump:
         self._timer.cancel()
         self._timer = self._close_later()
         try:
-            self._call = self._call or self._cleanup.enter_context(self._reading())
+            self._call = self._call or self._cleanup.enter_context(self._reading(traffic_check(_SILENT_S)))
             piece = self._call.read(PIECE_BYTES)
         except (VolumeError, ValueError) as error:  # the second: it was closed
             raise VolumeError(f"the dump is incomplete: {error}") from None

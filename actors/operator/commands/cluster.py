@@ -81,11 +81,17 @@ async def show_status(call: Call, _: Arguments) -> ClusterStatus:
     return _status(call, status, await conditions(call, ailing, answering))
 
 
-async def show_raft(call: Call, _: Arguments) -> ReplicaStatus:
+class CallerStatus(ReplicaStatus, frozen=True):
+    """A peer's status for one caller.  The command line asks for it after each command."""
+
+    access_ends: float | None = None  # when the caller's role expires
+
+
+async def show_raft(call: Call, _: Arguments) -> CallerStatus:
     """The cluster as this host's Raft peer sees it, and the problems of this machine."""
     status, problems = await call.status(), call.actor.system.problems
     return replace(
-        status,
+        CallerStatus(**{name: getattr(status, name) for name in ReplicaStatus.__struct_fields__}),
         problems=list(problems.texts),
         cannot_write=problems.cannot_write,
         is_indexed=call.fleet.is_indexed,
