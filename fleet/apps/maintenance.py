@@ -118,9 +118,17 @@ def before_data_rollback(record: AppRecord, now: float) -> AppRecord:
     return replace(record, window=with_data(record.window, saved))
 
 
+def leaves_damage(record: AppRecord, left: Collection[str]) -> bool:
+    """Return whether one of the volumes that a rollback skips has a copy from before a failed migration."""
+    first = record.first_attempt
+    return first is not None and any(first.backed_up or volume in record.held_snapshots for volume in left)
+
+
 def after_data_rollback(record: AppRecord) -> AppRecord:
     """Note that the newest release has replaced what a failed migration has left."""
-    return record if _migration_in_returning_data(record) else replace(record, window=with_data(record.window, None))
+    if _migration_in_returning_data(record) or (record.deployment is not None and record.deployment.leaves_damage):
+        return record
+    return replace(record, window=with_data(record.window, None))
 
 
 def _migration_in_returning_data(record: AppRecord) -> int:

@@ -246,6 +246,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     ends_remembering: bool = False
     #: The units that a person has stopped, and that get their new files without being started.
     stopped: tuple[str, ...] = ()
+    #: Its restores skip a volume that has a copy from before a failed migration, so they are no repair.
+    leaves_damage: bool = False
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):

@@ -79,6 +79,8 @@ class DataRestores:
     transaction: Transaction
     #: This is set if the operation copies a host path into a volume instead of restoring earlier data.
     conversion: PathConversion | None = None
+    #: Whether the user has left out a volume that a failed migration may have changed.
+    leaves_damage: bool = False
 
 
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
@@ -312,7 +314,8 @@ async def _begin(
         if rehearsed is not None:
             guards += [unchanged(call.fleet, REHEARSALS, name)]
         if data is not None:
-            deployment = replace(deployment, restores=tuple(operation.id for operation in data.operations))
+            operations = tuple(operation.id for operation in data.operations)
+            deployment = replace(deployment, restores=operations, leaves_damage=data.leaves_damage)
             data_guards, data_steps = data.transaction
             guards = guards + data_guards
             steps = steps + data_steps

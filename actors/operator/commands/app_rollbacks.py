@@ -109,7 +109,9 @@ async def begin(call: Call, args: DataRollbackArguments) -> AppPlan:
     steps.append(commands.put(LAST_VOLUME_OPERATION, operations[-1].id.encode()))
     if not find_app(fleet, name).releases[-1].failure:
         await app_releases.cancel(call, name)
-    restores = DataRestores(found.undoes, operations, ([commands.modified_at(LAST_VOLUME_OPERATION, revision)], steps))
+    guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision)]
+    leaves_damage = maintenance.leaves_damage(find_app(fleet, name), args.leave)
+    restores = DataRestores(found.undoes, operations, (guards, steps), leaves_damage=leaves_damage)
     return await app_releases.begin_with_data(call, name, found.release, restores, args.old_routes)
 
 

@@ -184,3 +184,10 @@ def test_the_backup_of_a_single_volume_learns_of_the_failed_migration(torn):
     assert marks() == [2]
     torn.run("app maintenance off shop")
     assert marks() == [0]
+
+
+@thorough
+def test_a_rollback_that_leaves_the_damaged_volume_is_no_repair(torn):
+    torn.run("app rollback shop --data --leave shop.rows")
+    torn.follow(torn.deploy("--maintenance", flaw=TEARS), "app rollback")
+    assert torn.rows() == "whole"
