@@ -18,7 +18,8 @@ def test_every_metric_is_measured_and_nothing_else() -> None:
         for package in PACKAGES
         for _, tree in modules(package)
         for node in ast.walk(tree)
-        if isinstance(node, ast.Call) and ast.unparse(node.func) == "Sample" and isinstance(node.args[0], ast.Constant)
+        if isinstance(node, ast.Call) and ast.unparse(node.func) in ("Sample", "Gauge")
+        if isinstance(node.args[0], ast.Constant)
     }
     assert measured == set(CATALOGUE)
 

@@ -84,7 +84,7 @@ RECORDS = {
     AppRecord: (
         model.AppSettings,
         "keep",
-        "releases current deployment checkout half_restored failed_images platforms window",
+        "releases current deployment checkout half_restored failed_images platforms window retired",
     ),
 }
 #: The same for the options of commands.
@@ -123,7 +123,7 @@ OPTIONS = {
         "name removed_routes omitted included healed unhealed adopt_path",
         """
         path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
-        maintenance tests allow_incompatible_data verbose
+        maintenance tests allow_incompatible_data adopt_again verbose
         """,
     ),
 }

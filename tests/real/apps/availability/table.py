@@ -29,7 +29,7 @@ _database_crash = partial(events.crash, service="db")
 #: The rows of the merge check.  Those without a quorum come last, because they add a second machine for good.
 QUICK = {
     "crash": Row([events.crash], RECOVERS),
-    "slow recovery": Row([partial(events.slow_recovery, seconds=10)], RECOVERS),
+    "slow recovery": Row([partial(events.slow_recovery, seconds=95)], RECOVERS),  # the health check allows 90 s
     "slow stop": Row([partial(events.slow_stop, seconds=12)], RECOVERS),
     "out of memory": Row([events.memory_leak], RECOVERS),
     "failing check": Row([events.failing_check], UNINTERRUPTED, exception="A routed service fails its health check"),
@@ -47,7 +47,6 @@ QUICK = {
 }
 #: More combinations, and faults that outlast Argosy's time limits.
 THOROUGH = {
-    "long recovery": Row([partial(events.slow_recovery, seconds=110)], RECOVERS),
     "long stop": Row([partial(events.slow_stop, seconds=320)], RECOVERS),
     "dependency is down": Row([events.stopped_database], UNINTERRUPTED, ABOUT),
     "long full disk": Row([partial(events.full_disk, seconds=45)], UNINTERRUPTED, ABOUT),
