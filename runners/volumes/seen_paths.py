@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from fleet.volumes.usage import contains
 from kernel.atomic_file import write_atomically
 
 from ..machine.threads import call_in_thread
@@ -23,6 +24,7 @@ FILE = "paths.seen"
 PATHS_MAX = 10_000
 #: File systems that are empty after every boot.
 _IN_MEMORY = ("tmpfs", "ramfs")
+_FSTAB = Path("/etc/fstab")
 
 _Done = Callable[[bool | None, BaseException | None], None]
 
@@ -33,9 +35,12 @@ class _Sight(NamedTuple):
     mount_point: str  # empty if the path does not exist
     has_data: bool = False
     is_lasting: bool = False
+    unmounted: tuple[str, ...] = ()  # the mount points of configured disks that would cover it
 
     def lacks(self, former_mount_point: str | None) -> bool:
         """Return whether the data is missing.  A directory that was emptied on its own disk is meant to be so."""
+        if former_mount_point in self.unmounted:  # Any files here are leftovers, which that disk normally hides.
+            return True
         return former_mount_point is not None and not self.has_data and self.mount_point != former_mount_point
 
 
@@ -75,7 +80,9 @@ class SeenPaths:
             return False
         with self._lock:
             is_missing = sight.lacks(self._seen.get(path))
-            if sight.has_data or (is_missing and forgets):
+            if is_missing and not forgets:
+                return True
+            if sight.has_data or is_missing:
                 self._seen.pop(path, None)
             if sight.has_data and sight.is_lasting:
                 self._seen[path] = sight.mount_point
@@ -106,8 +113,19 @@ def _sight_of(path: str) -> _Sight | None:
         return _Sight("")
     except OSError:
         return None
-    point, kind = mount_of(os.path.realpath(path), Path("/proc/self/mounts").read_text(errors="replace"))
-    return _Sight(point or "/", has_data, kind not in _IN_MEMORY)
+    resolved = os.path.realpath(path)
+    point, kind = mount_of(resolved, Path("/proc/self/mounts").read_text(errors="replace"))
+    point = point or "/"
+    unmounted = tuple(disk for disk in _configured_mounts() if len(disk) > len(point) and contains(disk, resolved))
+    return _Sight(point, has_data, kind not in _IN_MEMORY, unmounted)
+
+
+def _configured_mounts() -> list[str]:
+    try:
+        rows = [line.split() for line in _FSTAB.read_text(errors="replace").splitlines()]
+    except OSError:
+        return []
+    return [row[1].replace("\\040", " ").rstrip("/") for row in rows if row[1:] and not row[0].startswith("#")]
 
 
 def _read(file: Path) -> dict[str, str]:

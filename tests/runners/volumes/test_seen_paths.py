@@ -74,3 +74,14 @@ def test_temporary_and_managed_directories_are_exempt():
 def test_a_machine_can_report_any_path():
     paths = ["/mnt/a,  b: c", "/mnt/größe%20"]
     assert missing_paths.named_in(["other: /x", missing_paths.problem(paths)]) == paths
+
+
+def test_the_files_under_the_mount_point_of_a_late_disk_are_not_its_data(machine, monkeypatch):
+    fstab = machine.base / "fstab"
+    fstab.write_text(f"# disks\n\nLABEL=data\t{machine.base}/  ext4 nofail\n")
+    monkeypatch.setattr(seen_paths, "_FSTAB", fstab)
+    machine.mount = str(machine.base), "ext4"
+    assert not machine.misses()
+    machine.mount = "/", "ext4"
+    assert machine.misses() and machine.misses(forgets=True)
+    assert not machine.misses()
