@@ -8,6 +8,8 @@ from msgspec import Struct
 UNKNOWN_INSTANT = "an earlier version of Argosy made or listed it"
 #: Why a backup counts as unsafe if a check of the repository has found that some of its data is lost.
 DAMAGED = "its data is damaged in the repository"
+#: Why a backup counts as unsafe if its place among the others is unknown.
+AHEAD = "it is dated in the future, so a clock is or was wrong"
 
 
 class Repository(Struct, frozen=True):

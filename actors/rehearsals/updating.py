@@ -302,7 +302,8 @@ async def _newest_backup(work: RunWork) -> AppBackup | None:
 
 def newest(backups: list[AppBackup]) -> AppBackup | None:
     """Return the last of the backups that was not made by another cluster, or None if there is none."""
-    return next((backup for backup in reversed(backups) if backup.is_from_here or not backup.cluster), None)
+    dated = (backup for backup in reversed(backups) if not backup.is_ahead)
+    return next((backup for backup in dated if backup.is_from_here or not backup.cluster), None)
 
 
 def news_of(name: str, run: Run, every: str = "") -> Group:

@@ -238,7 +238,7 @@ def back_up_now(session: ClientSession, name: str, release: int = 0) -> str:
 
     def newest() -> list[AppBackup]:
         backups = session.fetch(verbs.BACKUPS.query(name, ""), REPOSITORY_S)
-        return [one for one in backups if one.is_own][-1:]
+        return [one for one in backups if one.is_own and not one.is_ahead][-1:]
 
     try:
         before = [one.id for one in newest()]

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from kernel.backups import Snapshot
+from kernel.backups import AHEAD, Snapshot
 
 from ..apps.backups import catalog as app_catalog
 from ..apps.backups.catalog import AppBackup
@@ -58,6 +58,12 @@ def choose(snapshots: Sequence[Snapshot], keys: Collection[str], wanted: str) ->
         raise ValueError(
             f"the latest backup needs the key {key_of_backup(latest)[:16]}, so this recovery key was saved before "
             f"'argosy secret rotate'; give a newer one, or accept an older backup with --snapshot {readable[-1].id[:8]}"
+        )
+    dated = [backup for backup in readable if backup.unsafe != AHEAD]
+    if latest.unsafe == AHEAD and dated:
+        raise ValueError(
+            f"the latest backup may be an old one ({AHEAD}): --snapshot {dated[-1].id[:8]} takes the last one with a "
+            f"plausible date, and --snapshot {latest.id[:8]} the latest"
         )
     return latest
 

@@ -35,6 +35,8 @@ IGNORED = {
 ACCURACY_S, ACCURACY_S_MIN = 60.0, 1.0
 #: Elapses of one calendar that are tried within its random delay before the rest is skipped.
 DELAYED_MAX = 1000
+#: Seconds by which a recorded time may be in the future.  Beyond that, the clock is or was wrong.
+AHEAD_S_MAX = 86400.0
 
 
 @dataclass(slots=True)
@@ -67,11 +69,16 @@ def next_elapse(spec: TimerSpec, record: TimerRecord, target: Target, now: float
     """When to start the unit, perhaps in the past; None while there is no such moment.
 
     An elapse of a calendar that nobody acted on within the timer's accuracy is skipped, unless
-    Persistent= asks for one start in its place.
+    Persistent= asks for one start in its place.  A time that was recorded while the clock was far ahead delays nothing.
     """
+    horizon = now + AHEAD_S_MAX
+    if record.fired > horizon and (spec.on_unit_active or spec.on_unit_inactive):
+        return now
+    recently = now - spec.accuracy - spec.randomized_delay
+    base = max(recently if recorded > horizon else recorded for recorded in (record.last, record.since))
     found: list[float] = []
     for calendar in spec.calendars:
-        moment = _calendar_elapse(spec, calendar, max(record.last, record.since), now)
+        moment = _calendar_elapse(spec, calendar, base, now)
         if moment is not None:
             found.append(moment)
     started = [record.since + seconds for seconds in spec.on_active]

@@ -10,7 +10,9 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from kernel.backups import Repository, Snapshot
+from msgspec.structs import replace
+
+from kernel.backups import AHEAD, Repository, Snapshot
 
 from ..unitfile.dialect import Dialect, dialect_of, marked
 from . import backup_policy, backup_timers, repository_addresses
@@ -35,6 +37,8 @@ INCOMPLETE_TAG = "argosy-incomplete"
 PAUSES_OFF = "pauses are turned off"
 #: The prefix of the name of a staging directory.
 STAGING_PREFIX = ".argosy-staging-"
+#: Seconds by which a backup may be dated ahead.  A wrong time zone accounts for less.
+_AHEAD_S_MAX = 86400.0
 #: The directory that receives a restored volume until it is complete.
 _PART = ".argosy-restore"
 #: Strings that need no escaping in a unit file, or between double quotes in a shell.
@@ -117,6 +121,14 @@ def read_only(repository: Repository) -> Repository:
 def without_password(text: str) -> str:
     """Remove the credentials from the URLs in a string."""
     return repository_addresses.scrubbed(text, text)
+
+
+def with_dates_checked(snapshots: Sequence[Snapshot], now: float) -> list[Snapshot]:
+    """Mark the backups that are dated in the future, which would otherwise pass for the latest until then."""
+    return [
+        replace(snapshot, unsafe=AHEAD) if snapshot.time > now + _AHEAD_S_MAX and not snapshot.is_damaged else snapshot
+        for snapshot in snapshots
+    ]
 
 
 def preferred(snapshots: Sequence[Snapshot]) -> list[Snapshot]:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import threading
+import time
 from pathlib import Path
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from fleet.volumes.backups import with_dates_checked
 from kernel.backups import ListingProgress, Repository, Snapshot
 from kernel.ports import VolumeError
 
@@ -60,7 +62,7 @@ class Repositories:
                 snapshots = restic.read_snapshots(repository, ids, self._cluster, self._base, report)
                 listing = _Listing(frozenset(snapshot.id for snapshot in snapshots), snapshots)
                 self._keep(listing)
-        return restic.without_notes(listing.snapshots)
+        return with_dates_checked(restic.without_notes(listing.snapshots), time.time())
 
     def progress(self, repository: Repository) -> ListingProgress:
         """Return how far :meth:`snapshots` has come.  This does not block."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from kernel.backups import DAMAGED, Snapshot
+from kernel.backups import AHEAD, DAMAGED, Snapshot
 
 from ...volumes import backup_policy
 from ...volumes.backup_policy import Candidate, Policy
@@ -40,6 +40,7 @@ class AppBackup(Struct, frozen=True):
     is_apart: bool = False  # its replicated volumes are known not to be of one moment
     failed_migration: int = 0  # it is *marked*: it was made in the window that this release had left open
     is_inherited: bool = False  # this cluster made it before a recovery
+    is_ahead: bool = False  # it is dated in the future
 
     @property
     def is_from_here(self) -> bool:
@@ -58,6 +59,8 @@ class AppBackup(Struct, frozen=True):
             return "parts of it were deleted from the repository"
         if self.is_damaged:
             return DAMAGED
+        if self.is_ahead:
+            return AHEAD
         return next((f"{volume}: {one.unsafe}" for volume, one in self.volumes.items() if one.unsafe), "")
 
 
@@ -113,6 +116,7 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
         cluster=manifest.cluster,
         is_own=manifest.is_own,
         is_inherited=manifest.is_inherited,
+        is_ahead=manifest.unsafe == AHEAD,
         is_damaged=any(one.is_damaged for one in (manifest, *found) if not one.dump),  # a restore does not read dumps
         missing=tuple(key.partition("/")[2].rstrip("/") for key in keys if key not in parts),
         is_apart=_APART_TAG in manifest.tags,
@@ -156,18 +160,18 @@ def choose(snapshots: Sequence[Snapshot], application: str, wanted: str) -> AppB
 
 def last_unmarked(backups: Sequence[AppBackup], marked: AppBackup) -> AppBackup | None:
     """The last usable backup that the cluster of a marked one has made before the failed migration."""
-    earlier = (one for one in reversed(backups) if one.time <= marked.time and one.cluster == marked.cluster)
+    earlier = (one for one in reversed(backups) if one.time <= marked.time and _have_one_origin(one, marked))
     return next((one for one in earlier if not one.failed_migration and _candidate(one).is_usable), None)
+
+
+def _have_one_origin(first: AppBackup, second: AppBackup) -> bool:
+    return first.cluster == second.cluster or (first.is_from_here and second.is_from_here)
 
 
 def about_origin(snapshots: Sequence[Snapshot], application: str, chosen: AppBackup) -> list[str]:
     """For whoever restores a backup: which cluster made it, and which others have backups of the application."""
     newest = {one.cluster: one for one in backups_of(snapshots, application) if one.cluster}
-    others = [
-        one
-        for cluster, one in newest.items()
-        if cluster != chosen.cluster and not (one.is_from_here and chosen.is_from_here)
-    ]
+    others = [one for one in newest.values() if not _have_one_origin(one, chosen)]
     return [
         f"backup {chosen.id[:8]} was made by {origin(chosen.cluster, chosen.is_from_here)}",
         *(

@@ -91,3 +91,19 @@ def test_a_timer_that_was_stopped_starts_nothing() -> None:
         before = [one.last_index for one in log]
         world.run(60)
         assert [one.last_index for one in log] == before
+
+
+@pytest.mark.parametrize("schedule", ["OnCalendar=minutely\nPersistent=yes", "OnActiveSec=1\nOnUnitActiveSec=60"])
+def test_a_timer_goes_on_after_the_clock_was_far_ahead(schedule: str) -> None:
+    with World(1, Faults()) as world:
+        fleet = Fleet(1, 1, world)
+        (machine,) = fleet.machines
+        machine.start()
+        fleet.do("unit.submit", files=files(job_timer=f"[Timer]\n{schedule}\n", job_service=JOB))
+        fleet.do("unit.start", units=["job.timer"])
+        runs = []
+        for days in (0, 300, -300):
+            machine.offset += days * 86400
+            world.run(180)
+            runs.append(UnitRecord.load(store_of(fleet).live[UNITS + b"job.service"].value).run)
+        assert all(2 <= after - before <= 4 for before, after in pairwise(runs)), runs
