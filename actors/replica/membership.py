@@ -31,7 +31,7 @@ class RemovedError(Exception):
         where = f" (entry {index} of the log)" if index else ""
         super().__init__(
             f"this machine ({machine}) was removed from the cluster{where}; "
-            "to use it again, empty its data directory and join it with a token"
+            "to use it again, move its data directory aside, and join it with a token"
         )
         self.index = index
 

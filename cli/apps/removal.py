@@ -73,7 +73,7 @@ def _last_backups(session: ClientSession, name: str, volumes: list[str]) -> dict
             return dict.fromkeys(volumes, f"no backups of {name} are set up")
         return dict.fromkeys(volumes, f"its last backup is unknown ({error})")
     found = dict.fromkeys(volumes, f"no backup of {name} has it")
-    for backup in (backup for backup in backups if backup.is_own or not backup.cluster):
+    for backup in (backup for backup in backups if backup.is_from_here or not backup.cluster):
         flaw = backup.unsafe or ("made after a failed migration" if backup.failed_migration else "")
         for volume in backup.volumes.keys() & found.keys():
             text = f"last backup {backup.id[:8]}, of {show.stamp(backup.volumes[volume].time)}"

@@ -28,8 +28,8 @@ _STAY_OFF = (
 
 def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool) -> Answer:
     """Make all checks, and only then recover the store and the storage."""
-    survivor.require_loss(may_continue=uses_last_copy or is_confirmed)
     copy = survivor.last_copy() if uses_last_copy else None
+    survivor.require_loss(may_continue=uses_last_copy or is_confirmed)
     if copy is not None or is_confirmed:
         for machine in survivor.require_silence():
             warn(show.cell(f"a machine is on at {machine.address}; make sure that it is not the old {machine.name}"))
@@ -93,6 +93,7 @@ def _examine(survivor: Survivor, copy: LastCopy) -> None:
 
 
 def _show_backups(survivor: Survivor) -> None:
+    warn("looking for backups")
     backups = survivor.backups()
     for backup in backups.latest:
         line = (

@@ -84,7 +84,7 @@ def _inherited(snapshot: Snapshot, recovery: Recovery | None) -> Snapshot:
     if recovery is None or snapshot.time > recovery.time:  # Later ones come from lost machines that have returned.
         return snapshot
     # A backup from after the last contact may have the only copy of some writes, so retention must not delete it.
-    may_expire = recovery.is_confirmed and snapshot.time <= (recovery.last_contact or recovery.time)
+    may_expire = recovery.is_confirmed and snapshot.time <= recovery.last_contact
     return replace(snapshot, is_inherited=True, is_own=may_expire)
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -10,7 +11,9 @@ from brain.store import Store, prefix_end
 from fleet.apps.backups.catalog import MANIFEST, application_of
 from fleet.cluster.keyring import Keyring, SecretError
 from fleet.rebuild.catalog import CLUSTER_STATE
-from fleet.records import SECRETS, UNITS, UnitRecord, key_of
+from fleet.records import SECRETS, UNITS, UnitRecord, key_of, name_in
+from fleet.troubles.overdue_backups import is_backup
+from fleet.unitfile import parser
 from fleet.volumes import backups
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
@@ -41,9 +44,8 @@ class Backups:
 
 def find_backups(folder: Path, store: Store, clusters: Collection[str]) -> Backups:
     """Return the backups that were made under these ids.  A repository that fails must not prevent a recovery."""
-    units = (UnitRecord.load(item.value) for _, item in store.range(UNITS, prefix_end(UNITS)))
     found = Backups()
-    for address in sorted({backups.repository_in(unit.content) for unit in units} - {""}):
+    for address in sorted(set(_repositories(store))):
         shown = backups.without_password(address)
         try:
             snapshots = _list(folder, store, address)
@@ -55,6 +57,18 @@ def find_backups(folder: Path, store: Store, clusters: Collection[str]) -> Backu
     return found
 
 
+def _repositories(store: Store) -> Iterator[str]:
+    """Yield the addresses that administrators have chosen.  restic runs as root, and gets the cluster's credentials."""
+    for key, item in store.range(UNITS, prefix_end(UNITS)):
+        unit = name_in(UNITS, key)
+        content = UnitRecord.load(item.value).content
+        if is_backup(unit, content):
+            with suppress(ValueError):
+                spec = parser.load_shared(unit, content)
+                if spec.container is None and not spec.user:
+                    yield backups.repository_in(content)
+
+
 def _list(folder: Path, store: Store, address: str) -> list[Snapshot]:
     keyring = Keyring(SealedFile.peek(PrivateFile(keyring_path(folder))).decode())
     secrets = {}
@@ -62,7 +76,8 @@ def _list(folder: Path, store: Store, address: str) -> list[Snapshot]:
         if (item := store.live.get(key_of(SECRETS, name))) is None:
             raise ValueError(f"the secret {name} is not set")
         secrets[name] = keyring.decrypt(name, item.value)
-    return restic.snapshots(backups.read_only(backups.opened(address, secrets)), False)
+    repository = backups.read_only(backups.opened(address, secrets))
+    return restic.without_notes(restic.read_snapshots(repository, restic.snapshot_ids(repository), base=folder))
 
 
 def _subject(snapshot: Snapshot) -> str:

@@ -22,7 +22,7 @@ from ..addresses import RETRY_S, ask
 
 logger = logging.getLogger("argosy.host")
 
-#: Seconds between two reads of the lineage in a recovered cluster.  It is also the longest pause after a failed read.
+#: Seconds between two reads of the lineage until it is confirmed.  It is also the longest pause after a failed read.
 SYNC_S = 20.0
 #: Seconds for which a lost machine is reported after its last attempt to connect.
 REPORT_S = 120.0
@@ -49,9 +49,10 @@ class LineageKeeper:
     async def run(self) -> None:
         """Synchronize the file and the store until the task is cancelled."""
         pause = RETRY_S
+        is_final = False
         while True:
             try:
-                await self._synchronize()
+                is_final = is_final or await self._synchronize()
             except Exception as error:  # There is no quorum yet, or the disk is full.
                 logger.debug("the cluster's lineage was not synchronized: %s", error)
                 pause = min(2 * pause, SYNC_S)
@@ -62,8 +63,11 @@ class LineageKeeper:
             self._report()
             await asyncio.sleep(pause)
 
-    async def _synchronize(self) -> None:
-        """The file is ahead of the store only on the machine where an administrator has just confirmed the recovery."""
+    async def _synchronize(self) -> bool:
+        """Return whether the stored lineage is confirmed, after which it does not change.
+
+        The file is ahead of the store only on the machine where an administrator has just confirmed the recovery.
+        """
         _, items = await ask(self._raft, Range(LINEAGE, linearizable=True))
         stored = Lineage.load(items[0][1].value).of(self._cluster) if items else Lineage()
         if len(self._lineage.replaced) > len(stored.replaced):
@@ -72,6 +76,7 @@ class LineageKeeper:
             await asyncio.to_thread(write_lineage, self._folder, stored)
             self._lineage = stored
             self._lost = stored.lost
+        return stored == self._lineage.confirmed()
 
     async def _publish_confirmation(self) -> None:
         lineage = self._lineage

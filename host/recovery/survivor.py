@@ -75,13 +75,15 @@ class Survivor:
         lineage = read_lineage(self._folder, self._membership.cluster)
         if self._refusal:
             return lineage
-        lease = self._folder / "lease"  # It is written whenever a majority renews the machine's lease.
+        # This file is written whenever a majority renews the machine's lease.  The log's time would not do: it never
+        # goes back, so it stays ahead for good once a leader's clock has been.
+        lease = self._folder / "lease"
         recovery = Recovery(
             old_cluster=self._membership.cluster,
             new_cluster=secrets.token_hex(16),
             survivor=self._membership.machine,
             time=time.time(),
-            last_contact=max(lease.stat().st_mtime if lease.exists() else 0.0, self._store.log_time_ms / 1000),
+            last_contact=lease.stat().st_mtime if lease.exists() else 0.0,
             lost=tuple(self._others.values())[:MACHINES_MAX],
             was_left_behind=status_of(self._store.live.get(STATUS)).writes_without(self._membership.machine),
         )
@@ -151,7 +153,10 @@ class Survivor:
             return None
         if not self.is_storage_stranded:
             names = ", ".join(member.name for member in self.other_members if member.machine in self._others)
-            raise HostError(f"--last-copy: the cluster has a quorum, and further copies on {names}; start the host")
+            raise HostError(
+                f"--last-copy: the cluster has a quorum, and further copies on {names}; start the host. If those "
+                "machines are lost for good, remove each with 'argosy machine remove --force', and repeat these steps"
+            )
         machine = self._membership.machine
         clients = (client for _, value in self._scan(CLIENTS) for client in Clients.load(value).entries)
         return LastCopy(

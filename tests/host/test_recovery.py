@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import Mock
@@ -44,7 +45,7 @@ def folder(tmp_path: Path, other: socket.socket, monkeypatch: pytest.MonkeyPatch
     members = tuple(Member(name, name, "", number, 1) for number, name in enumerate(names))
     store = Store()
     store.apply(0, commands.put(CLUSTER, StorageCluster("0" * 32, Phase.READY, members=members).dump()))
-    backup = new_record("[Service]\nEnvironment=RESTIC_REPOSITORY=/backups\n")
+    backup = new_record("[Service]\nEnvironment=RESTIC_REPOSITORY=/backups\nExecStart=/bin/true\n")
     store.apply(0, commands.put(key_of(UNITS, "backup.service"), backup.dump()))
     info = tuple((name, (name, f"127.0.0.1:{other.getsockname()[1]}", "")) for name in names)
     meta = founding_meta(Config(frozenset(names), info=info))
@@ -71,6 +72,13 @@ def refused(folder: Path, *options: str, status: int = 1) -> str:
     return output
 
 
+def write(folder: Path, key: bytes, value: bytes, moment: float = 0.0) -> None:
+    (file,) = (folder / "raft").iterdir()
+    meta, store = snapshot.load(str(file), file.read_bytes())
+    store.apply(int(moment * 1000), commands.put(key, value))
+    file.write_bytes(snapshot.dump(meta, store))
+
+
 def test_nothing_changes_while_a_lost_machine_answers(folder: Path, other: socket.socket) -> None:
     probes.serving_members.return_value = {"m3"}
     assert "still answer: m3." in refused(folder, "--last-copy", CONFIRMATION)
@@ -85,16 +93,10 @@ def test_an_unusable_copy_changes_nothing_and_the_backups_are_named(folder: Path
 
 
 def test_a_copy_whose_ceph_alone_was_cut_off_is_refused_also_after_the_quorum_is_recovered(folder: Path) -> None:
-    def store_status(status: StorageStatus) -> None:
-        (file,) = (folder / "raft").iterdir()
-        meta, store = snapshot.load(str(file), file.read_bytes())
-        store.apply(0, commands.put(STATUS, status.dump()))
-        file.write_bytes(snapshot.dump(meta, store))
-
-    store_status(StorageStatus(Health.DEGRADED, members=(MemberStatus("m1", "m1", is_up=False),)))
+    write(folder, STATUS, StorageStatus(Health.DEGRADED, members=(MemberStatus("m1", "m1", is_up=False),)).dump())
     assert LEFT_BEHIND in refused(folder, "--last-copy", CONFIRMATION)
     recover(folder)
-    store_status(StorageStatus())
+    write(folder, STATUS, StorageStatus().dump())
     assert LEFT_BEHIND in recover(folder, "--last-copy", CONFIRMATION, status=1)
 
 
@@ -134,3 +136,24 @@ def test_a_crash_at_any_rename_is_repaired_by_a_second_run(folder: Path, renames
     lineage = read_lineage(folder, membership.cluster)
     assert lineage.first_cluster("m1", membership.cluster) == "old" != membership.cluster
     assert "old" in lineage.replaced
+
+
+@pytest.mark.parametrize("start", ["[Container]\nImage=restic", "[Service]\nUser=nobody\nExecStart=/bin/true"])
+def test_a_repository_that_an_operator_can_name_is_not_opened(folder: Path, start: str) -> None:
+    unit = new_record(f"{start}\nEnvironment=RESTIC_REPOSITORY=/of-an-operator\n")
+    write(folder, key_of(UNITS, "backup-sidecar.service"), unit.dump())
+    assert "/of-an-operator" not in refused(folder, "--last-copy", CONFIRMATION)
+
+
+def test_a_clock_that_was_once_ahead_does_not_postpone_the_last_contact(folder: Path) -> None:
+    write(folder, b"/key", b"", time.time() + 300 * 86400)
+    (folder / "lease").touch()
+    os.utime(folder / "lease", (1000, 1000))
+    recover(folder)
+    assert read_lineage(folder, Membership.load(folder).cluster).recoveries[0].last_contact == 1000
+
+
+def test_a_cluster_with_a_quorum_is_told_how_to_give_up_the_other_copies(folder: Path, monkeypatch) -> None:
+    monkeypatch.setattr("host.recovery.store._is_reachable", Mock(return_value=True))
+    output = refused(folder, "--last-copy", CONFIRMATION)
+    assert "machine remove --force" in output and "nothing is lost" not in output

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from fleet.apps.backups import catalog, expiry
 from fleet.cluster.lineage import REPLACES_TAG, Lineage, Recovery
@@ -51,3 +52,16 @@ def test_each_machine_keeps_the_label_with_which_it_joined() -> None:
     assert [lineage.first_cluster(machine, "newest") for machine in ("m4", "m7")] == ["new", "newest"]
     assert lineage.of("new") == LINEAGE
     assert lineage.of("restored") == Lineage()
+
+
+def test_no_backup_expires_if_the_last_contact_is_unknown() -> None:
+    lineage = Lineage((Recovery("old", "new", "m1", time=100, last_contact=0, is_confirmed=True),))
+    assert expiry.expired(lineage.applied([backup("old", 60), backup("new", 120)]), 130) == []
+
+
+def test_the_backup_from_before_a_failed_migration_is_found_across_a_recovery() -> None:
+    good, foreign, later = catalog.backups_of(
+        LINEAGE.applied([backup("old", 10), backup("staging", 20), backup("new", 120)]), "shop"
+    )
+    marked = replace(later, failed_migration=2)
+    assert catalog.last_unmarked([good, foreign, marked], marked) == good
