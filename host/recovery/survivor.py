@@ -65,6 +65,8 @@ class Survivor:
             record = MachineRecord.load(value)
             self._others.setdefault(machine, LostMachine(machine, record.name, record.address))
         del self._others[membership.machine]
+        #: The machines that stay in the cluster.  The log also names members that were removed.
+        self._staying = {*config.everyone, *dict(self._scan(MACHINES))} if self._refusal else set()
         self._lineage = self._next_lineage()
         self._storage = cluster_of(self._store.live.get(CLUSTER)) or StorageCluster("")
 
@@ -97,8 +99,7 @@ class Survivor:
     @property
     def is_storage_stranded(self) -> bool:
         """Whether the storage has other members, of which none is in the recovered cluster."""
-        staying = self._others if self._refusal else {}
-        return bool(self.other_members) and not any(member.machine in staying for member in self.other_members)
+        return bool(self.other_members) and not any(member.machine in self._staying for member in self.other_members)
 
     @property
     def volumes(self) -> list[str]:
@@ -152,7 +153,7 @@ class Survivor:
         if not self.other_members:
             return None
         if not self.is_storage_stranded:
-            names = ", ".join(member.name for member in self.other_members if member.machine in self._others)
+            names = ", ".join(member.name for member in self.other_members if member.machine in self._staying)
             raise HostError(
                 f"--last-copy: the cluster has a quorum, and further copies on {names}; start the host. If those "
                 "machines are lost for good, remove each with 'argosy machine remove --force', and repeat these steps"

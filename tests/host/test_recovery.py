@@ -157,3 +157,11 @@ def test_a_cluster_with_a_quorum_is_told_how_to_give_up_the_other_copies(folder:
     monkeypatch.setattr("host.recovery.store._is_reachable", Mock(return_value=True))
     output = refused(folder, "--last-copy", CONFIRMATION)
     assert "machine remove --force" in output and "nothing is lost" not in output
+
+    (file,) = (folder / "raft").iterdir()
+    store, config = read_state(folder, Membership.load(folder))
+    file.write_bytes(snapshot.dump(founding_meta(Config(frozenset({"m1"}), info=config.info)), store))
+    monkeypatch.setattr(LastCopy, "examine", Mock(return_value=""))
+    monkeypatch.setattr(LastCopy, "recover", Mock(return_value=folder))
+    assert "only one copy" in recover(folder, "--last-copy", CONFIRMATION)
+    assert Membership.load(folder).cluster == "old"
