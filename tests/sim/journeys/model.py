@@ -47,6 +47,7 @@ class Release:
     web: str = WEB_NAMES[0]
     routes: dict[str, Route] = field(default_factory=dict)
     omits_extra: bool = False
+    heals: bool = False
     publishes: bool = False  # the web server's port is certain to be open
 
     @property
@@ -101,7 +102,7 @@ class Release:
         }
         restored = self.rolled_back_to(replace(saved, routes=from_file, omits_extra=self.omits_extra), taken)
         routes = restored.routes | self.stored_routes
-        return replace(restored, routes=routes, publishes=restored.publishes and not routes)
+        return replace(restored, routes=routes, heals=self.heals, publishes=restored.publishes and not routes)
 
     def fitted(self, taken: Collection[str]) -> Release:
         """Mark the routes whose service it lacks, or whose host name another application has."""
@@ -121,6 +122,8 @@ class FailedMigration:
     has_way_back: bool = False
     #: The data has been replaced since, so that only the window is left.
     is_repaired: bool = False
+    #: What the volumes had before the first attempt.
+    intact: Data = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -142,7 +145,7 @@ class Model:
 
     has_storage: bool
     exists: bool = False
-    #: the live release; after a removal, the choices that are remembered
+    #: the live release; after a removal, the last one if anything of it is remembered
     live: Release = field(default_factory=Release)
     #: what was last acknowledged
     data: Data = field(default_factory=lambda: {ROWS: b"", FILES: ORIGINAL})
@@ -217,7 +220,7 @@ class Model:
         """Note a restore, or a rollback with data."""
         self.data |= data
         if self.failure is not None and ROWS in data:
-            self.failure = FailedMigration(self.failure.damage, is_repaired=True)
+            self.failure = replace(self.failure, has_way_back=False, is_repaired=True)
 
     def forget_releases(self) -> None:
         """Note that the application is gone with its history."""

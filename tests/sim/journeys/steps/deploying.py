@@ -127,7 +127,8 @@ class Deploy(Step, frozen=True):
         omits = model.live.omits_extra != self.toggles_extra
         if self.toggles_extra:
             options += ["--omit" if omits else "--no-omit", "extra"]
-        return Release(project.image_of(model.version, flaw), model.web, routes, omits, not routes), options
+        heals = model.live.heals or "--heal" in self.options
+        return Release(project.image_of(model.version, flaw), model.web, routes, omits, heals, not routes), options
 
     def _deploy(self, user: User, flaw: str) -> Outcome:
         model = user.model
@@ -229,6 +230,8 @@ def note_failure(user: User, has_migrated: bool) -> None:
     if failure is None:
         way_back = advised(advice, DATA_ROLLBACK)
         failure = FailedMigration(has_way_back=bool(way_back) and VOLUMES[ROWS] not in way_back)
+    if model.failure is None or failure.is_repaired:
+        failure = replace(failure, intact=model.before[model.newest].data)
     damage = {model.data[ROWS]} - {model.before[model.newest].data[ROWS]}
     model.failure = replace(failure, damage=failure.damage | damage, is_repaired=False)
 
@@ -295,7 +298,8 @@ class Remove(Step, frozen=True):
         fleet = user.site.fleet
         remove(user, APP, *flags(volumes=self.volumes))
         model.forget_releases()
-        model.live = Release(routes=model.live.stored_routes, omits_extra=model.live.omits_extra)
+        if not (model.live.closes_port or model.live.omits_extra or model.live.heals or model.is_damaged):
+            model.live = Release()
         if not model.is_damaged:
             model.failure = None
         if self.volumes:

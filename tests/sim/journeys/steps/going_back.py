@@ -18,6 +18,8 @@ from .operating import BackUpCluster, close_window
 
 #: How many of the last releases an application keeps.
 _RELEASES_KEPT = 10
+#: Virtual seconds within which services run again after the restore of their volume.
+_RESTART_S = 5
 
 
 class RollBack(Step, frozen=True):
@@ -91,7 +93,7 @@ def _note_window(user: User, moment: Moment, must_open: bool) -> None:
     if (failure := moment.failure) is None:
         return
     if must_open and not failure.is_repaired:
-        user.model.failure = FailedMigration(failure.damage)
+        user.model.failure = FailedMigration(failure.damage, intact=failure.intact)
     elif user.model.failure is None and user.has_failed_migration():
         user.model.failure = FailedMigration(failure.damage, is_repaired=True)
 
@@ -132,6 +134,12 @@ class FollowAdvice(Step, frozen=True):
             require(moment is not None, Rule.ADVICE, "the advised backup is gone")
             _restore(user, [*words, *_consent(user, moment)], moment)
             require(model.data[ROWS] not in failure.damage, Rule.ADVICE, "the advised backup has the damage")
+        elif words := advised(advice, "volume restore"):
+            for command in " ".join(words).split(" && argosy "):
+                user.insist(*command.split())
+            user.site.world.run(_RESTART_S)
+            model.replace_data({target: value for target, value in failure.intact.items() if VOLUMES[target] in words})
+            model.undo = ()
         else:
             require(not failure.has_way_back, Rule.ADVICE, "the data from before the migration is no longer offered")
         require(advised(advice, "app maintenance off"), Rule.ADVICE, "nothing says how to close the window")
