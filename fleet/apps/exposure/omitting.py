@@ -5,7 +5,7 @@ from __future__ import annotations
 from ...compose.context import slug
 from ...scheduling.dependencies import SERVICE_RELATIONS
 from ..choices import Choice, Kind
-from .files import ServiceFile
+from .files import ServiceFile, is_public
 from .transfer import Occasion, Transfer
 
 
@@ -20,10 +20,30 @@ def carry(transfer: Transfer) -> None:
         for choice in transfer.suspended:
             if choice.kind == Kind.OMISSION and choice not in had:
                 _omit(transfer, choice)
+        for choice in _protective(transfer):
+            if choice not in had and choice not in transfer.suspended:
+                transfer.notes.append(f"warning: the ports of {choice.subject} could bypass a protected route")
+                _omit(transfer, choice)
     if transfer.occasion is Occasion.RESTORE:
         for choice, file in had.items():
             if choice not in wanted and slug(choice.subject) in transfer.present:
                 _include(transfer, choice, file)
+
+
+def _protective(transfer: Transfer) -> list[Choice]:
+    """Return the present omissions of services that would publish a port, if a route is protected.
+
+    Such a service is usually the project's own reverse proxy, which would serve the protected site to everybody.
+    """
+    files = transfer.present.values()
+    if not any(entrance.protections for file in files for entrance in file.entrances()):
+        return []
+    omissions = sorted(choice for file in files for choice in file.choices if choice.kind == Kind.OMISSION)
+    return [
+        choice
+        for choice in omissions
+        if any(is_public(port) for file in transfer.counterparts(slug(choice.subject)) for port in file.published)
+    ]
 
 
 def _omit(transfer: Transfer, choice: Choice) -> None:

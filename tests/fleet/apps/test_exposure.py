@@ -173,6 +173,21 @@ def test_a_restore_has_the_present_omissions():
     assert (back.texts, back.replicas) == (running, {})
 
 
+@pytest.mark.parametrize(
+    ("route", "port", "stays_omitted"),
+    [
+        (f"shop.test,{OFFICE}", "8000:8000", True),
+        (f"shop.test,{OFFICE}", "127.0.0.1:8000:8000", False),
+        ("shop.test", "8000:8000", False),
+    ],
+)
+def test_a_rollback_brings_back_no_proxy_that_leads_around_a_protection(route, port, stays_omitted):
+    earlier = {"web": service(), "proxy": service(ports=[port])}
+    present = {"web": service(stored(route)), "proxy@": service("Choice=omission proxy", ports=[port])}
+    back = Returned(Occasion.ROLLBACK, earlier, present)
+    assert back.replicas == ({"shop-proxy@.service": 0} if stays_omitted else {})
+
+
 def test_the_omission_of_a_renamed_service_keeps_its_port_closed():
     earlier = {"adminer": service(ports=["8081:80"])}
     first = Returned(Occasion.RESTORE, earlier, {"tool@": service("Choice=omission tool", ports=["8081:80"])})
