@@ -118,7 +118,7 @@ MUTANTS = {
     "remembering_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_deployment", _without_notes, Rule.TELLING, 22),
     "remembering_ignores_rights": Mutant(f"{_EXPOSURE}.carrying.carry", _ignore_rights, Rule.COMMAND, 32),
     "taken_route_blocks_recovery": Mutant(f"{_COMMANDS}.app_exposure.claims_of_others", _empty, Rule.COMMAND, 50),
-    "renamed_service_blocks_recovery": Mutant(f"{_EXPOSURE}.routing._Routing._leave_out", _refuse, Rule.COMMAND, 48),
+    "renamed_service_blocks_recovery": Mutant(f"{_EXPOSURE}.routing._Routing._leave_out", _refuse, Rule.COMMAND, 5741),
     "renamed_service_publishes_its_port": Mutant(
         f"{_EXPOSURE}.transfer.Transfer.counterparts",
         lambda real, transfer, service: real(transfer, service) if service in transfer.target else [],

@@ -19,7 +19,7 @@ EXEMPTIONS = {
         "volume list, volume show, volume snapshots"
     ),
     "It changes machines or the cluster's own services, and no application's releases, routes or data.": (
-        "access, actor, certificate, cluster add, cluster authority, cluster format, cluster history, "
+        "access, actor, certificate, cluster add, cluster authority, cluster format, cluster history, cluster metrics, "
         "cluster move-store, cluster rebalance, cluster remove, cluster stall-grace, cluster token, cluster upgrade, "
         "cluster voters, image, ingress, kv, lock, machine, network, notify, os, registry, release, secret recover, "
         "secret rotate, storage"
