@@ -44,6 +44,10 @@ GUARANTEES = {
     "a site is as available as under Compose": (
         "real/apps/availability/test_events.py::test_argosy_is_as_available_as_compose"
     ),
+    "going back in time keeps a route's protections": (
+        "real/apps/test_going_back.py::test_a_rollback_and_a_restore_keep_passwords_ports_and_paths_closed"
+    ),
+    "a recovery keeps what has survived": "real/recovery/test_guide.py::test_a_lost_quorum",
     "somebody is told when a site is down": (
         "real/apps/test_alerts.py::test_a_target_is_told_of_an_outage_while_the_heartbeat_goes_on"
     ),

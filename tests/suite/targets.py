@@ -56,6 +56,7 @@ SLOW_CLUSTERS = (
     "tests/real/ingress/test_provider.py",
     "tests/real/install/",
     "tests/real/membership/",
+    "tests/real/recovery/",
     "tests/real/security/test_auth.py",
     "tests/real/security/test_unit_identity.py",
     "tests/real/storage/",
