@@ -119,7 +119,15 @@ def _take(user: User, step: Step) -> None:
     user.has_disturbed = False
     user.step_began = user.site.world.now
     starts = user.site.containers.starts[NEIGHBOUR]
+    update_waits = model.failure is not None and "update" in model.schedules
+    known = set(model.backups)
     step.take(user)
+    if update_waits and model.failure is None:
+        # The update runs as soon as the window has closed, so its own backup is of the new state.
+        for name in model.backups.keys() - known:
+            if not any(name in output for _, output in user.transcript):
+                model.backups[name] = model.moment()
+                model.undo = ()
     user.counts["steps"] += 1
     containers = user.site.containers
     require(user.has_disturbed or containers.starts[NEIGHBOUR] == starts, Rule.NEIGHBOUR, f"{NEIGHBOUR} was restarted")
