@@ -13,7 +13,7 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -22,8 +22,9 @@ from fleet.network.names_table import Change, Table
 from fleet.network.port import NetworkError
 from kernel.host_port import join_host_port
 
-from ..resolver.protocol import QUIT, REPORT_BYTES_MAX, SOCKET_FILE, Address, Report, Settings
+from ..resolver.protocol import REPORT_BYTES_MAX, SOCKET_FILE, Address, Report, Settings
 from ..units.labels import DIRECTORY_VARIABLE
+from .resolver_handover import Sockets, retire
 
 logger = logging.getLogger("argosy.names")
 
@@ -61,6 +62,7 @@ class ResolverKeeper:
         self._woken = asyncio.Event()
         self._writer: asyncio.StreamWriter | None = None
         self._task: asyncio.Task[None] | None = None
+        self._inherited: Sockets = {}  # from a resolver that is being replaced
 
     def configure(self, settings: Settings, is_final: bool) -> None:
         """Say where to listen.  Until that ``is_final``, a running resolver is adopted whatever its settings."""
@@ -89,6 +91,11 @@ class ResolverKeeper:
         """Leave the resolver to the next host process."""
         if self._task is not None:
             self._task.cancel()
+        self._close_inherited()
+
+    def _close_inherited(self) -> None:
+        while self._inherited:
+            self._inherited.popitem()[1].close()
 
     async def _keep(self) -> None:
         failures = 0
@@ -114,10 +121,9 @@ class ResolverKeeper:
         try:
             async with asyncio.timeout(SILENCE_S_MAX):
                 greeting = await reader.readline()
-                if greeting and self._is_final and Report.load(greeting).settings != self._settings:
-                    writer.write(QUIT)
-                    await reader.read()
-                    return True
+            if greeting and self._is_final and Report.load(greeting).settings != self._settings:
+                self._inherited = await asyncio.to_thread(self._retire)
+                return True
             self._writer = writer
             self.send(self._table.as_change())
             while line := await asyncio.wait_for(reader.readline(), SILENCE_S_MAX):
@@ -133,9 +139,18 @@ class ResolverKeeper:
         return True
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        with self._control_path() as path:
+            return await asyncio.open_unix_connection(path, limit=REPORT_BYTES_MAX)
+
+    def _retire(self) -> Sockets:
+        with self._control_path() as path:
+            return retire(path, SILENCE_S_MAX)
+
+    @contextlib.contextmanager
+    def _control_path(self) -> Iterator[str]:
         folder = os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:  # the path of a socket is limited to 107 bytes
-            return await asyncio.open_unix_connection(f"/proc/self/fd/{folder}/{SOCKET_FILE}", limit=REPORT_BYTES_MAX)
+            yield f"/proc/self/fd/{folder}/{SOCKET_FILE}"
         finally:
             os.close(folder)
 
@@ -144,11 +159,14 @@ class ResolverKeeper:
         loop, settings = asyncio.get_running_loop(), self._settings
         assert settings is not None
         with contextlib.ExitStack() as stack:
-            sockets = [
-                stack.enter_context(_bound(listener.address, kind))
+            wanted = [
+                (listener.address, kind)
                 for listener in settings.listeners
                 for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)
             ]
+            kept = {key: stack.enter_context(self._inherited.pop(key)) for key in wanted if key in self._inherited}
+            self._close_inherited()
+            sockets = [kept.get(key) or stack.enter_context(_bound(*key)) for key in wanted]
             if not self._is_needed:
                 self._on_problem("")
             with contextlib.ExitStack() as readers:

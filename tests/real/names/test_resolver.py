@@ -255,6 +255,26 @@ def test_it_outlives_the_host_and_is_replaced(tmp_path: Path) -> None:
         assert host.records("db") == ["10.160.0.5"]
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="copying the sockets of another process needs root")
+def test_its_successor_has_the_same_sockets(tmp_path: Path, upstream: Upstream) -> None:
+    """While a port is closed, the kernel refuses queries, and glibc gives up at once."""
+
+    def inodes() -> list[str]:
+        rows = [line.split() for kind in ("udp", "tcp") for line in Path("/proc/net", kind).read_text().splitlines()]
+        return [row[9] for row in rows if row[1:3] == [f"0100007F:{host.port:04X}", "00000000:0000"]]
+
+    with running(tmp_path, ()) as host:
+        sockets = inodes()
+        old = set(host.pids())
+        host.stop()
+        host.forwarders = (upstream.socket.getsockname(),)
+        host.start()
+        wait_until("the successor", lambda: (pids := host.pids()) and old.isdisjoint(pids))
+        assert host.records("www.example.test") == ["192.0.2.7"]
+        assert host.records("db", tcp=True) == ["10.160.0.5"]
+        assert len(sockets) == 2 and inodes() == sockets
+
+
 def test_a_resolver_that_hangs_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with running(tmp_path) as host:
         monkeypatch.setattr(resolver_keeper, "SILENCE_S_MAX", 0.2)
