@@ -226,7 +226,9 @@ class User(ExitStack):
         kept = self.site.backups.ids(APP)
         if model.is_damaged:
             lost = [name for name, saved in model.backups.items() if name not in kept and saved.failure is None]
-            require(not lost, Rule.BACKUPS, f"the good backups {lost} were deleted")
+            if lost:  # Once the user has closed the window, a waiting update makes a backup that is not marked.
+                has_closed = not self.stays_closed and not self.has_failed_migration()
+                require(has_closed, Rule.BACKUPS, f"the good backups {lost} were deleted")
         model.backups = {name: model.backups.get(name, moment) for name in kept}
 
     def applications(self) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from random import Random
 from typing import Self
 
@@ -236,6 +237,7 @@ class Rebuild(Step, frozen=True):
         model.failure = saved.failure
         user.guarded = wanted
         user.stays_closed = had_window and newest is not saved
+        known = set(model.backups)
         user.lose_cluster()
         user.fault = fault
         words = ["cluster", "rebuild", ADDRESS, "--recovery-key", "recovery.key", "--password-file", "password"]
@@ -252,6 +254,8 @@ class Rebuild(Step, frozen=True):
             if model.cluster_backup.failure is not None:
                 model.failure = FailedMigration(is_repaired=True)
         _note_window(user, saved, must_open=True)
+        for name in model.backups.keys() - known:  # The rebuild's own backup is made in the window that it has opened.
+            model.backups[name] = replace(model.backups[name], failure=model.failure, is_held=model.is_held)
         model.schedules = set(model.cluster_backup.schedules)
         model.cluster_backup = None
         if model.password:
