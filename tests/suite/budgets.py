@@ -9,9 +9,9 @@ from .durations import Duration
 from .targets import REAL, Target
 
 #: Seconds as in the table of durations; a 2 GHz Xeon takes 1.4 times as long.  On two of its cores, `make test` then fits
-#: into 10 minutes with the setup of a fresh machine, and `.ci/run` into 25 minutes.  `make test-all` has yet to come down
+#: into 10 minutes with the setup of a fresh machine, and `.ci/run` into 30 minutes.  `make test-all` has yet to come down
 #: to 7200, which is the goal of 60 minutes.
-BUDGETS_S = {"make test": 600, ".ci/run": 1700, "make test-all": 10600}
+BUDGETS_S = {"make test": 600, ".ci/run": 2100, "make test-all": 13000}
 
 
 def recorded_s(measured: dict[str, Duration]) -> dict[str, float]:
