@@ -179,9 +179,9 @@ class Agents(Machines):
 def agents(monkeypatch: pytest.MonkeyPatch) -> Iterator[Agents]:
     monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
     monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.4.0", "amd64", "b"))
-    with open_shell(1, agents=4) as shell:
+    with open_shell(1, agents=4) as shell, monkeypatch.context() as patch:  # It is undone before the shell's own.
         shell.world.run(2)
-        yield Agents(shell, monkeypatch)
+        yield Agents(shell, patch)
 
 
 def test_agents_go_together_within_the_lock_and_max_unavailable(agents: Agents) -> None:
