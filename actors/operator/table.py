@@ -130,6 +130,7 @@ from .verbs import (
 )
 from .verbs import app as app_verbs
 from .verbs import app_backup as app_backup_verbs
+from .verbs import app_choice as choice_verbs
 from .verbs import backup as backup_verbs
 from .verbs import cluster as cluster_verbs
 from .verbs import figures as figure_verbs
@@ -221,7 +222,7 @@ _ROWS = (
     _define(app_verbs.MAINTENANCE, OPERATE, app_maintenance.set_maintenance),
     _define(app_verbs.KEEP, ADMINISTER, apps.keep_releases),
     _define(app_verbs.DEPLOYED, READ, app_readings.show_deployed),
-    _define(app_verbs.WAITING, READ, app_exposure.show_waiting),
+    _define(choice_verbs.WAITING, READ, app_exposure.show_waiting),
     _define(app_verbs.FAILURE_LOG, READ, apps.show_failure_log),
     _define(app_service.REPLICAS, READ, app_services.list_replicas),
     _define(app_service.STOP, OPERATE, app_services.stop),

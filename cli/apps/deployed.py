@@ -7,7 +7,7 @@ import msgspec
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
-from actors.operator.verbs.app import Waiting
+from actors.operator.verbs.app_choice import WAITING, Waiting
 from fleet.apps import project_networks
 from fleet.apps.choices import Choice
 from fleet.apps.deployed import SECOND_TRANSLATION, Deployed
@@ -38,7 +38,7 @@ def read_deployed(session: ClientSession, application: str) -> Deployed | None:
 def read_waiting(session: ClientSession, project: Project, is_named: bool = True) -> Waiting:
     """Return the remembered and suspended choices of a project's application.  Hosts before 0.7.0 know of none."""
     units = [f"{project.name}-{file}" for file in project.files if file.endswith(".container")]
-    command = app_verbs.WAITING(project.name, units, is_named, checkout_of(project))
+    command = WAITING(project.name, units, is_named, checkout_of(project))
     try:
         answer = session.try_call(command)
     except _FAILURES as error:

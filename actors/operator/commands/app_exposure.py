@@ -21,7 +21,8 @@ from fleet.unitfile import parser
 
 from ...pace import Pace
 from ..call import Call
-from ..verbs.app import DeployArguments, Waiting, WaitingArguments
+from ..verbs.app import DeployArguments
+from ..verbs.app_choice import Waiting, WaitingArguments
 from .app_records import catch_up, contents, remembered_of
 from .edits import is_timer
 from .route_claims import claims_of_others

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.apps.choices import Choice
 from fleet.apps.data_search import Search
 from fleet.apps.records import Change, Checkout, Reading, Window
 from fleet.causes import Cause
@@ -84,21 +83,6 @@ class Site(Struct):
     addresses: list[str]  # of the ingresses; none if visitors come by way of others
     dns: str = ""  # the client adds what is wrong with the name
     visitors: str = ""  # the client adds a note unless visitors are known to follow a failover at once
-
-
-class WaitingArguments(AppArguments, frozen=True):
-    """What identifies a project, as in :class:`DeployArguments`.  ``units`` has the names of its files."""
-
-    units: list[str] = []
-    is_named: bool = True
-    checkout: Checkout | None = None
-
-
-class Waiting(Struct, frozen=True):
-    """An application's remembered and suspended choices, and whether this caller's project may make them."""
-
-    choices: list[Choice] = []
-    applies: bool = False
 
 
 class _RollbackKeywords(AppArguments, frozen=True, kw_only=True):
@@ -234,4 +218,3 @@ MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(Maintenanc
 KEEP = Verb("app.keep", KeepArguments)
 DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", AppArguments), "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments)
-WAITING = Verb("app.waiting-choices", WaitingArguments).answering(Waiting)
