@@ -25,6 +25,7 @@ class Progress:
         "probe_sent",
         "short_replies",
         "state",
+        "was_active",
     )
 
     def __init__(self, next_index: int) -> None:
@@ -40,6 +41,7 @@ class Progress:
         self.short_replies = 0  # replies to heartbeats, in a row, in which its log has ended before ``match``
         self.is_idle = False  # it serves no clients
         self.active = True  # it has answered since the last check of the quorum
+        self.was_active = False  # it had answered at that check
 
     def probe(self, next_index: int) -> None:
         """Find out with the next append whether its log agrees before ``next_index``."""

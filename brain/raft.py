@@ -377,6 +377,7 @@ class Raft:
                 self._become_follower(self.term, "")  # CheckQuorum
                 return
             for progress in self.progress.values():
+                progress.was_active = progress.active
                 progress.active = False
         if self._heartbeat_elapsed >= self.settings.heartbeat_ticks:
             self._heartbeat_elapsed = 0
@@ -384,6 +385,11 @@ class Raft:
         elif self._reads_in_round and self._read_asked:  # the peers that were asked are slow: ask the others, too
             self._broadcast_heartbeat([peer for peer in self.progress if peer not in self._read_asked])
         self._read_asked = frozenset()
+
+    def answering_peers(self) -> list[str]:
+        """Return the peers that a status shows as answering. Just after a quorum check, none has had the time to."""
+        is_early = 2 * self._elapsed < self.election_ticks
+        return [peer for peer, known in self.progress.items() if known.active or (is_early and known.was_active)]
 
     def _voting(self) -> frozenset[str]:
         return self.config.voters | self.config.outgoing

@@ -208,7 +208,7 @@ class Replica:
             voters=sorted(raft.config.hosts),
             learners=sorted(raft.config.learners - raft.config.hosts - {EXTERNAL}),
             info={member: MemberInfo(*info) for member, info in raft.config.info if member in members},
-            active=sorted(peer for peer, progress in raft.progress.items() if progress.active and peer in members),
+            active=sorted(peer for peer in raft.answering_peers() if peer in members),
             match={peer: progress.match for peer, progress in raft.progress.items()},
             external=EXTERNAL in raft.config.voters,
             log_end=(raft.log.last_term, raft.log.last_index),
