@@ -57,6 +57,7 @@ def test_a_lost_quorum(book: Guestbook) -> None:
         f"--floating-command=echo $ARGOSY_MACHINE_NAME >{book.safe}/holder",
     )
     wait_until("a holder", lambda: holder(book))
+    book.check()
     containers = site[1].ok("docker", "ps", "-q"), book.web_container()
     (earlier,) = book.backups()
     site.lose(2, 3)
