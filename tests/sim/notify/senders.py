@@ -43,7 +43,9 @@ class SimSender:
         self._reach(self._servers[url], None, done)
 
     def _reach(self, server: Server, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
-        world, machine, life = self._world, self._machine, self._machine.life
+        world = self._world
+        machine = self._machine
+        life = machine.life
         server.attempts.append(world.now)
         if not (outcome := server.outcome).error:
             server.arrivals.append(world.now)
