@@ -18,7 +18,7 @@ from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from brain.store import Event, Item, StoreError
-from fleet.cluster.leases import LEASE_S, RENEW_SHARE
+from fleet.cluster.leases import LEASE_S, RENEW_SHARE, FleetSize
 from kernel._aliases import keep_old_names
 from kernel.actor import Actor, handles
 from kernel.errors import CodedError
@@ -337,6 +337,8 @@ class Agent(Actor):
             logger.debug("no voter reported the members: %s", error)
             self._status_paused_until = sent + VOTERS_S
             return
+        if self._voters.status is None or status.is_large != self._voters.is_large:
+            self.system.publish(FleetSize(status.is_large))
         self._voters.status, self._voters.is_large = status, status.is_large
         if status.is_large and not self._probed:
             self._probe()

@@ -17,7 +17,7 @@ from brain.commands import Command
 from brain.store import Store, StoreError, is_well_formed
 from fleet.apps.records import AppRecord
 from fleet.apps.synced import for_agents
-from fleet.cluster.leases import LARGE_FLEET
+from fleet.cluster.leases import FleetSize, is_large_fleet
 from fleet.files.records import version_in
 from fleet.records import AGENTS, REMOVED, AgentRecord
 from kernel.actor import handles
@@ -108,6 +108,7 @@ class AgentServer(StoreClient):
         super().__init__(raft_ref)
         self._secret_keys = secret_keys
         self._known: Any = None
+        self._size: FleetSize | None = None
         self._follows = Follows(self)  # of agents before 0.6.0
         self._streams = Streams(self)
         self._shared = SharedWrites(self, lambda: len(self._known.items))
@@ -124,9 +125,15 @@ class AgentServer(StoreClient):
 
     def on_start(self) -> None:
         """Mirror the records of the agents."""
-        self._known = self.mirror(AGENTS)
+        self._known = self.mirror(AGENTS, self._publish_size, self._publish_size)
         self.every(UNUSED_S / 4, self._follows.end_unused)
         self.every(UNUSED_S / 4, self._streams.sweep)
+
+    def _publish_size(self, *_: object) -> None:
+        size = FleetSize(is_large_fleet(len(self._known.items)))
+        if size != self._size:
+            self._size = size
+            self.system.publish(size)
 
     def _refuse_overdue(self, agent: str, message: Any) -> None:
         """Refuse a request that has waited too long, unless a lease or a stop depends on it.
@@ -164,7 +171,7 @@ class AgentServer(StoreClient):
             raise NotAllowed(f"agents may not ask for {kind}")
         self.asked[kind] = self.asked.get(kind, 0) + 1
         queued_s = self.now() - envelope.arrived if envelope.arrived is not None else 0.0
-        if queued_s > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
+        if queued_s > _QUEUED_S_MAX and is_large_fleet(len(self._known.items)):
             self._refuse_overdue(agent, message)
         if AGENTS + agent.encode() in self._known.items:
             return serve(self, agent, message)
@@ -286,7 +293,7 @@ class AgentServer(StoreClient):
 
     async def _status(self, agent: str, _: AgentStatus) -> VoterStatus:
         status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 3.0)
-        is_large = len(self._known.items) >= LARGE_FLEET
+        is_large = is_large_fleet(len(self._known.items))
         quiet = await self._follows.quiet(agent)
         self._streams.keep(agent)
         stream, room = self._streams.progress(agent), self._streams.room()

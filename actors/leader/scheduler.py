@@ -24,7 +24,7 @@ from typing import Any, ClassVar, get_args
 from brain.store import Item
 from fleet.apps.records import APPS
 from fleet.cluster.grace import PAST_STALLS
-from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LARGE_FLEET, LEASE_S
+from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_large_fleet
 from fleet.cluster.stalls import STALLS
 from fleet.records import (
     ALIVE,
@@ -433,7 +433,7 @@ class Scheduler(LeaderActor):
         This is backpressure: with more placements, the machines' claims would time out and be repeated. Placements that
         have been unconfirmed for too long are dropped from the count first.
         """
-        is_large = len(self.items(ALIVE)) >= LARGE_FLEET
+        is_large = is_large_fleet(len(self.items(ALIVE)))
         timeout_s = _UNCONFIRMED_LARGE_S if is_large else UNCONFIRMED_S
         self._unconfirmed.expire(self.now() - timeout_s)
         # A failover must not wait long, so placements from before the latest loss always get the shorter timeout.

@@ -17,7 +17,7 @@ from brain.commands import Operation
 from brain.leases import LeaseKeeper
 from brain.store import Item, prefix_end
 from fleet.cluster import stalls
-from fleet.cluster.leases import LARGE_FLEET, LEASE_S
+from fleet.cluster.leases import LARGE_FLEET, LEASE_S, is_large_fleet
 from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
 from fleet.records import AGENTS, ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
 from fleet.storage.daemons import STORAGE_UNITS
@@ -140,7 +140,7 @@ class Presence:
         if self._now - self._indexed_at < _INDEX_S or store.revision == self._indexed_revision:
             return
         self._indexed_at, self._indexed_revision, known = self._now, store.revision, self._machines
-        self._is_large = len(store.range(AGENTS, prefix_end(AGENTS), 0, LARGE_FLEET)) == LARGE_FLEET
+        self._is_large = is_large_fleet(len(store.range(AGENTS, prefix_end(AGENTS), 0, LARGE_FLEET)))
         self._machines = {
             item.lease: known.get(item.lease) or _Machine(name_in(ALIVE, key), item.lease)
             for key, item in self._below(ALIVE)

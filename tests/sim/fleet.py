@@ -24,6 +24,7 @@ from actors.stand_in.stand_in import TICK_S, StandIn
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
+from fleet.cluster.leases import is_large_fleet
 from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, key_of
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.sim.ledger import ProcessLedger
@@ -324,7 +325,7 @@ class Fleet:
             f"python -m tests.sim.run_fleet --size {len(self.members)}"
             f"{f' --agents {len(self.agents)}' if self.agents else ''}{' --keep' if self.keep else ''}"
             f"{' --external' if self.etcd else ''}{self.replay and ' '}{self.replay}"
-            f" --seed {self.seed}\n{lines}"
+            f"{' --large' if is_large_fleet(len(self.agents)) else ''} --seed {self.seed}\n{lines}"
         )
 
     def command(self, verb: str, **args: Any) -> None:

@@ -10,12 +10,14 @@ import logging
 import multiprocessing
 import os
 import sys
+from contextlib import nullcontext
 
 from rich.console import Console
 from rich.progress import Progress
 
 from .fleet import FleetFailure, play
 from .half_dead import play as play_half_dead
+from .large import large_rules
 from .progress import play as play_mixed
 from .run import PLAIN_EVERY, _seeds
 from .stalls import play as play_stalls
@@ -48,17 +50,21 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--progress", action="store_true", help="releases amid faults, which must make progress")
     parser.add_argument("--stalls", action="store_true", help="stalls amid deaths, with three agents; no unit may end")
     parser.add_argument("--half-dead", action="store_true", help="half-dead machines amid stalls and deaths")
+    parser.add_argument("--large", action="store_true", help="apply the rules for large fleets; it needs agents")
     parser.add_argument("--seeds", type=_seeds, default=range(100), help="FIRST:END, END not run")
     parser.add_argument("--seed", type=int, help="run this one seed and print its whole report")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes to run seeds in")
     options = parser.parse_args(argv)
+    if options.large and not (options.agents or options.stalls):
+        parser.error("--large needs --agents, because only agents make a fleet large")
     logging.disable(logging.CRITICAL)
     seeds = [options.seed] if options.seed is not None else list(options.seeds)
     kind = options.keep, options.external, options.progress, options.stalls, options.half_dead
     jobs = [(seed, options.size, options.agents, *kind) for seed in seeds]
     console = Console()
     failed: dict[int, str] = {}
-    with multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs))) as pool:
+    rules = large_rules() if options.large else nullcontext()
+    with rules, multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs))) as pool:
         results = pool.imap_unordered(run_job, jobs)
         with Progress(console=console, disable=not console.is_terminal) as progress:
             for count, (seed, report) in enumerate(progress.track(results, len(jobs), description="seeds"), 1):

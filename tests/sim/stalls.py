@@ -11,13 +11,13 @@ from contextlib import contextmanager, nullcontext
 from unittest import mock
 
 from actors.agent import agent, server
-from actors.replica import presence
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX
 from kernel.sim import Faults, World
 
 from .disk import HeldWrites
 from .fleet import FleetFailure, FleetMachine
+from .large import large_rules
 from .stage import Stage
 
 SERVICE = "Restart=always\n[X-Fleet]\nMachineMetadata=for={machines}\n[X-Argosy]\nPort=http\n{more}"
@@ -142,10 +142,7 @@ class Stalls(Stage):
 @contextmanager
 def large_fleet(lease_ms: int = server.LEASE_MS_LONGEST) -> Iterator[None]:
     """Let one agent make a fleet large, with leases of at least this length."""
-    with (
-        mock.patch.multiple(server, LEASE_MS_PER_AGENT=lease_ms, LARGE_FLEET=1),
-        mock.patch.object(presence, "LARGE_FLEET", 1),
-    ):
+    with mock.patch.object(server, "LEASE_MS_PER_AGENT", lease_ms), large_rules():
         yield
 
 

@@ -211,7 +211,7 @@ def test_an_agent_neither_sees_nor_ends_the_lease_of_another_machine() -> None:
 def test_the_leases_of_a_large_fleet_last_longer_and_are_renewed_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each agent costs the voters less, keeps its lease, and is still noticed when it fails."""
     monkeypatch.setattr(server, "LEASE_MS_PER_AGENT", 16_000)
-    monkeypatch.setattr(server, "LARGE_FLEET", 1)
+    monkeypatch.setattr("fleet.cluster.leases.LARGE_FLEET", 1)
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, agents=2)

@@ -165,7 +165,7 @@ def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: py
 
 @pytest.mark.parametrize("lost", ["a1", "a2"])
 def test_a_large_fleet_waits_longer_for_claims_until_a_machine_is_lost(monkeypatch, lost) -> None:
-    monkeypatch.setattr(scheduler, "LARGE_FLEET", 1)
+    monkeypatch.setattr("fleet.cluster.leases.LARGE_FLEET", 1)
     monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 1)
     with World(1, Faults()) as world:
         stage = Stage(world, 1, agents=2)
