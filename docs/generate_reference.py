@@ -81,6 +81,13 @@ def page(title: str, source: str, blocks: Iterable[str]) -> str:
 
 # -- commands ----------------------------------------------------------------------------------
 
+#: Options that many commands have.  They are described once, and named in the synopsis of each command.
+COMMON_OPTIONS = (
+    ("--json", "Print the output as JSON."),
+    ("-w, --watch", "Refresh the output until Ctrl-C."),
+    ("--no-block", "Do not wait for the operation to finish."),
+)
+
 
 def subcommands(context: click.Context, names: Iterable[str] | None = None) -> Iterator[click.Context]:
     """The commands directly below a group, without the hidden ones."""
@@ -92,10 +99,15 @@ def subcommands(context: click.Context, names: Iterable[str] | None = None) -> I
                 yield click.Context(command, context, name)
 
 
-def options(context: click.Context) -> Iterator[str]:
-    """The table of a command's options, as ``--help`` describes them; nothing if it has none."""
+def option_records(context: click.Context) -> list[tuple[str, str]]:
+    """Return the flags and the text of each option, as ``--help`` prints them."""
     records = [option.get_help_record(context) for option in context.command.params if isinstance(option, click.Option)]
-    if rows := [(f"`{flags}`", prose(text)) for flags, text in filter(None, records)]:
+    return list(filter(None, records))
+
+
+def option_table(records: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield a table of these options, unless there are none."""
+    if rows := [(f"`{flags}`", prose(text)) for flags, text in records]:
         yield table(("option", "meaning"), rows)
 
 
@@ -103,9 +115,13 @@ def describe(context: click.Context) -> Iterator[str]:
     """A command, and those below it."""
     command = context.command
     yield f"{'###' if context.parent is context.find_root() else '####'} {context.command_path}"
-    yield f"```text\n{' '.join([context.command_path, *command.collect_usage_pieces(context)])}\n```"
+    records = option_records(context)
+    own = [record for record in records if record not in COMMON_OPTIONS]
+    common = [f"[{flags.split()[-1]}]" for flags, text in records if (flags, text) in COMMON_OPTIONS]
+    pieces = [piece for piece in command.collect_usage_pieces(context) if own or piece != command.options_metavar]
+    yield f"`{' '.join([context.command_path, *common, *pieces])}`"
     yield from map(prose, inspect.cleandoc(command.help or "").split("\n\n"))
-    yield from options(context)
+    yield from option_table(own)
     for below in subcommands(context):
         yield from describe(below)
 
@@ -114,9 +130,11 @@ def commands() -> Iterator[str]:
     """Every command of ``argosy``, in the order of its help, and the flags of ``etcd``."""
     root = click.Context(cli, info_name="argosy")
     yield "`argosy COMMAND --help` prints the same text. These options stand before the command:"
-    yield from options(root)
+    yield from option_table(option_records(root))
     variables = [f"`{option.envvar}` sets `{option.opts[0]}`" for option in cli.params if option.envvar]
     yield f"{'; '.join(variables)}. All commands have the same [exit statuses](hosts.md#exit-statuses)."
+    yield "A command has these options if its synopsis names them:"
+    yield from option_table(COMMON_OPTIONS)
     sections = {title: list(subcommands(root, names.split())) for title, names in SECTIONS.items()}
     links = {
         title: ", ".join(f"[{context.info_name}](#{anchor(context.command_path)})" for context in contexts)
@@ -179,17 +197,20 @@ def by_reason(reasons: Mapping[str, str]) -> list[tuple[str, str]]:
 
 
 def descriptions(section: str, names: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """For each key, a link to the part of the manual that describes it; raises if there is none."""
+    """Yield the keys that each part of the manual describes, with a link to it; raises if a key has no such part."""
     page = "containers.md" if section in ("Container", "Pod", *companion_keys.KEYS) else "units.md"
     _, *parts = re.split(r"^#+ (.*)$", (REFERENCE / page).read_text(), flags=re.M)
     texts = dict(zip(parts[::2], parts[1::2], strict=True))
+    by_heading: dict[str, list[str]] = {}
     for name in sorted(names):
         condition = re.fullmatch(r"(?:Condition|Assert)(\w+)", name)
         pattern = rf"\b{condition[1]}\b" if condition else rf"[` ]{name}="
         heading = next((heading for heading in DESCRIBED_IN[section] if re.search(pattern, texts[heading])), None)
         if heading is None:
             raise LookupError(f"docs/reference/{page} must describe {name}= below {' or '.join(DESCRIBED_IN[section])}")
-        yield f"`{name}=`", f"[{prose(heading)}]({page}#{anchor(heading)})"
+        by_heading.setdefault(heading, []).append(name)
+    for heading, described in by_heading.items():
+        yield listed(described), f"[{prose(heading)}]({page}#{anchor(heading)})"
 
 
 def unit_keys() -> Iterator[str]:
@@ -210,7 +231,7 @@ def unit_keys() -> Iterator[str]:
         yield f"## [{section}]"
         if section == "Timer":
             yield f"Of the keys of [Unit], a timer has {listed(timer.KEYS['Unit'])}."
-        yield table(("key", "described in"), descriptions(section, supported[section]))
+        yield table(("keys", "described in"), descriptions(section, supported[section]))
     yield "## Keys that only systemd carries out"
     yield (
         "These keys of [Service] take effect where [systemd runs the units](units.md#systemd-as-the-supervisor).\n"
@@ -277,7 +298,7 @@ def operations() -> Iterator[str]:
     """Which operations may overlap, by the one that is running."""
     yield (
         "`argosy cluster operations` lists the long operations in progress. When you request another one, the cluster\n"
-        "looks the pair up in this table, and does one of three things:"
+        "does one of three things, as the section of the running operation describes:"
     )
     yield (
         "- It lets both run.\n"
@@ -285,17 +306,9 @@ def operations() -> Iterator[str]:
         "- It cancels the running one, and begins the new one."
     )
     yield "Operations that share no application, volume or unit never affect each other, except for reboot rounds."
-
-    def kinds(running: Kind, decision: Decision) -> str:
-        return ", ".join(kind for kind, rule in TABLE[running].rules.items() if rule.decision is decision)
-
-    summary = [
-        (f"[{kind}](#{anchor(kind)})", row.description, kinds(kind, Decision.REFUSE), kinds(kind, Decision.CANCEL))
-        for kind, row in TABLE.items()
-    ]
-    yield table(("running", "what it is", "refuses", "is canceled by"), summary)
     for kind, row in TABLE.items():
         yield f"## {kind.capitalize()}"
+        yield f"This is {row.description}."
         by_rule: dict[Rule, list[Kind]] = {}
         for requested, rule in row.rules.items():
             by_rule.setdefault(rule, []).append(requested)

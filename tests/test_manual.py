@@ -16,7 +16,7 @@ from docs.generate_reference import anchor, descriptions, pages, prose, table
 from .test_tidy import ROOT
 
 PAGES = sorted(
-    [*ROOT.glob("*.md"), ROOT / "bench" / "README.md"]
+    [*ROOT.glob("*.md"), ROOT / "bench" / "README.md", ROOT / "tests" / "README.md"]
     + [page for folder in ("docs", "deploy", "examples") for page in (ROOT / folder).rglob("*.md")]
 )
 
@@ -60,6 +60,17 @@ def test_every_link_has_a_target() -> None:
     assert not broken
 
 
+def test_every_page_that_code_or_configuration_names_exists() -> None:
+    search = ["git", "grep", "-IoE", r"docs/[a-zA-Z0-9/_-]+\.md(#[a-z0-9-]+)?", "--", ":!*.md"]
+    mentions = subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
+    broken = []
+    for mention in mentions:
+        name, _, fragment = mention.rpartition(":")[2].partition("#")
+        if not exists(ROOT / name, fragment):
+            broken.append(mention)
+    assert not broken
+
+
 def test_every_page_is_linked_from_another() -> None:
     linked = {path.resolve() for page in PAGES for path, _ in links(page) if path != page}
     assert not set((ROOT / "docs").rglob("*.md")) - linked
@@ -68,7 +79,9 @@ def test_every_page_is_linked_from_another() -> None:
 def test_every_committed_benchmark_run_is_cited() -> None:
     listing = subprocess.run(["git", "ls-files", "bench/results"], cwd=ROOT, capture_output=True, text=True, check=True)
     cited = {path.stem for path, _ in links(ROOT / "docs" / "internals" / "performance.md")}
-    assert not {Path(name).stem for name in listing.stdout.split()} - cited
+    kept = {Path(name).stem for name in listing.stdout.split()}
+    assert not kept - cited
+    assert not {name for name in kept if name[0].isdigit()}, "name a result after its benchmark, not its date"
 
 
 def test_the_index_has_every_page() -> None:

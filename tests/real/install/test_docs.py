@@ -253,7 +253,7 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
     """They run in order, as a reader types them."""
     if page.name in WITH_CLUSTER:
         machines.run(Command(0, READER, "argosy up --machines 3 --detach"))
-    elif page.name == "upgrading.md":
+    elif page.name == "earlier-versions.md":
         machines.run(Command(0, "alpha", "argosy start --data-dir /var/lib/argosy --bootstrap"))
     elif page.name == "tutorial-units.md":
         if reason := engine.missing():
