@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from actors.operator.command import Command
 from kernel._aliases import keep_old_names
-from kernel.errors import Exit, outcome_of
+from kernel.errors import Exit, Failed, outcome_of
 from transport.client import Client, ClientTimeout, Credentials, UnansweredError, UnreachableError
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
@@ -25,6 +25,7 @@ from .failover import can_serve, only_reads
 from .output.terminal import terminal_of
 
 if TYPE_CHECKING:  # its HTTP client is slow to import
+    from actors.operator.first_versions import MachineVersion
     from actors.operator.verb import Query
     from transport.local import LocalClient
 
@@ -118,6 +119,9 @@ class ClientSession:
     endpoints: list[str] = field(default_factory=list)
     #: whether a command is repeated until its timeout while hosts answer that no quorum has confirmed their read
     waits_for_quorum: bool = False
+    #: Whether the machines' versions are asked for only once.
+    remembers_machines: bool = False
+    _machines: list[MachineVersion] | None = None
 
     def client(self) -> Client | LocalClient:
         """The client, which is created on first use."""
@@ -180,12 +184,34 @@ class ClientSession:
         """Whether the endpoint is the HTTP API (inside a unit), which serves only keys."""
         return self.endpoint.startswith(("http://", "https://"))
 
+    def check(self, command: Command) -> None:
+        """Exit if a command has an argument that a host is too old for, and would ignore."""
+        if reason := self._why_too_new(command, raises=False):
+            die(reason, FAILED)
+
+    def _why_too_new(self, command: Command, raises: bool) -> str:
+        from actors.operator.first_versions import needs_of, why_off
+
+        features = needs_of(command)
+        return why_off(features, self.machines(raises)) if features else ""
+
+    def machines(self, raises: bool = False) -> list[MachineVersion]:
+        """Return the version of each machine.  An error ends the program, unless ``raises`` is set."""
+        from actors.operator.first_versions import MACHINE_VERSIONS
+
+        if self._machines is None or not self.remembers_machines:
+            self._machines = self.try_fetch(MACHINE_VERSIONS) if raises else self.fetch(MACHINE_VERSIONS)
+        return self._machines
+
     def call(self, command: Command, timeout: float | None = None) -> Any:
         """Execute a command that a verb of ``actors.operator.verbs`` made; on an error, print it and exit."""
+        self.check(command)
         return self.ask(command.verb, timeout, **command.args)
 
     def try_call(self, command: Command, timeout: float | None = None) -> Any:
         """Like :meth:`call`, but raises the error."""
+        if reason := self._why_too_new(command, raises=True):
+            raise RemoteError(Failed.code, reason)
         return self.try_ask(command.verb, timeout, **command.args)
 
     def fetch(self, query: Query[_Answer], timeout: float | None = None) -> _Answer:

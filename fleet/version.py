@@ -46,6 +46,16 @@ class Feature(str):
         return feature
 
 
+class Since:
+    """Declares the first version that knows an argument of a verb: ``Annotated[bool, Since(HAS_MAINTENANCE)]``.
+
+    Older hosts would ignore the argument, so a client refuses to send it while the feature is off.
+    """
+
+    def __init__(self, feature: Feature) -> None:
+        self.feature = feature
+
+
 DECRYPTS_SECRETS = Feature("0.2.0", Scope.VOTERS, "encrypting secrets")
 KNOWS_ROLES = Feature("0.2.0", Scope.VOTERS, "granting a role")
 HEEDS_LOCKSMITH = Feature("0.2.0", Scope.VOTERS, "applying locksmithctl's changes at once")

@@ -18,6 +18,13 @@ A = TypeVar("A", bound=Arguments)
 R = TypeVar("R")
 #: Every release begins the error for an unknown verb with this text, and clients of every release look for it.
 _UNKNOWN = "no command is called"
+#: The class of the arguments of each verb that has been imported.
+_ARGUMENTS: dict[str, type[Arguments]] = {}
+
+
+def arguments_of(verb: str) -> type[Arguments] | None:
+    """Return the class of a verb's arguments, or None if no imported module declares the verb."""
+    return _ARGUMENTS.get(verb)
 
 
 def unknown_verb(name: str, version: str) -> BadRequest:
@@ -43,6 +50,7 @@ class Verb(Generic[P, A]):
     def __init__(self, name: str, arguments: Callable[P, A]) -> None:
         self.name = name
         self.arguments = cast("type[A]", arguments)  # declared as a callable only to capture its parameters
+        _ARGUMENTS[name] = self.arguments
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Command:
         """A command with exactly the given arguments: the host supplies its own defaults, and validates."""

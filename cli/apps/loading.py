@@ -21,15 +21,15 @@ from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Reading
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
-from fleet.version import CONVERTS_PATHS, GUARDS_DATA, STORES_CHOICES, VERSION, is_older, refusal
+from fleet.version import GUARDS_DATA, STORES_CHOICES, VERSION, is_older
 
 from ..files.imports import import_folders, imports_of
 from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
-from ..machine_versions import machine_versions, machines_lacking
-from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..machine_versions import machine_versions, machines_lacking, require
+from ..session import USAGE, ClientSession, die, warn
 from . import edits
 from .compose import Translator, compose_file, read_translator
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
@@ -61,9 +61,7 @@ def load(
         name = check_name(name) if name else ""
         project = _read_project(path, name, profiles, files, env_files, session, adopt_routes, changes)
         if session is not None and changes.added:
-            older = machines_lacking(session, STORES_CHOICES)
-            if older:
-                die(refusal(STORES_CHOICES, older), FAILED)
+            require(session, STORES_CHOICES)
         if session is not None and changes.removed:
             project = _without_choices(session, project, changes)
         if session is not None and adopt_routes is None and project.offered_routes:
@@ -230,14 +228,6 @@ def prepare(
     A ``dry_run`` stores nothing, except that it pushes the images if ``pushes`` is set. ``is_named`` says that the user
     has chosen the application's name.
     """
-    if adopt.machines or adopt.project:
-        older = older_machines(session)
-        if older:  # An older host would silently ignore these options.
-            die(f"--adopt-from and --adopt-project need Argosy {GUARDS_DATA}; upgrade {', '.join(older[:5])}", FAILED)
-    if adopt.paths:
-        older = machines_lacking(session, CONVERTS_PATHS)
-        if older:
-            die(f"--adopt-path needs Argosy {CONVERTS_PATHS}; upgrade {', '.join(older[:5])}", FAILED)
     shipment = Shipment(project.name)
     sources: dict[str, str] = {}
     files = fix_images(

@@ -15,12 +15,13 @@ from actors.operator.verbs import app_rehearsal as verbs
 from fleet.apps.rehearsals.records import Outcome, Probe, Purpose, Rehearsals, Run, Schedule
 from fleet.images.names import shortened
 from fleet.troubles.rehearsals import about_proof
-from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES, refusal
+from fleet.version import CLONES_APPLICATIONS
+from kernel._aliases import keep_old_names
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..following import Advice, Follower, Pulse, deadline_of
-from ..machine_versions import machines_lacking
+from ..machine_versions import require
 from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, USAGE, ClientSession, die, warn
@@ -50,15 +51,7 @@ def probes(tests: Tests) -> tuple[Probe, ...]:
 
 def require_version(session: ClientSession) -> None:
     """Exit unless the cluster can rehearse."""
-    if older := machines_lacking(session, CLONES_APPLICATIONS):
-        die(refusal(CLONES_APPLICATIONS, older), FAILED)
-
-
-def with_comparison(session: ClientSession, args: verbs.ScheduleArguments, compares: bool) -> verbs.ScheduleArguments:
-    """Add ``--compare`` or ``--no-compare``; exits if the cluster cannot compare yet."""
-    if older := machines_lacking(session, COMPARES_RELEASES):
-        die(refusal(COMPARES_RELEASES, older), FAILED)
-    return msgspec.structs.replace(args, compares=compares)
+    require(session, CLONES_APPLICATIONS)
 
 
 def warn_of_obstacles(session: ClientSession, purpose: Purpose, args: verbs.ScheduleArguments) -> list[str]:
@@ -259,3 +252,6 @@ def drills(session: ClientSession, name: str) -> tuple[dict[str, float | None], 
     for run in (run for run in record.runs if run.backup and run.outcome in (Outcome.VERIFIED, Outcome.FAILED)):
         found[run.backup] = run.ended if run.outcome is Outcome.VERIFIED else None
     return found, about_proof(name, record)
+
+
+keep_old_names(globals())

@@ -2,18 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TypedDict, Unpack
 
 from actors.operator.verbs import app as app_verbs
+from fleet.apps.choices import Changes
 from fleet.apps.project import Project
-from fleet.version import DEPLOYS_TO_CLONES, refusal
+from fleet.version import DEPLOYS_TO_CLONES
 
 from ..machine_versions import machines_lacking
-from ..session import FAILED, USAGE, ClientSession, die
+from ..session import USAGE, ClientSession, die
 from . import loading
 from .folder import Units
+
+
+class _Selection(TypedDict, total=False):
+    """The parameters of :func:`loading.load` that select and adjust a project."""
+
+    profiles: Sequence[str]
+    files: Sequence[Path]
+    env_files: Sequence[Path]
+    adopt_routes: bool | None
+    changes: Changes
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,12 +46,9 @@ class Target:
             die("--clone needs the name of a clone, but it is empty", USAGE)
         return cls(clone, is_clone=True)
 
-    def load(self, session: ClientSession, path: Path, **choices: Any) -> tuple[Project, Units]:
+    def load(self, session: ClientSession, path: Path, **choices: Unpack[_Selection]) -> tuple[Project, Units]:
         """Read a project, and exit if the cluster refuses the target.  No image, file or secret is sent before that."""
         project, units = loading.load(path, self.name, session=session, **choices)
-        older = machines_lacking(session, DEPLOYS_TO_CLONES)
-        if older and self.is_clone:  # an older host would ignore the option, and create an unsealed application
-            die(refusal(DEPLOYS_TO_CLONES, older), FAILED)
-        if not older:
+        if self.is_clone or not machines_lacking(session, DEPLOYS_TO_CLONES):
             session.call(app_verbs.CHECK_TARGET([], project.name, is_named=bool(self.name), is_clone=self.is_clone))
         return project, units

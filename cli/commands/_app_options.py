@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
+from ..apps.options import ProjectOptions
 from ..output import show
-from ..session import USAGE, die
 from . import complete
-
-if TYPE_CHECKING:
-    from fleet.apps.choices import Changes
-
-    from ..apps.data import AdoptOptions
-
 
 pull_option = click.option("--pull", is_flag=True, help="Pull the latest image for each tag from its registry.")
 
@@ -109,43 +104,14 @@ def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return command
 
 
-def pop_adopt_options(choices: dict[str, Any]) -> AdoptOptions:
-    """Remove the options of :func:`adopt_options` from a command's arguments, and return them validated."""
-    from ..apps.data import AdoptOptions
+def as_struct(options: type[ProjectOptions]) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Pass all the parameters of a command as one struct, whose fields have the parameters' names."""
 
-    chosen = AdoptOptions(
-        choices.pop("adopt_from", ()),
-        choices.pop("adopt_project", ""),
-        choices.pop("no_adopt", False),
-        choices.pop("adopt_path", ()),
-        choices.pop("adopt_again", False),
-    )
-    if chosen.project and chosen.is_declined:
-        die("--adopt-project and --no-adopt exclude each other", USAGE)
-    return chosen
+    def decorate(command: Callable[..., None]) -> Callable[..., None]:
+        @wraps(command)
+        def with_struct(*leading: object, **values: Any) -> None:
+            command(*leading, options(**values))
 
+        return with_struct
 
-def pop_stored_choices(choices: dict[str, Any]) -> Changes:
-    """Remove the options whose effect is stored with the application from a command's arguments, and return them.
-
-    These are ``--route``, ``--omit``, ``--heal`` and their opposites. Exit with an error if two contradict each other.
-    """
-    from fleet.apps import stored_routes
-    from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
-
-    added: list[Choice] = []
-    removed: list[ChoiceKey] = []
-    for option in choices.pop("routes", ()):
-        try:
-            added.append(stored_routes.choice_of(option))
-        except ValueError as error:
-            die(f"--route {show.cell(option[:200])}: {error}", USAGE)
-    removed += map(stored_routes.key_of, choices.pop("removed_routes", ()))
-    added += (Choice(Kind.OMISSION, service) for service in choices.pop("omitted", ()))
-    removed += ((Kind.OMISSION.value, service) for service in choices.pop("included", ()))
-    added += (Choice(Kind.HEALING, service) for service in choices.pop("healed", ()))
-    removed += ((Kind.HEALING.value, service) for service in choices.pop("unhealed", ()))
-    keys = [*(choice.key for choice in set(added)), *set(removed)]
-    for kind, subject in {key for key in keys if keys.count(key) > 1}:
-        die(f"two options concern the {kind} {subject}; give only one", USAGE)
-    return Changes(tuple(added), tuple(removed))
+    return decorate

@@ -16,19 +16,13 @@ from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT
 
 from ..apps import sites
 from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
+from ..apps.options import ConvertOptions, DeployOptions, PlanOptions
 from ..apps.progress import SERVICE_COLUMNS, follow, left_down
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
 from . import complete
-from ._app_options import (
-    adopt_options,
-    clone_option,
-    pop_adopt_options,
-    pop_stored_choices,
-    project_options,
-    pull_option,
-)
+from ._app_options import adopt_options, as_struct, clone_option, project_options, pull_option
 from ._app_output import describe_relapse, follow_release, show_plan, survival_lines
 from .lazy import LazyGroup
 from .options import (
@@ -116,7 +110,8 @@ def app() -> None:
     metavar="DIR",
     help="The output folder, which must be new or empty.",
 )
-def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
+@as_struct(ConvertOptions)
+def app_convert(options: ConvertOptions) -> None:
     """Convert a Compose file to unit files, and explain each choice.
 
     This command needs no cluster. Deploying the folder is equivalent to deploying the Compose file.
@@ -126,12 +121,21 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
     from ..apps import compose, conversion, loading
 
     try:
-        conversion.check_target(out)
-        project = compose.read_compose(path, name, origin=out, changes=pop_stored_choices(choices), **choices)
-        conversion.write_folder(project, out)
+        conversion.check_target(options.out)
+        project = compose.read_compose(
+            options.path,
+            options.name,
+            options.profiles,
+            options.files,
+            options.env_files,
+            origin=options.out,
+            adopt_routes=options.adopt_routes,
+            changes=options.changes(),
+        )
+        conversion.write_folder(project, options.out)
     except ProjectError as error:
         die(str(error), USAGE)
-    for line in (*loading.notes(project), *conversion.summary(project, out)):
+    for line in (*loading.notes(project), *conversion.summary(project, options.out)):
         click.echo(line)
 
 
@@ -143,29 +147,22 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 @click.option("--push", is_flag=True, help="Also push built and local images now, so that `deploy` does not have to.")
 @as_json_option
 @pass_session
-def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_json: bool, **choices: Any) -> None:
+@as_struct(PlanOptions)
+def app_plan(session: ClientSession, options: PlanOptions) -> None:
     """Show what `deploy` would change, and why.
 
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
     """
-    from ..apps import loading
-    from ..apps.target import Target
+    from ..apps import loading, preparation
 
-    adopt = pop_adopt_options(choices)
-    pushes = choices.pop("push", False)
     try:
-        target = Target.of_options(name, choices.pop("clone", None))
-        project, units = target.load(session, path, changes=pop_stored_choices(choices), **choices)
-        release, imported = loading.prepare(
-            session, project, units, bool(target.name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
-        )
-        release = replace(release, is_clone=target.is_clone)
+        project, release, imported = preparation.for_plan(session, options)
         plan = session.call(app_verbs.PLAN.of(release))
         plan["warnings"] += data_warnings(session, release)
     except SystemExit as ended:  # Status 1 is reserved for a plan with changes, so errors exit with 2.
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
-    if as_json:
+    if options.as_json:
         print_json(plan)
     else:
         show_plan(plan)
@@ -196,68 +193,47 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 @no_block_option
 @as_json_option
 @pass_session
-def app_deploy(
-    session: ClientSession, /, path: Path, name: str, pull: bool, no_block: bool, as_json: bool, **choices: Any
-) -> None:
+@as_struct(DeployOptions)
+def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     """Deploy a project as a new release of its application.
 
     The cluster pulls the images, runs the jobs that services depend on, and performs a rolling update, even if this
     command is interrupted. If a step fails, the whole release is rolled back, and the command exits with 1. In a
     terminal, PATH defaults to the Compose file in the current directory.
     """
-    from ..apps import loading
-    from ..apps.target import Target
+    from ..apps import loading, preparation
 
-    adopt = pop_adopt_options(choices)
-    no_snapshot = choices.pop("no_snapshot", False)
-    backs_up = choices.pop("backup", False)
-    is_verbose = choices.pop("verbose", False)
-    rehearses = choices.pop("rehearse", False)
-    tests = choices.pop("tests", ())
-    allows_incompatible_data = choices.pop("allow_incompatible_data", False)
-    if tests and not rehearses:
+    if options.tests and not options.rehearse:
         die("--test needs --rehearse", USAGE)
     session.waits_for_quorum = True
-    has_window = choices.pop("maintenance", False)
-    if has_window:
-        from .app_maintenance import require_windows
-
-        require_windows(session)
-    target = Target.of_options(name, choices.pop("clone", None))
-    project, units = target.load(session, path, changes=pop_stored_choices(choices), **choices)
-    if rehearses:
+    project, release, imported = preparation.for_deployment(session, options)
+    require_usable_data(session, release, options.allow_incompatible_data)
+    if options.rehearse:
         from ..apps import rehearsals
 
-        rehearsals.require_live(session, project.name)
-    release, imported = loading.prepare(
-        session, project, units, bool(target.name), dry_run=False, pull=pull, adopt=adopt
-    )
-    release = replace(release, no_snapshot=no_snapshot, is_clone=target.is_clone, maintenance=has_window)
-    require_usable_data(session, release, allows_incompatible_data)
-    if rehearses:
-        plan = rehearsals.deploy(session, release, tests, backs_up, no_block, as_json)
+        plan = rehearsals.deploy(session, release, options.tests, options.backup, options.no_block, options.as_json)
     else:
-        if backs_up and (planned := session.call(app_verbs.PLAN.of(release)))["changes"]:
+        if options.backup and (planned := session.call(app_verbs.PLAN.of(release)))["changes"]:
             from .app_backups import back_up_now
 
             release = replace(release, backed_up=back_up_now(session, project.name, planned["release"]))
         plan = session.call(app_verbs.DEPLOY.of(release))
-    notes = loading.notes(project) if as_json or show.is_for_person() else loading.merged_notes(project)
+    notes = loading.notes(project) if options.as_json or show.is_for_person() else loading.merged_notes(project)
     plan["notes"] = notes + imported + plan.get("notes", [])
-    if show.is_for_person() and not as_json:
+    if show.is_for_person() and not options.as_json:
         from ..apps.seen_notes import without_seen
 
         unseen_notes = without_seen(plan["notes"], session.context, plan["app"])
         # A first release shows all notes, because the cache of seen ones may be from another cluster.
         is_first = plan["release"] == 1 and plan["changes"]
-        if not is_verbose and not is_first:
+        if not options.verbose and not is_first:
             plan["notes"] = unseen_notes
-    follow_release(session, plan, no_block, as_json)
-    if has_window and plan["changes"] and not no_block:
+    follow_release(session, plan, options.no_block, options.as_json)
+    if options.maintenance and plan["changes"] and not options.no_block:
         # This waits for the ingresses, so that a script's next request does not get the maintenance page.
         for warning in session.fetch(app_verbs.MAINTENANCE.query(plan["app"])).warnings:
             warn(show.cell(f"warning: {warning}"))
-    if not no_block:
+    if not options.no_block:
         problem = left_down(session, plan["app"], is_unchanged=not plan["changes"])
         if problem:
             die(show.cell(problem), FAILED)

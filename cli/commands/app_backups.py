@@ -32,7 +32,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 from . import complete
-from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
+from .backup_options import cluster_cell, confirm_takeover, keep_option, policy_options
 from .options import answers, lists, no_block_option, no_keep_option, old_routes_option, pass_session, tests_option
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
@@ -115,7 +115,6 @@ def app_backup(
     elif tests:
         die("--test needs --verify", USAGE)
     warn_of_password(repository)
-    check_change(session, change)
     keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
     request = verbs.BackupArguments(name, repository, every, keep, max_pause, others)
     if change.take_over:

@@ -14,21 +14,14 @@ from actors.operator.verbs.app import MaintenanceArguments, MaintenanceState
 from fleet.apps.maintenance import off_command
 from fleet.ingress.maintenance_page import PAGE_BYTES_MAX, RETRY_AFTER_S, RETRY_AFTER_S_MAX
 from fleet.unitfile import syntax
-from fleet.version import HAS_MAINTENANCE, refusal
+from kernel._aliases import keep_old_names
 
-from ..machine_versions import machines_lacking
 from ..output.show import Answer
-from ..session import FAILED, USAGE, ClientSession, die
+from ..session import USAGE, ClientSession, die
 from . import complete
 from .options import answers, pass_session
 
 _app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
-
-
-def require_windows(session: ClientSession) -> None:
-    """Exit unless the cluster has maintenance windows.  An older host would ignore the option that asks for one."""
-    if older := machines_lacking(session, HAS_MAINTENANCE):
-        die(refusal(HAS_MAINTENANCE, older), FAILED)
 
 
 def _page_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -119,3 +112,6 @@ def maintenance_set(session: ClientSession, /, name: str, **options: Any) -> Ans
     page = "its own page" if state.has_own_page else "the default page"
     text = f"in maintenance, {name} answers with {page} and Retry-After: {state.retry_after_s}"
     return Answer(msgspec.to_builtins(state), text)
+
+
+keep_old_names(globals())

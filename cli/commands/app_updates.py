@@ -16,7 +16,6 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die
 from . import complete
-from .app_maintenance import require_windows
 from .options import answers, lists, no_block_option, pass_session, tests_option
 
 #: Seconds in which the registries must answer for all images.
@@ -86,12 +85,7 @@ def app_update(
         die("--check only lists images; it cannot be combined with --every or --test", USAGE)
     rehearsals.require_version(session)
     when = verbs.NOW if every is None else every
-    args = verbs.ScheduleArguments(name, when, rehearsals.probes(tests) or None, min_age)
-    if maintenance:
-        require_windows(session)
-    args = msgspec.structs.replace(args, maintenance=maintenance)
-    if compares is not None:
-        args = rehearsals.with_comparison(session, args, compares)
+    args = verbs.ScheduleArguments(name, when, rehearsals.probes(tests) or None, min_age, compares, maintenance)
     if not check:
         return rehearsals.run_or_schedule(session, Purpose.UPDATE, args, no_block)
     tags = msgspec.convert(session.call(verbs.CHECK.of(args), REGISTRIES_S), list[Tag])

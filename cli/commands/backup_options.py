@@ -9,11 +9,11 @@ from typing import Any
 
 import click
 
-from actors.operator.verbs import machine as machine_verbs
 from fleet.unitfile import syntax
-from fleet.version import HAS_BACKUP_POLICIES, UNNAMED, is_older, refusal
+from fleet.version import HAS_BACKUP_POLICIES
 from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP_ALL, PolicyChange, Takeover
 
+from ..machine_versions import require
 from ..session import FAILED, ClientSession, die, warn
 
 _COUNT_MAX, _DUMP_S_MAX = 1_000_000, 30 * 86400
@@ -99,9 +99,7 @@ def repository_options(command: Callable[..., Any]) -> Callable[..., Any]:
 def check_change(session: ClientSession, change: PolicyChange) -> None:
     """Exit if a machine would ignore an option, as earlier versions do with those that they do not know."""
     if change != PolicyChange(change.keep or None):
-        rows = session.call(machine_verbs.LIST())
-        if older := [row["name"] for row in rows if is_older(row.get("argosy", UNNAMED), HAS_BACKUP_POLICIES)]:
-            die(refusal(HAS_BACKUP_POLICIES, older), FAILED)
+        require(session, HAS_BACKUP_POLICIES)
 
 
 def confirm_takeover(takeover: Takeover, yes: bool) -> None:

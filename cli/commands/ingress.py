@@ -9,7 +9,6 @@ import click
 
 from actors.operator.verbs import ingress as ingress_verbs
 from fleet.steering.records import COMMAND_S, Provider
-from fleet.version import EXTENDS_ACME, FACES_INTERNET, refusal
 
 from ..doctor import entrances
 from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
@@ -184,9 +183,8 @@ def ingress_enable(
         machine_metadata = (SELECTOR,)
     provider_options = floating_provider, floating_token_file, floating_endpoint, floating_timeout
     has_provider = floating_take_over or any(option is not None for option in provider_options)
-    verb = ingress_verbs.ENABLE_WITH_PROVIDER if has_provider else ingress_verbs.ENABLE
     within = session.timeout + ((floating_timeout or COMMAND_S) if has_provider else 0)
-    command = verb(
+    command = ingress_verbs.ENABLE(
         within=within,
         machine_metadata=list(machine_metadata) if machine_metadata or all_machines else None,
         acme=acme,
@@ -209,6 +207,7 @@ def ingress_enable(
         floating_take_over=floating_take_over or None,
         floating_timeout_s=floating_timeout,
     )
+    session.check(command)
     former = label_machines(session, machines) if machines else []
     rows = session.call(command, within + 5)
     if former and any(row["state"] == "serving" and row["machine"] not in former for row in rows):
@@ -218,10 +217,6 @@ def ingress_enable(
         warn(f"the ingress stays on {', '.join(former)}; run this command again when the new machines can serve")
     if acme:
         warn(terms_of(acme))
-    asks_for_more = any((*trusted_proxy, *proxy_protocol, *floating_address, floating_command, stop_notice))
-    if (asks_for_more or acme_eab_id or acme_dns) and any("floating" not in row for row in rows):
-        feature = FACES_INTERNET if asks_for_more else EXTENDS_ACME
-        die(refusal(feature, ["the host that has answered, which ignored these options"]), FAILED)
     floating = [("FLOATING ADDRESS", "floating")] if any(row.get("floating") for row in rows) else []
     table = Table(rows, [("MACHINE", "machine"), ("HAPROXY", "state"), *floating])
     if problems := [f"{row['machine']}: {row['problem']}" for row in rows if row["problem"]]:

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from msgspec import Struct
+
+from ..version import CONVERTS_PATHS, GUARDS_DATA, Since
 
 
 class Search(Struct, frozen=True, omit_defaults=True):
@@ -20,15 +24,15 @@ class Search(Struct, frozen=True, omit_defaults=True):
     imports: dict[str, str] = {}
     stamps: dict[str, str] = {}
     #: ``--adopt-from``: the machines whose data counts
-    machines: tuple[str, ...] = ()
+    machines: Annotated[tuple[str, ...], Since(GUARDS_DATA)] = ()
     #: the operator has named the project, so it must have data
-    expects_project: bool = False
+    expects_project: Annotated[bool, Since(GUARDS_DATA)] = False
     #: the imports that have only hidden files, such as ``.gitkeep``
     placeholders: tuple[str, ...] = ()
     #: nothing will be copied or deployed yet, so Compose may still be running
     is_preview: bool = False
     #: ``--adopt-path``: the host paths that become volumes
-    paths: tuple[str, ...] = ()
+    paths: Annotated[tuple[str, ...], Since(CONVERTS_PATHS)] = ()
     #: ``--adopt-again``: data is copied even if another volume has an earlier copy of it
     copies_again: bool = False
 

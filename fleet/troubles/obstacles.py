@@ -5,9 +5,6 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Iterator
-from enum import StrEnum
-
-from msgspec import Struct
 
 from ..apps.project import scoped
 from ..container.devices import lack
@@ -18,6 +15,8 @@ from ..network.resolv_conf import DNS_PORT
 from ..scheduling.host_ports import HostPort, fixed_ports, is_unbound, tcp_targets
 from ..scheduling.placement import Candidate
 from ..unitfile.spec import UnitSpec
+from .survival import Obstacle as Obstacle  # noqa: PLC0414 - it is part of this module's interface
+from .survival import ObstacleKind as ObstacleKind  # noqa: PLC0414 - likewise
 from .trouble import argosy
 
 _ENGINE_SOCKETS = ("docker.sock", "containerd.sock", "podman.sock")
@@ -30,37 +29,6 @@ _SYSTEM_PATHS = re.compile(
     r"/|/etc/(localtime|timezone|machine-id|os-release|hostname|hosts|resolv\.conf|passwd|group|ssl/certs.*)"
     r"|/(proc|sys|dev|run|var/run|var/log|var/lib/docker|lib|usr|tmp)(/.*)?"
 )
-
-
-class ObstacleKind(StrEnum):
-    """Scripts match these values, so they never change."""
-
-    QUORUM = "quorum"
-    DRAINED = "drained"
-    LOCAL_VOLUME = "local-volume"
-    PINNED = "pinned"
-    STORAGE = "storage"
-    CAPACITY = "capacity"
-    CONSTRAINT = "constraint"
-    INGRESS = "ingress"
-    PUBLISHED_PORT = "published-port"
-    HOST_NETWORK = "host-network"
-    ENGINE_SOCKET = "engine-socket"
-    DEVICE = "device"
-    HOST_PATH = "host-path"
-    IMAGE = "image"
-    PLATFORM = "platform"
-
-
-class Obstacle(Struct, frozen=True):
-    """One reason why the answer is not yes."""
-
-    kind: ObstacleKind
-    subject: str  # the unit, volume or image; empty for the cluster
-    reason: str
-    remedy: str  # it is printed with a colon, followed by ``fix``
-    fix: str = ""  # the command; empty if only a change of the application's files helps
-    is_certain: bool = True  # False: Argosy cannot tell, so the answer is at best unknown
 
 
 def of_container(spec: UnitSpec) -> Iterator[Obstacle]:

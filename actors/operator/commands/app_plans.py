@@ -7,6 +7,7 @@ from msgspec import Struct
 from fleet.apps import parts
 from fleet.apps.data_search import Copy
 from fleet.apps.records import Change
+from fleet.troubles.survival import Survival
 from fleet.unitfile import diff
 from fleet.unitfile.dialect import unmarked
 from fleet.version import UNDOES_RESTORES
@@ -15,7 +16,6 @@ from fleet.volumes import partitions
 from ...pace import Pace
 from ..call import Call
 from ..troubles import shared_names, tunnels
-from ..troubles.survival import Survival
 from .app_drafts import Draft
 from .app_maintenance import about_routes
 from .edits import CheckedFiles

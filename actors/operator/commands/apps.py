@@ -40,6 +40,7 @@ from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
+from fleet.troubles.survival import Survival
 from fleet.unitfile import names
 from fleet.version import LIMITS_RELEASES, REMEMBERS_CHOICES
 from fleet.volumes import backups
@@ -51,7 +52,7 @@ from ..arguments import Arguments
 from ..call import Call
 from ..clone_guard import all_clones
 from ..fleet_mirror import FleetMirror
-from ..troubles.survival import Survival, of_units
+from ..troubles.survival import of_units
 from ..verbs import volume as volume_verbs
 from ..verbs.app import (
     AppArguments,

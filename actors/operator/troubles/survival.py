@@ -10,8 +10,6 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import closing
 from typing import Literal
 
-from msgspec import Struct
-
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.ingress.records import SERVING
@@ -22,6 +20,7 @@ from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
 from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
 from fleet.troubles.report import Check, Problem, some
+from fleet.troubles.survival import Survival
 from fleet.troubles.trouble import argosy
 from fleet.unitfile import parser
 from fleet.unitfile.limits import shortened
@@ -45,16 +44,6 @@ _MOVED_MAX = 2_000
 #: The most obstacles and reasons in an answer.
 _OBSTACLES_MAX, _REASONS_MAX = 100, 10
 _ADD_MACHINE = argosy("machine", "add", "USER@HOST")
-
-
-class Survival(Struct, frozen=True):
-    """The answer, and what keeps it from being yes."""
-
-    answer: Literal["yes", "no", "unknown"] = "unknown"
-    reasons: tuple[str, ...] = ()
-    is_capacity_checked: bool = False
-    #: each reason with its remedy; if the answer is no, also what would leave it unknown
-    obstacles: tuple[Obstacle, ...] = ()
 
 
 class _Ties:

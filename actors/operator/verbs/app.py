@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from msgspec import Struct
 
 from fleet.apps.data_search import Search
 from fleet.apps.records import Change, Checkout, Reading, Window
 from fleet.causes import Cause
+from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, Since
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Verb
@@ -28,9 +31,9 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     #: Choices by kind and subject.  A release that lacks any other choice of the live one is refused.
     dropped_choices: tuple[tuple[str, str], ...] = ()
     #: The deployment fails unless ``name`` is a clone.
-    is_clone: bool = False
+    is_clone: Annotated[bool, Since(DEPLOYS_TO_CLONES)] = False
     #: The release opens a maintenance window, and stops the services that depend on its jobs.
-    maintenance: bool = False
+    maintenance: Annotated[bool, Since(HAS_MAINTENANCE)] = False
     #: The release that the files were derived from.  The deployment fails unless that is still the live one.
     based_on: int = 0
 

@@ -10,6 +10,7 @@ from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.records import Contents, Window
 from fleet.records import StorageChoice
+from fleet.version import HAS_BACKUP_POLICIES, Since
 from fleet.volumes.backup_jobs import PAUSE_S_MAX
 from fleet.volumes.backup_policy import PolicyChange, Takeover
 
@@ -31,7 +32,7 @@ class BackupArguments(RepositoryArguments, frozen=True):
     every: str = ""
     keep: int | None = None
     max_pause: float | None = None
-    policy: PolicyChange = PolicyChange()  # ``keep`` replaces its own
+    policy: Annotated[PolicyChange, Since(HAS_BACKUP_POLICIES)] = PolicyChange()  # ``keep`` replaces its own
     #: The command fails if its backup would delete an existing one.
     spares_existing: bool = False
 

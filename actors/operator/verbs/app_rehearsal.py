@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from msgspec import Struct
 
 from fleet.apps.rehearsals.records import Candidate, NewImage, Probe, Purpose, Rehearsals
 from fleet.sessions import PageRequests
+from fleet.version import COMPARES_RELEASES, HAS_MAINTENANCE, Since
 
 from ..arguments import UnitFile
 from ..verb import Verb
@@ -28,8 +31,10 @@ class ScheduleArguments(AppArguments, frozen=True):
     every: str = NOW
     tests: tuple[Probe, ...] | None = None
     min_age: float | None = None
-    compares: bool | None = None  # of updates: check services by comparison with the live release
-    maintenance: bool | None = None  # of updates: deploy in a maintenance window
+    #: Whether an update checks services by comparison with the live release.
+    compares: Annotated[bool | None, Since(COMPARES_RELEASES)] = None
+    #: Whether an update is deployed in a maintenance window.
+    maintenance: Annotated[bool | None, Since(HAS_MAINTENANCE)] = None
 
 
 class ObstaclesArguments(ScheduleArguments, frozen=True):

@@ -281,7 +281,7 @@ def test_a_host_that_cannot_search_is_not_trusted_in_silence(shop: Author) -> No
 
     shop.shell.relay = as_older_host
     shop.write(db="rows:/data")
-    assert "need Argosy 0.4.0" in shop.refusal("--adopt-from", "a2")
+    assert "needs Argosy 0.4.0" in shop.refusal("--adopt-from", "a2")
     assert "not searched for existing data" in shop.deploy()
 
 

@@ -1,0 +1,76 @@
+"""Turns the options of ``app plan`` or ``app deploy`` into the arguments of a release."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.app import DeployArguments
+from fleet.apps.project import Project
+
+from ..session import ClientSession
+from . import loading
+from .data import search_of
+from .folder import Units
+from .options import DeployOptions, PlanOptions, ReleaseOptions
+from .target import Target
+
+
+class Prepared(NamedTuple):
+    """A project, the release that deploys it, and the lines about its images, files and imports."""
+
+    project: Project
+    release: DeployArguments
+    lines: list[str]
+
+
+def for_plan(session: ClientSession, options: PlanOptions) -> Prepared:
+    """Prepare a release without storing anything, except for the images with ``--push``."""
+    target, project, units = _load(session, options)
+    release, lines = loading.prepare(
+        session,
+        project,
+        units,
+        bool(target.name),
+        dry_run=True,
+        pull=options.pull,
+        adopt=options.adoption(),
+        pushes=options.push,
+    )
+    return Prepared(project, replace(release, is_clone=target.is_clone), lines)
+
+
+def for_deployment(session: ClientSession, options: DeployOptions) -> Prepared:
+    """Prepare a release, and send the cluster the images, files, secrets and data that it needs."""
+    target, project, units = _load(session, options, options.maintenance)
+    if options.rehearse:
+        from .rehearsals import require_live
+
+        require_live(session, project.name)
+    release, lines = loading.prepare(
+        session, project, units, bool(target.name), dry_run=False, pull=options.pull, adopt=options.adoption()
+    )
+    release = replace(
+        release, no_snapshot=options.no_snapshot, is_clone=target.is_clone, maintenance=options.maintenance
+    )
+    return Prepared(project, release, lines)
+
+
+def _load(session: ClientSession, options: ReleaseOptions, maintenance: bool = False) -> tuple[Target, Project, Units]:
+    """Read the project.  If the cluster is too old for an option, exit before anything is built or sent."""
+    session.remembers_machines = True
+    adoption = options.adoption()
+    target = Target.of_options(options.name, options.clone)
+    project, units = target.load(
+        session,
+        options.path,
+        profiles=options.profiles,
+        files=options.files,
+        env_files=options.env_files,
+        adopt_routes=options.adopt_routes,
+        changes=options.changes(),
+    )
+    session.check(app_verbs.DEPLOY([], project.name, search=search_of(project, {}, adoption), maintenance=maintenance))
+    return target, project, units
