@@ -421,16 +421,14 @@ class Machine(StoreClient):
             self._ports.files.sweep(self._units)
 
     def _end_released(self) -> None:
-        """Remove the containers of units that were given up while the engine or the storage did not answer.
+        """Remove what is left of units that were given up while the engine or the storage did not answer.
 
-        This does nothing until both answer again and the initial cleanup has begun.
+        This does nothing until the storage answers again and the initial cleanup has begun.
         """
-        if (
-            self._ports.containers is not None
-            and self._swept
-            and self._engine.version
-            and self._cannot_mount != CUT_OFF
-        ):
+        if not self._swept or self._cannot_mount == CUT_OFF:
+            return
+        self._end_unplaced(self._ports.processes.existing())
+        if self._ports.containers is not None and self._engine.version:
             self._end_unplaced(self._ports.containers.existing())
 
     def _end_unplaced(self, units: list[str]) -> None:

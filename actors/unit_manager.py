@@ -15,7 +15,8 @@ and its next incarnation reconnects and continues from them (see ``fleet/recover
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 from msgspec.structs import replace
@@ -68,7 +69,7 @@ __all__ = ["ASK_AGAIN_S", "FIND_MAIN_S", "GUESSES_MAX", "LEFTOVERS_S", "SECRETS_
 SHIM_RETRY_S = 1.0
 #: Seconds between killing the processes that a previous run left and checking for them again.
 LEFTOVERS_S = 0.2
-#: Seconds to wait for a killed container to exit before it is given up, while the machine cannot reach the storage.
+#: Seconds to wait for a killed unit to exit before it is given up, while the machine cannot reach the storage.
 _KILLED_S = 2.0
 
 
@@ -312,13 +313,15 @@ class UnitManager(Actor):
         handled because the workload is not connected.
         """
         service = self.service
+        if self.workload.link is Link.ENDING and message.problem == CUT_OFF:
+            self.start_task(self._release_hung())  # Its stop has timed out, and its processes still hang.
         if self.workload.link is not Link.UP:
             return False
         if service is None or message.volume not in dict(self.workload.notes.mounts):
             return True
         if not self.workload.empty:
             self.workload.kill_all()
-            if message.problem == CUT_OFF and not self._is_releasing:
+            if message.problem == CUT_OFF:
                 self.start_task(self._release_hung())
         elif service.active == "activating" and service.sub is not Sub.AUTO_RESTART:
             self._stop_now()
@@ -330,15 +333,20 @@ class UnitManager(Actor):
         return True
 
     async def _release_hung(self) -> None:
-        """Keep trying to give up a killed container that cannot exit while the storage is unreachable.
+        """Keep trying to give up a killed unit that cannot exit while the storage is unreachable.
 
         With Ceph's kernel client, even a killed process hangs in its I/O. The unit's failover must not wait for that.
         """
+        if self._is_releasing:
+            return
         self._is_releasing = True
-        while not self.workload.empty and self.workload.link is Link.UP:
+        workload = self.workload
+        killed_run = workload.notes.invocation
+        while True:
             await self.sleep(_KILLED_S)
-            if not self.workload.empty:
-                await self._release(kills=True)
+            is_hung = not workload.empty and workload.notes.invocation == killed_run
+            if not is_hung or workload.link not in (Link.UP, Link.ENDING) or await self._release(kills=True):
+                break
         self._is_releasing = False
 
     @handles(EngineDown)
@@ -347,24 +355,30 @@ class UnitManager(Actor):
         if self.service is None or self.service.is_idle or self.workload.link is not Link.UP:
             await self._release(kills=False)
 
-    async def _release(self, kills: bool) -> None:
-        """Report a container without a placement as gone, if the kernel confirms that nothing of it runs any more.
+    async def _release(self, kills: bool) -> bool:
+        """Report a unit without a placement as gone if nothing of it can run any more, and return whether it is.
 
-        This lets the unit start elsewhere although the engine cannot confirm its end. Its files and its stopped
+        This lets the unit start elsewhere although its end cannot be confirmed as usual. Its files and its stopped
         container stay, and the machine actor removes them later. With ``kills``, its processes are killed first, and
-        count as ended even if they still hang in I/O.
+        count as ended even if they still hang in I/O. Without it, only a container is released.
         """
+        if self.placement is not None:
+            return False
         containers = self._ports.containers
-        if self.placement is not None or containers is None or self.workload.runner is not containers:
-            return
-        is_released = await self.outcome(
-            lambda done: containers.release(self.unit, lambda result: done(result, None), kills)
-        )
-        if is_released:
-            self.workload.link = Link.ENDING
-            if self.service is not None:
-                self._executor.hooks.clean_up(self.service.spec, is_restarting=False)
-            self._owner.offer(Gone(self.unit))
+        release: Callable[[Callable[[bool], None]], None]
+        if containers is not None and self.workload.runner is containers:
+            release = partial(containers.release, self.unit, kills=kills)
+        elif kills:
+            release = self.workload.handle.abandon
+        else:
+            return False
+        if not await self.outcome(lambda done: release(lambda result: done(result, None))):
+            return False
+        self.workload.link = Link.ENDING
+        if self.service is not None:
+            self._executor.hooks.clean_up(self.service.spec, is_restarting=False)
+        self._owner.offer(Gone(self.unit))
+        return True
 
     @handles(Halt)
     def _on_halt(self, _: Halt) -> bool:

@@ -284,6 +284,14 @@ class Handle(Protocol):
     def quit(self) -> None:
         """End all processes of the unit; ``Lost`` follows."""
 
+    def abandon(self, done: Callable[[bool], None]) -> None:
+        """Send SIGKILL to every process of the unit, and disconnect without waiting for those that hang in the kernel.
+
+        ``done`` gets False, and the handle stays open, if a command may still start.  The unit's files stay.
+        For containers, see :meth:`Containers.release`.
+        """
+        done(False)
+
     def close(self) -> None:
         """Disconnect.  The processes continue; no more events are reported."""
 

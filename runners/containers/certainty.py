@@ -8,11 +8,10 @@ whatever runs.  The mark is removed before each start, which works on a full dis
 from __future__ import annotations
 
 import os
-import signal
 from contextlib import suppress
 from pathlib import Path
 
-from ..machine.processes import has_ended, is_in_container
+from ..machine.processes import has_ended, is_in_container, kill_all
 from .record import ContainerRecord, RunningContainer
 
 _MARK = "container.certain"
@@ -46,16 +45,9 @@ def is_gone(container: RunningContainer) -> bool:
 
 
 def kill(container: RunningContainer) -> bool:
-    """Send SIGKILL to every process of a container; returns whether that was possible.  It blocks.
-
-    One that waits for a device ends only when that answers, but it runs no further instruction.
-    """
-    killed: set[int] = set()
-    while container.start and (new := _processes(container) - killed):
-        for pid in new:
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        killed |= new
+    """Send SIGKILL to every process of a container; returns whether that was possible.  It blocks."""
+    if container.start:
+        kill_all(lambda: _processes(container))
     return bool(container.start)
 
 

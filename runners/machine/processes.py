@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Callable, Iterable
 
 #: Indexes into :func:`stat_fields`.
 _STATE, _PARENT, _THREADS, _START_TIME = 0, 1, 17, 19
@@ -108,3 +109,19 @@ def send_signal(pids: list[int], number: int) -> None:
                 os.kill(pid, signal.SIGCONT)
         except OSError:
             pass  # it has just exited
+
+
+def kill_all(find: Callable[[], Iterable[int]]) -> None:
+    """Send SIGKILL to the processes that ``find`` returns, until it returns no new one, since they may fork meanwhile.
+
+    A process that waits for a device ends only when that answers, but it runs no further instruction.  Raises
+    ``PermissionError`` if one cannot be killed.
+    """
+    killed: set[int] = set()
+    while new := set(find()) - killed:
+        for pid in new:
+            try:
+                os.kill(pid, signal.SIGKILL)
+            except ProcessLookupError:
+                continue
+        killed |= new

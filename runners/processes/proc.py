@@ -65,6 +65,14 @@ def shim_of(folder: Path) -> int:
         return -1
 
 
+def forked_steps(folder: Path) -> set[str]:
+    """The steps for which a unit's shim has a process, even if that hangs before its program starts."""
+    try:
+        return {process["step"] for process in json.loads((folder / "state.json").read_text())["processes"].values()}
+    except (OSError, ValueError, KeyError, TypeError):
+        return set()
+
+
 def _row(pid: int, depth: int) -> RunningProcess | None:
     fields = stat_fields(pid)
     if not fields:

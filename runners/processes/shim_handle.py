@@ -17,11 +17,12 @@ import msgspec
 
 from fleet.container.arguments import ContainerRun
 from fleet.unitfile.native import needs_systemd
-from fleet.workloads import Empty, Ended, Event, Handle, Hello, Inside, Lost, Process, ShimEvent, Started
+from fleet.workloads import Empty, Ended, Event, Failed, Handle, Hello, Inside, Lost, Process, ShimEvent, Started
 
 from ..machine import descriptors
-from ..machine.processes import descendants, has_ended, is_same_process, send_signal, start_time
+from ..machine.processes import descendants, has_ended, is_same_process, kill_all, send_signal, start_time
 from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE
+from . import proc
 from .session import ProcessSession
 from .shims import Connection, NotStarted, Shims
 
@@ -68,6 +69,8 @@ class ShimHandle(Handle):
         self._writer: asyncio.StreamWriter | None = None
         self._closed = False
         self._children: _ShimChildren | None = None  # of a shim that enforces the fence
+        self._starting: set[str] = set()  # steps that were sent to the shim, and that it has not answered
+        self._commands_sent = 0
         self._task: asyncio.Task[None] | None = shims.loop.create_task(self._serve())
 
     def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
@@ -90,6 +93,8 @@ class ShimHandle(Handle):
         )
         if len(line) > COMMAND_BYTES_MAX:
             raise ValueError(f"command_bytes_max: a command and its environment have at most {COMMAND_BYTES_MAX} bytes")
+        self._starting.add(step)
+        self._commands_sent += 1
         self._write(line)
 
     def enter(
@@ -126,6 +131,30 @@ class ShimHandle(Handle):
     def quit(self) -> None:
         self._send(op="quit")
 
+    def abandon(self, done: Callable[[bool], None]) -> None:
+        """The host sends the signals itself, because the shim does not confirm them."""
+        commands_sent = self._commands_sent
+
+        def on_killed(killing: asyncio.Future[bool]) -> None:
+            is_abandoned = killing.result() and commands_sent == self._commands_sent and not self._closed
+            if is_abandoned:
+                self.close()
+            done(is_abandoned)
+
+        self._shims.loop.run_in_executor(None, self._kill_descendants, set(self._starting)).add_done_callback(on_killed)
+
+    def _kill_descendants(self, starting: set[str]) -> bool:
+        """Return whether every process of the unit was sent SIGKILL.  It reads all of /proc, so it blocks."""
+        folder = self._shims.folder(self._unit)
+        if not starting <= proc.forked_steps(folder):
+            return False
+        shim = proc.shim_of(folder)
+        try:
+            kill_all(lambda: descendants(shim))
+        except PermissionError:
+            return False
+        return shim > 0 and proc.shim_of(folder) == shim  # The orphans of a dead shim are not found.
+
     def close(self) -> None:
         self._closed = True
         self._shims.backstop.unwatch(self)
@@ -147,6 +176,10 @@ class ShimHandle(Handle):
             self._writer.write(line)
 
     def _report(self, event: Event) -> None:
+        if isinstance(event, Started | Failed | Ended):
+            self._starting.discard(event.step)
+        elif isinstance(event, Hello):
+            self._starting.clear()
         if not self._closed:
             self._on_event(self._follow_fence(event))
 

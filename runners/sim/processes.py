@@ -386,11 +386,19 @@ class SimHandle(Handle):
     def tidy(self, directories: list[str], files: list[str]) -> None:
         """Nothing is left behind."""
 
+    def abandon(self, done: Callable[[bool], None]) -> None:
+        shim = None if self._closed else self._shim
+        if shim is not None:
+            self.close()
+            shim.end(9)
+        self._owner.machine.later(0.001, lambda: done(shim is not None))
+
     def quit(self) -> None:
         shim = self._shim
         if shim is None or self._closed:
             return
-        if shim.in_container and not self._owner.workloads.has_engine:
+        is_hung = shim.main is not None and shim.workloads.are_hung
+        if is_hung or (shim.in_container and not self._owner.workloads.has_engine):
             self._owner.machine.later(_ENGINE_RETRY_S, self.quit)
             return
         if shim.main is not None:

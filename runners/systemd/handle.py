@@ -40,7 +40,7 @@ from fleet.workloads import (
 from kernel.weak import weakly
 
 from ..machine import descriptors
-from ..machine.processes import parent_of, send_signal, start_time
+from ..machine.processes import kill_all, parent_of, send_signal, start_time
 from ..processes.session import ProcessSession
 from ..shim.child import remove_tree
 from ..shim.notify import KEPT_FIELDS
@@ -140,6 +140,17 @@ class SystemdHandle(Handle):
 
     def quit(self) -> None:
         self._enqueue(self._quit)
+
+    def abandon(self, done: Callable[[bool], None]) -> None:
+        """This bypasses the queue of requests, which may be waiting for the same processes."""
+        starting = [service for service, part in self._record.parts.items() if part.asked in self._starting]
+        have_spawned = all(self._machine.processes([service], self._record.fenced) for service in starting)
+        if self._closed or not have_spawned:
+            done(False)
+            return
+        kill_all(self._processes)
+        self.close()
+        done(True)
 
     def close(self) -> None:
         self._closed = True

@@ -108,6 +108,17 @@ def test_fenced_units_stop_when_the_lease_expires(backend: Backend) -> None:
     assert not free.seen(Ended)
 
 
+def test_an_abandoned_unit_is_killed_and_can_be_removed_later(process_backend: Backend) -> None:
+    old = process_backend.unit()
+    old.start()
+    assert process_backend.answer(old.handle.abandon) is True
+    assert process_backend.runner.existing() == ["u.service"]
+    new = process_backend.unit()
+    assert (new.hello.ends.get("main") or new.await_(Ended)).signal == signal.SIGKILL
+    new.do("quit")
+    assert new.await_(Lost).gone
+
+
 def test_the_process_tree_and_the_log_of_a_unit(process_backend: Backend) -> None:
     unit = process_backend.unit()
     pid = unit.start().pid

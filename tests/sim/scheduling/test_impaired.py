@@ -16,6 +16,7 @@ from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite, HalfDe
 from .test_grace import deploy_with_unnamed_volume, has_moved
 
 SHARED = CONTAINER.format(container="Volume=files:/files", more="VolumeStorage=files shared")
+PROCESS = "[Service]\nExecStart=/bin/db\nStateDirectory=data\n[X-Argosy]\nVolumeStorage=/var/lib/data block\n"
 ON_AGENTS = "[X-Fleet]\nMachineMetadata=pool=yes\n"
 
 
@@ -151,8 +152,13 @@ def test_a_machine_that_alone_cannot_reach_the_storage_gives_up_its_volumes(
     site.wait(lambda: not is_reported(), 10)
 
 
-def test_a_killed_container_that_waits_for_the_storage_does_not_hold_up_its_successor(site: HalfDeadSite) -> None:
-    site.start(db=DB)
+@pytest.mark.parametrize(
+    "text",
+    [DB, PROCESS, f"{PROCESS}[Service]\nTimeoutStopSec=100ms\n"],
+    ids=["container", "process", "process whose stop times out"],
+)
+def test_a_killed_unit_that_waits_for_the_storage_does_not_hold_up_its_successor(site: HalfDeadSite, text: str) -> None:
+    site.start(db=text)
     home = site.where("db")
     site.machine(home).place.are_hung = True
     site.strike(home, "no storage")
@@ -160,7 +166,7 @@ def test_a_killed_container_that_waits_for_the_storage_does_not_hold_up_its_succ
     site.machine(home).place.are_hung = False
     site.repair(home)
     site.wait(lambda: not site.machine(home).place.shims, 15)
-    assert site.writers("data") == [site.where("db")]
+    assert site.writers("data" if text == DB else "/var/lib/data") == [site.where("db")]
 
 
 def test_a_machine_that_the_storage_answers_slowly_keeps_its_volumes(
