@@ -20,6 +20,8 @@ QUICK := ($(MERGE_CHECK)) and not slow
 RESUME ?=
 SUITE = -n $(LANES) --dist loadgroup --results=$(CURDIR)/build/$@.jsonl $(if $(RESUME),--resume)
 AREA ?=
+# Arguments of pytest for `make test-debian13`, which then runs nothing else.
+TESTS ?=
 SEEDS ?= 500
 ifndef FIRST_SEED
 FIRST_SEED := $(shell date +%s)000
@@ -46,7 +48,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-slow test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	test-area test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-test debian-qemu app-tools
+	test-area test-debian13 test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -180,6 +182,11 @@ test-thorough: test-setup
 test-compiled: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest --collect-only >/dev/null || true
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest $(SUITE) -m '$(MERGE_CHECK)'
+
+# The merge check with Debian 13's Python, Ceph, Docker and HAProxy, in a root below .cache.
+test-debian13: $(INSTALLED_TEST)
+	$(BIN)/python -m tests.debian_root $(if $(TESTS),\
+		sh -ec 'make test-setup; PYTHONHASHSEED=0 exec $(VENV)/bin/python -m pytest "$$@"' sh $(TESTS),.ci/run)
 
 # Take over the durations of the last runs: they order the tests, make the slow ones `thorough`, and count
 # against the budgets.

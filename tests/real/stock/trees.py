@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import hashlib
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
@@ -16,6 +17,8 @@ from ..booted import ROOT
 CACHE = ROOT / ".cache" / "stock"
 #: Where a machine finds its repository.
 REPOSITORY = "/srv/repository"
+#: The longest name in the cache that leaves room for a suffix.
+_NAME_CHARS_MAX = 240
 _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 #: What a hoster's image has besides apt.
 _INSTALLED = "systemd-sysv dbus openssh-server sudo python3 ca-certificates iproute2 procps netbase curl".split()
@@ -84,7 +87,10 @@ def tree(suite: str, *packages: str) -> Path:
         run("unshare", "--mount", "--net", "sh", "-ec", _ADD, "sh", base, root, repository(suite, *packages), *packages)
 
     base = cached(suite, bootstrap)
-    return cached("+".join((suite, *packages)), add) if packages else base
+    name = "+".join((suite, *packages))
+    if len(name) > _NAME_CHARS_MAX:
+        name = f"{suite}+{hashlib.sha256(name.encode()).hexdigest()[:16]}"
+    return cached(name, add) if packages else base
 
 
 def repository(suite: str, *more: str) -> Path:
@@ -97,26 +103,36 @@ def repository(suite: str, *more: str) -> Path:
         asked = folder / "asked"
         known = asked.read_text().split() if asked.exists() else []
         if new := [name for name in wanted if name not in known]:
-            for name in ("partial", "lists/partial"):
-                (folder / name).mkdir(parents=True, exist_ok=True)
-            (folder / "sources.list").write_text(source_of(suite) + "\n")
-            (folder / "apt.conf").write_text(
-                "#clear APT::Update::Post-Invoke;\n#clear APT::Update::Post-Invoke-Success;\n"
-            )
-            settings = {
-                "Dir::Etc::SourceList": folder / "sources.list",
-                "Dir::Etc::SourceParts": "-",
-                "Dir::State": folder,
-                "Dir::State::status": status,
-                "Dir::Cache::archives": folder,
-                "Dir::Cache::pkgcache": folder / "lists.bin",
-                "Dir::Cache::srcpkgcache": "",
-                "Acquire::Languages": "none",
-                "Debug::NoLocking": "1",
-            }
-            apt = ("apt-get", f"-c{folder}/apt.conf", *(f"-o{key}={value}" for key, value in settings.items()))
-            run(*apt, "update", "--error-on=any")
-            run(*apt, "install", "--yes", "--download-only", "--no-install-recommends", *new)
-            (folder / "Packages").write_text(run("dpkg-scanpackages", ".", cwd=folder))
+            _download(folder, suite, status, "install", *new)
             asked.write_text(" ".join([*known, *new]))
     return folder
+
+
+def upgrade_repository(installed: Path, suite: str, *more: str) -> Path:
+    """What a tree needs for its upgrade to a later suite, and for these further packages."""
+    status = installed / "var/lib/dpkg/status"
+    name = "+".join((f"{installed.name}-to-{suite}", *more))
+    return cached(name, lambda folder: _download(folder, suite, status, "full-upgrade", *more))
+
+
+def _download(folder: Path, suite: str, status: Path, *request: str) -> None:
+    """Add to a repository what apt needs for a request, on a machine whose dpkg has this status file."""
+    for name in ("partial", "lists/partial"):
+        (folder / name).mkdir(parents=True, exist_ok=True)
+    (folder / "sources.list").write_text(source_of(suite) + "\n")
+    (folder / "apt.conf").write_text("#clear APT::Update::Post-Invoke;\n#clear APT::Update::Post-Invoke-Success;\n")
+    settings = {
+        "Dir::Etc::SourceList": folder / "sources.list",
+        "Dir::Etc::SourceParts": "-",
+        "Dir::State": folder,
+        "Dir::State::status": status,
+        "Dir::Cache::archives": folder,
+        "Dir::Cache::pkgcache": folder / "lists.bin",
+        "Dir::Cache::srcpkgcache": "",
+        "Acquire::Languages": "none",
+        "Debug::NoLocking": "1",
+    }
+    apt = ("apt-get", f"-c{folder}/apt.conf", *(f"-o{key}={value}" for key, value in settings.items()))
+    run(*apt, "update", "--error-on=any")
+    run(*apt, "--yes", "--download-only", "--no-install-recommends", *request)
+    (folder / "Packages").write_text(run("dpkg-scanpackages", ".", cwd=folder))
