@@ -15,9 +15,9 @@ from pathlib import Path
 import click
 
 from actors.network.service_names import FOLLOWED_MAX
-from actors.operator.commands.edits import DEPENDENCIES_MAX
-from actors.operator.commands.listings import LISTED_MAX
-from actors.operator.commands.secret_versions import VERSIONS_BYTES_MAX
+from actors.operator.commands.deployment.secret_versions import VERSIONS_BYTES_MAX
+from actors.operator.commands.unit.edits import DEPENDENCIES_MAX
+from actors.operator.commands.unit.listings import LISTED_MAX
 from actors.operator.troubles import limits as counted_limits
 from actors.operator.troubles import watches
 from cli.etcd_flags import table as etcd_flags

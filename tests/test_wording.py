@@ -24,7 +24,7 @@ ALLOWED = {
     "cli/apps/compose.py:config": "the output of Docker Compose",
     "transport/ssh_tunnel.py:could_ask_user": "the output of ssh",
     "kernel/documents.py:load_toml": "the error of a library",
-    "actors/operator/commands/routes.py:_note_outdated": "the code before the colon of a machine's problem",
+    "actors/operator/commands/traffic/routes.py:_note_outdated": "the code before the colon of a machine's problem",
     "fleet/troubles/machines.py:_of_problem": "the uses of a full disk, which released hosts store in this form",
 }
 MESSAGE = re.compile(

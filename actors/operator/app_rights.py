@@ -24,7 +24,7 @@ from . import rights
 from .access import Forbidden
 from .arguments import UnitFile
 from .call import Call
-from .commands.app_records import contents, returning_files
+from .commands.app.app_records import contents, returning_files
 from .route_rights import check_protections
 
 

@@ -13,8 +13,8 @@ from fleet.ingress.claims import MARK, Claim, claims_of, family, unprotected
 from ..pace import Pace
 from .access import Forbidden
 from .call import Call
-from .commands.app_records import returning_files
-from .commands.route_claims import Reservation, routed_units
+from .commands.app.app_records import returning_files
+from .commands.traffic.route_claims import Reservation, routed_units
 
 
 async def check_protections(

@@ -6,49 +6,68 @@ from collections.abc import Callable
 from typing import Any
 
 from .call import Call, Definition, Right
-from .commands import (
-    access,
-    actors,
-    app_backups,
-    app_data,
-    app_data_checks,
-    app_exports,
-    app_exposure,
+from .commands import blobs, names
+from .commands.app import (
     app_maintenance,
     app_observations,
     app_obstacles,
-    app_readings,
     app_rehearsals,
-    app_releases,
-    app_restores,
-    app_rollbacks,
     app_runs,
     app_scaling,
     app_services,
     app_sessions,
-    app_tasks,
     app_updates,
     apps,
+)
+from .commands.backup import (
+    app_backups,
+    app_exports,
+    app_restores,
+    app_tasks,
     backup_moments,
-    blobs,
-    certificates,
-    cluster,
     cluster_backups,
+    rebuilds,
+    repository_listings,
+    volume_backups,
+)
+from .commands.clones import api as clones
+from .commands.clones import names as clone_names
+from .commands.clones import removal as clone_removal
+from .commands.clones import targets as clone_targets
+from .commands.deployment import (
+    app_data,
+    app_data_checks,
+    app_exposure,
+    app_readings,
+    app_releases,
+    app_rollbacks,
+    old_containers,
+    secret_versions,
+    shipped,
+    synced,
+)
+from .commands.image import image_digests, image_hosts, image_listings, image_pushes, image_volumes, images
+from .commands.kv import formats, keys, store
+from .commands.machine import cluster, drains, locks, machines, members, rebalancing, reboots, stalls
+from .commands.monitoring import (
+    actors,
     doctor,
-    drains,
     events,
-    explanations,
     figures,
-    formats,
     gauges,
     heartbeat,
-    identity,
-    image_digests,
-    image_hosts,
-    image_listings,
-    image_pushes,
-    image_volumes,
-    images,
+    logs,
+    metrics_listener,
+    notify,
+    operations,
+    pages,
+    troubles,
+)
+from .commands.security import access, identity, permissions, secrets
+from .commands.settings import api as settings
+from .commands.system import release_chunks, release_rollouts, releases, update_policy
+from .commands.traffic import (
+    certificates,
     ingress,
     ingress_dns,
     ingress_election,
@@ -56,46 +75,14 @@ from .commands import (
     ingress_front,
     ingress_logs,
     ingress_visitors,
-    keys,
-    listings,
-    locks,
-    logs,
-    machines,
-    members,
-    metrics_listener,
-    names,
     network,
     network_check,
-    notify,
-    old_containers,
-    operations,
-    pages,
-    permissions,
-    plans,
-    rebalancing,
-    reboots,
-    rebuilds,
-    release_chunks,
-    release_rollouts,
-    releases,
-    repository_listings,
-    restarts,
-    rollouts,
     routes,
-    scaling,
-    secret_versions,
-    secrets,
     services,
-    sessions,
-    shipped,
-    stalls,
+)
+from .commands.unit import explanations, listings, plans, restarts, rollouts, scaling, sessions, units
+from .commands.volume import (
     storage,
-    store,
-    synced,
-    troubles,
-    units,
-    update_policy,
-    volume_backups,
     volume_copies,
     volume_imports,
     volume_operations,
@@ -103,11 +90,6 @@ from .commands import (
     volume_storage,
     volumes,
 )
-from .commands.clones import api as clones
-from .commands.clones import names as clone_names
-from .commands.clones import removal as clone_removal
-from .commands.clones import targets as clone_targets
-from .commands.settings import api as settings
 from .troubles import own_proxies, watches
 from .verb import A, Verb
 from .verbs import access as access_verbs

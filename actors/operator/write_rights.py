@@ -43,8 +43,8 @@ from ..stored_versions import StoredVersions
 from . import app_rights, rights, route_rights
 from .access import Forbidden
 from .call import Call
-from .commands.app_records import rehearsals_of
-from .commands.versions import read_stored
+from .commands.app.app_records import rehearsals_of
+from .commands.unit.versions import read_stored
 
 
 @dataclass(slots=True)

@@ -23,7 +23,7 @@ from fleet.notify.messages import one_line
 from fleet.records import key_of
 from kernel.errors import ArgosyError, Failed
 
-from ..operator.commands.apps import AppStatus
+from ..operator.commands.app.apps import AppStatus
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs.app import ReleaseRow

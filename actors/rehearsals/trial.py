@@ -20,9 +20,9 @@ from fleet.notify.messages import one_line
 from fleet.records import ALIVE, STATES, UNITS, StateRecord, key_of
 from kernel.errors import ArgosyError, Missing
 
-from ..operator.commands.app_rehearsals import service_of
-from ..operator.commands.apps import AppStatus
-from ..operator.commands.logs import Logs, LogStream
+from ..operator.commands.app.app_rehearsals import service_of
+from ..operator.commands.app.apps import AppStatus
+from ..operator.commands.monitoring.logs import Logs, LogStream
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_clone, app_rehearsal, app_service
 from ..operator.verbs import deploy as deploy_verbs

@@ -9,7 +9,7 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from actors.operator.commands.app_rollbacks import DataRollback
+from actors.operator.commands.deployment.app_rollbacks import DataRollback
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataRollbackArguments
 from fleet.storage.snapshots import KEPT_S

@@ -10,7 +10,7 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from actors.operator.commands.logs import Logs
+from actors.operator.commands.monitoring.logs import Logs
 from actors.operator.verb import Query
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs

@@ -16,7 +16,7 @@ from actors.host_actors import Environment, HostActors, boot, boot_agent, foundi
 from actors.machine import LEASE_S, Identity, PrepareRestart
 from actors.operator.call import plain
 from actors.operator.command import Command
-from actors.operator.commands.listings import rows
+from actors.operator.commands.unit.listings import rows
 from actors.ports import Ports
 from actors.replica.messages import ChangeConfig, Propose, TransferLeadership
 from actors.replica.state import PeerSettings, Replica

@@ -1,1 +1,1 @@
-"""The handlers of commands: one module for each group."""
+"""The handlers of commands, in a folder for each subject."""

@@ -21,9 +21,9 @@ from fleet.version import REPAIRS_RELEASES
 from ...leader import inventory
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from .app_records import find_app, rehearsals_of, unchanged
-from .edits import EDIT_TRIES
-from .task_states import task_of
+from .app.app_records import find_app, rehearsals_of, unchanged
+from .backup.task_states import task_of
+from .unit.edits import EDIT_TRIES
 
 #: The runs in a clone, which are canceled by a change of their record.
 _RUNS = frozenset({Kind.REHEARSAL, Kind.DRILL, Kind.SCHEDULED_UPDATE, Kind.SCHEDULED_DRILL})

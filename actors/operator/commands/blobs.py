@@ -9,8 +9,8 @@ from ...blobs.pieces import BlobStore, Piece
 from ...volume_worker import StreamStore, Workers
 from ..call import Call
 from ..verbs.blob import ReadArguments, WriteArguments
-from .image_hosts import layer_store
-from .release_chunks import chunk_store
+from .image.image_hosts import layer_store
+from .system.release_chunks import chunk_store
 
 
 def _stream_store(call: Call, ticket: str) -> StreamStore:

@@ -15,7 +15,7 @@ from ...leader.reboots import round_of
 from ...pace import Pace
 from ...storage.access import status_of
 from ..call import Call
-from ..commands.app_records import contents, unit_states
+from ..commands.app.app_records import contents, unit_states
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
 from .serviced_machines import ServicedMachines

@@ -42,8 +42,8 @@ from fleet.unitfile import names, parser
 from fleet.unitfile.timer import TimerSpec
 from fleet.volumes import backups, old_copies
 
-from ..commands.app_records import rehearsals_of
-from ..commands.edits import is_timer
+from ..commands.app.app_records import rehearsals_of
+from ..commands.unit.edits import is_timer
 from ..completion import Completion
 from ..conditions import PROBLEMS_MAX, MachineCondition
 from ..fleet_mirror import FleetMirror

@@ -8,8 +8,8 @@ from fleet.volumes.host_paths import path_of
 from kernel.findings import Question
 
 from ..call import Call
-from ..commands.app_data import survey_machines
-from ..commands.path_volumes import existing_volumes
+from ..commands.deployment.app_data import survey_machines
+from ..commands.deployment.path_volumes import existing_volumes
 
 
 async def check_originals(call: Call, findings: Findings) -> None:

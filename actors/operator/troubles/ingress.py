@@ -30,9 +30,9 @@ from fleet.troubles.units import Copy
 from ...ingress.ingress import STATISTICS_S
 from ...ingress.sources import routed_endpoint
 from ..call import Call
-from ..commands.certificates import unreadable_secrets
-from ..commands.ingress_election import Steering
-from ..commands.ingress_front import holdings
+from ..commands.traffic.certificates import unreadable_secrets
+from ..commands.traffic.ingress_election import Steering
+from ..commands.traffic.ingress_front import holdings
 from ..fleet_mirror import FleetMirror
 from ..verbs import ingress as ingress_verbs
 from .examiner import Examiner

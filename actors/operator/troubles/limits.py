@@ -31,10 +31,10 @@ from ...network.followed import INSTANCES_MAX
 from ...pace import TURN_RECORDS, TURN_ROWS
 from ..call import Call
 from ..clone_guard import all_clones
-from ..commands.access import GRANTS_MAX
-from ..commands.edits import CLUSTER_UNITS_MAX
-from ..commands.secrets import counts_as_secret
-from ..commands.snapshots import take_part
+from ..commands.security.access import GRANTS_MAX
+from ..commands.security.secrets import counts_as_secret
+from ..commands.unit.edits import CLUSTER_UNITS_MAX
+from ..commands.unit.snapshots import take_part
 from . import watches
 
 _MIB = 1024**2

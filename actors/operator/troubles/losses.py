@@ -15,7 +15,7 @@ from ...pace import Pace
 from ...replica.window import scan_items
 from ..access import FOUNDER
 from ..call import Call
-from ..commands.volume_backups import known_repository
+from ..commands.backup.volume_backups import known_repository
 from .examiner import app_of
 
 

@@ -10,7 +10,7 @@ from fleet.troubles import links
 from fleet.troubles.report import Check, Findings, some
 
 from ..call import Call
-from ..commands.cluster import ClusterStatus
+from ..commands.machine.cluster import ClusterStatus
 from ..verbs import trouble as trouble_verbs
 from .probes import PROBE_S, Probe, probe_all
 

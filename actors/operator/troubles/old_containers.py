@@ -12,8 +12,8 @@ from kernel.findings import ComposeContainer, Question
 
 from ...leader.inventory import volume_operations
 from ..call import Call
-from ..commands.app_data import survey_machines
-from ..commands.path_volumes import existing_volumes
+from ..commands.deployment.app_data import survey_machines
+from ..commands.deployment.path_volumes import existing_volumes
 from ..fleet_mirror import FleetMirror
 
 #: The most machines that are searched.  Those with volumes come first.

@@ -29,10 +29,10 @@ from ...pace import Pace
 from ...replica.window import scan_items
 from ...stored_units import unit_record
 from ..call import Call
-from ..commands.app_exports import stored_specs
-from ..commands.edits import is_timer
-from ..commands.storage_guards import own_storage
-from ..commands.volumes import is_replicated
+from ..commands.backup.app_exports import stored_specs
+from ..commands.unit.edits import is_timer
+from ..commands.volume.storage_guards import own_storage
+from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from .examiner import app_of
 

@@ -10,7 +10,7 @@ from fleet.deploy.health import LOOP_RESTARTS
 from fleet.troubles import releases
 from fleet.troubles.trouble import Kind, Subject, Trouble
 
-from ..commands.app_records import contents, unit_states
+from ..commands.app.app_records import contents, unit_states
 from ..fleet_mirror import FleetMirror
 
 

@@ -11,7 +11,7 @@ from fleet.troubles.units import NAMED_MAX
 
 from ...pace import Pace
 from ..call import Call
-from ..commands.app_records import contents
+from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
 
 

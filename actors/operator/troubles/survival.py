@@ -30,9 +30,9 @@ from ...leader.storage_ledger import mounters
 from ...pace import Pace
 from ...storage.access import status_of
 from ..call import Call
-from ..commands.app_records import contents
-from ..commands.ingress import items_below
-from ..commands.volumes import is_replicated
+from ..commands.app.app_records import contents
+from ..commands.traffic.ingress import items_below
+from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from . import image_obstacles

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from actors.operator.commands.app_restores import FETCH_S
+from actors.operator.commands.backup.app_restores import FETCH_S
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from actors.leader.leader_actor import LeaderActor
 from actors.operator.call import Call
-from actors.operator.commands import reboots
+from actors.operator.commands.machine import reboots
 from actors.rehearsals.work import Interrupted, Work
 from actors.replica.messages import Propose
 from brain import commands

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from actors.operator.commands import app_releases
+from actors.operator.commands.deployment import app_releases
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
 from kernel.findings import ComposeContainer

@@ -111,7 +111,7 @@ def test_the_text_of_unit_cat_can_be_submitted_elsewhere(shell: Shell) -> None:
 
 
 def test_the_stored_bytes_are_limited(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("actors.operator.commands.shipped.OWNER_BYTES_MAX", 20_000)
+    monkeypatch.setattr("actors.operator.commands.deployment.shipped.OWNER_BYTES_MAX", 20_000)
     shell.ok("unit", "submit", "web.service")
     Path("app.conf").write_text("two")
     assert "owner_bytes_max" in shell.run("unit", "update", "web.service").output

@@ -9,7 +9,7 @@ import pytest
 
 from actors.operator.access import FromToken
 from actors.operator.command import Command
-from actors.operator.commands import ingress
+from actors.operator.commands.traffic import ingress
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.coalescing import OwnProxy
 from fleet.ingress.floating import FLOATING_UNIT, Holding, Share

@@ -10,7 +10,7 @@ import pytest
 
 from actors.agent import ingress_rights
 from actors.ingress.messages import INGRESS, AnnounceStop
-from actors.operator.commands import ingress
+from actors.operator.commands.traffic import ingress
 from cli.doctor.examination import Examination
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.floating import FLOATING, Holding

@@ -13,7 +13,7 @@ import pytest
 from greenlet import getcurrent
 from msgspec.structs import replace
 
-from actors.operator.commands import volume_backups
+from actors.operator.commands.backup import volume_backups
 from cli.apps.backups.backup import back_up
 from cli.apps.backups.clone import supply_clone
 from cli.apps.backups.cluster import back_up_cluster

@@ -80,7 +80,7 @@ def _without_number(real, *args):
 MUTANTS = {
     # Going back in time removes no protection.
     "restore_returns_to_old_routes": Mutant(
-        f"{_COMMANDS}.app_exposure.for_restore", _with_old_routes(True), Rule.ANSWERS, 24
+        f"{_COMMANDS}.deployment.app_exposure.for_restore", _with_old_routes(True), Rule.ANSWERS, 24
     ),
     "restore_drops_stored_routes": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("route"), Rule.PROTECTION, 30),
     "restore_drops_omissions": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("omission"), Rule.SERVICES, 30),
@@ -91,11 +91,11 @@ MUTANTS = {
         "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 46
     ),
     "rollback_drops_protections": Mutant(
-        f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(True), Rule.PROTECTION, 28
+        f"{_COMMANDS}.deployment.app_exposure.for_rollback", _with_old_routes(True), Rule.PROTECTION, 28
     ),
-    "rollback_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_rollback", _without_notes, Rule.TELLING, 29),
+    "rollback_is_silent": Mutant(f"{_COMMANDS}.deployment.app_exposure.for_rollback", _without_notes, Rule.TELLING, 29),
     "old_routes_is_ignored": Mutant(
-        f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(False), Rule.ANSWERS, 26
+        f"{_COMMANDS}.deployment.app_exposure.for_rollback", _with_old_routes(False), Rule.ANSWERS, 26
     ),
     "protections_of_the_file_are_dropped": Mutant(
         f"{_EXPOSURE}.routing._is_protected",
@@ -115,9 +115,13 @@ MUTANTS = {
         "fleet.apps.remembered.at_removal", _removed_with(contents=Contents()), Rule.TELLING, 22
     ),
     "removal_drops_window": Mutant("fleet.apps.remembered.at_removal", _removed_with(window=None), Rule.WINDOW, 32),
-    "remembering_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_deployment", _without_notes, Rule.TELLING, 22),
+    "remembering_is_silent": Mutant(
+        f"{_COMMANDS}.deployment.app_exposure.for_deployment", _without_notes, Rule.TELLING, 22
+    ),
     "remembering_ignores_rights": Mutant(f"{_EXPOSURE}.carrying.carry", _ignore_rights, Rule.COMMAND, 32),
-    "taken_route_blocks_recovery": Mutant(f"{_COMMANDS}.app_exposure.claims_of_others", _empty, Rule.COMMAND, 50),
+    "taken_route_blocks_recovery": Mutant(
+        f"{_COMMANDS}.deployment.app_exposure.claims_of_others", _empty, Rule.COMMAND, 50
+    ),
     "renamed_service_blocks_recovery": Mutant(f"{_EXPOSURE}.routing._Routing._leave_out", _refuse, Rule.COMMAND, 5741),
     "renamed_service_publishes_its_port": Mutant(
         f"{_EXPOSURE}.transfer.Transfer.counterparts",
@@ -146,7 +150,7 @@ MUTANTS = {
         "fleet.apps.maintenance.about_damaged", lambda *_: "", Rule.TELLING, 26
     ),
     "marked_backup_opens_no_window": Mutant(
-        f"{_COMMANDS}.app_restores.window_for_restore",
+        f"{_COMMANDS}.backup.app_restores.window_for_restore",
         lambda real, call, name, saved: real(call, name, None),
         Rule.WINDOW,
         26,

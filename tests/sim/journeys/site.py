@@ -79,7 +79,9 @@ class Site(Yard):
         patch.setattr("cli.apps.sites.look_up", lambda names: {name: {"m1"} for name in names})
         patch.setattr(logging.getLogger("argosy"), "handlers", [logging.NullHandler()])
         patch.setattr(logging.getLogger("argosy"), "propagate", False)
-        patch.setattr("actors.operator.commands.doctor.FIGURES_S", 0.0)  # Simulated machines report no figures.
+        patch.setattr(
+            "actors.operator.commands.monitoring.doctor.FIGURES_S", 0.0
+        )  # Simulated machines report no figures.
         patch.setattr(syntax, "_lines", _cached_lines)
         project.cache_compose(patch)
         super().__init__(world, folder / self.name, setting.machines)

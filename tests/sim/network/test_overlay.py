@@ -12,7 +12,7 @@ from actors.agent.errors import NotAllowed
 from actors.agent.rights import check_command
 from actors.machine import Identity
 from actors.operator.command import Command
-from actors.operator.commands import network_check
+from actors.operator.commands.traffic import network_check
 from brain import commands
 from fleet.network.ranges import Route
 from fleet.network.records import CONFIG, NETWORK, PEERS, SUBNETS

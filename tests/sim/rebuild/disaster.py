@@ -16,7 +16,7 @@ from click.testing import Result
 from msgspec.structs import replace
 
 from actors.host_actors import Environment
-from actors.operator.commands import volume_backups
+from actors.operator.commands.backup import volume_backups
 from actors.operator.verbs import app_backup
 from cli.apps.backups.clone import supply_clone
 from cli.apps.backups.cluster import back_up_cluster

@@ -11,7 +11,7 @@ from actors.leader import scheduler
 from actors.local.states import CLAIM_PAUSE_S_MAX, UnitStates
 from actors.local.store import StoreAccess
 from actors.machine import Machine
-from actors.operator.commands import listings
+from actors.operator.commands.unit import listings
 from actors.replica.expiry import REVOKE_KEYS
 from actors.replica.messages import Propose, TransferLeadership
 from actors.store_client import StoreClient

@@ -98,7 +98,7 @@ def test_every_command_of_an_operator_is_listed_here():
 def test_no_handler_of_an_operator_has_another_way_to_the_store():
     ways = {"Propose", "propose", "ChangeConfig", "TransferLeadership", "Call"}
     found = set()
-    for path in (ROOT / "actors/operator/commands").glob("*.py"):
+    for path in (ROOT / "actors/operator/commands").rglob("*.py"):
         for call in (node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Call)):
             name = ast.unparse(call.func)
             if name.rpartition(".")[2] in ways or name.endswith("actor.change"):

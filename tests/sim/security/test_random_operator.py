@@ -11,8 +11,8 @@ from contextlib import suppress
 import pytest
 
 from actors.operator import route_rights
-from actors.operator.commands import logs
 from actors.operator.commands.clones import targets
+from actors.operator.commands.monitoring import logs
 from fleet.apps import confinement
 from fleet.apps.records import APPS
 from fleet.records import ROLLOUTS, UNITS, RolloutRecord, UnitRecord, name_in

@@ -82,7 +82,7 @@ def test_status_and_the_doctor_say_whether_visitors_follow(pair, monkeypatch):
     zone = {"m1": {M1}, "a1": {A1}, M1: {M1}, A1: {A1}}
     monkeypatch.setattr(sites, "look_up", lambda names: {name: zone[name] for name in names if name in zone})
     monkeypatch.setattr("cli.apps.visitors.is_loopback", lambda host: False)
-    monkeypatch.setattr("actors.operator.commands.ingress_visitors.peer_host", lambda record: record.name)
+    monkeypatch.setattr("actors.operator.commands.traffic.ingress_visitors.peer_host", lambda record: record.name)
     session = Mock(identity=lambda: None, reached_at=dict)
     session.try_call = lambda command, seconds=0: pair.ask(command.verb, **command.args)
     pair.ask("unit.submit", files=[file("web", f"Route={NAME},tls=none")])

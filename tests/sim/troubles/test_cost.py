@@ -9,7 +9,7 @@ import pytest
 
 from actors.operator import pace
 from actors.operator.command import Command
-from actors.operator.commands import pages, troubles
+from actors.operator.commands.monitoring import pages, troubles
 from actors.operator.troubles import index, limits, network, precautions
 from kernel.sim import Faults, World
 

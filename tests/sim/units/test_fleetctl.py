@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import pytest
 
-from actors.operator.commands import listings
+from actors.operator.commands.unit import listings
 from fleet.records import UNITS, key_of
 from gateway import fleet_api
 from gateway.fleet_api import FleetApi, FleetRequest, Stops

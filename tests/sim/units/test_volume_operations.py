@@ -356,7 +356,7 @@ def test_a_unit_returns_to_its_drained_machine_after_a_failed_move(monkeypatch) 
 def test_no_operation_begins_before_its_machines_are_upgraded(monkeypatch) -> None:
     with site() as here:
         monkeypatch.setattr(
-            "actors.operator.commands.volume_operations.OPERATES_VOLUMES",
+            "actors.operator.commands.volume.volume_operations.OPERATES_VOLUMES",
             Feature("999.0.0", Scope.VOTERS_AND_CONCERNED),
         )
         assert "; upgrade a1, a2, m1, m2, m3" in here.refused("volume.start-move", machine="a2")

@@ -13,8 +13,8 @@ from kernel.errors import Failed
 from ....leader import storage_ledger
 from ...call import Call
 from ...verbs.app import DeployArguments
-from ..app_contents import read_deployed
-from ..app_exports import known_volumes, specs_of
+from ..backup.app_exports import known_volumes, specs_of
+from ..deployment.app_contents import read_deployed
 
 
 @dataclass(slots=True)

@@ -35,11 +35,13 @@ from ...verbs.app_clone import (
     SecretArguments,
     ShowArguments,
 )
-from .. import app_backups, app_releases, app_tasks, apps
 from ..admission import admit, admit_and_commit
-from ..app_exports import live_inventory
-from ..app_plans import AppPlan
-from ..app_records import catch_up
+from ..app import apps
+from ..app.app_records import catch_up
+from ..backup import app_backups, app_tasks
+from ..backup.app_exports import live_inventory
+from ..deployment import app_releases
+from ..deployment.app_plans import AppPlan
 from . import names, planning, sealing, supplies, targets
 from .added_volumes import AddedVolumes, find_added
 from .copying import Copy

@@ -24,8 +24,8 @@ from ...access import matches
 from ...call import Call
 from ...clone_guard import all_clones
 from ...verbs.app import AppArguments
-from ..app_records import catch_up, contents, find_app
-from ..volumes import all_copies
+from ..app.app_records import catch_up, contents, find_app
+from ..volume.volumes import all_copies
 
 #: Random names that are tried if the usual one for a rehearsal is taken.
 _RANDOM_NAMES = 8

@@ -13,7 +13,7 @@ from kernel.errors import Failed
 
 from ...call import Call
 from ...clone_guard import owner_of_unit
-from ..edits import EDIT_TRIES
+from ..unit.edits import EDIT_TRIES
 
 #: For the full name of a unit, the Unix time before which that name may have been another application's.
 Horizon = Callable[[str], float]

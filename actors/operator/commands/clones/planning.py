@@ -36,11 +36,11 @@ from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import Clone
-from .. import app_contents
 from ..admission import admit
-from ..app_data import survey_machines
-from ..app_exports import specs_of
-from ..volume_operations import require_mounter
+from ..backup.app_exports import specs_of
+from ..deployment import app_contents
+from ..deployment.app_data import survey_machines
+from ..volume.volume_operations import require_mounter
 from . import names, sealing
 
 

@@ -14,8 +14,8 @@ from kernel.errors import Failed, Missing
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.app_clone import Clone
-from ..app_records import catch_up
-from ..edits import EDIT_TRIES
+from ..app.app_records import catch_up
+from ..unit.edits import EDIT_TRIES
 
 #: The maximum length of a stored reason.
 REASON_CHARS_MAX = 1_000

@@ -29,10 +29,10 @@ from ...verbs import app_clone as verbs
 from ...verbs.app import AppArguments
 from ...verbs.app_clone import Clone
 from ...verbs.volume import VolumeArguments
-from .. import volume_operations
-from ..app_records import catch_up
-from ..task_states import task_of
-from ..volumes import all_copies, running_on
+from ..app.app_records import catch_up
+from ..backup.task_states import task_of
+from ..volume import volume_operations
+from ..volume.volumes import all_copies, running_on
 from .past import change_past
 from .planning import disk_shortage
 from .records import REASON_CHARS_MAX, begin_removal, find_clone, update

@@ -16,8 +16,8 @@ from ....pace import Pace
 from ...arguments import UnitFile
 from ...call import Call
 from ...verbs.app import DeployArguments
-from .. import path_volumes
-from ..edits import MESSAGES_MAX, CheckedFiles
+from ..deployment import path_volumes
+from ..unit.edits import MESSAGES_MAX, CheckedFiles
 
 
 def target_of(call: Call, args: DeployArguments) -> CloneRecord | None:

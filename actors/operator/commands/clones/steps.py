@@ -18,7 +18,7 @@ from ....replica.messages import NO_LEADER, TIMED_OUT
 from ....volume_worker import ChangeSnapshots, Progress, Step, TakeTicket, Workers
 from ...call import Call
 from ...verbs.app_clone import Clone
-from ..volume_operations import require_mounter
+from ..volume.volume_operations import require_mounter
 from .records import confirm
 
 T = TypeVar("T")

@@ -16,8 +16,8 @@ from ....secret_keys import Decrypt, Encrypt, readable_piece
 from ...call import Call
 from ...verbs.app_clone import Clone
 from ...verbs.file import OfferArguments, PutArguments
-from .. import shipped
-from ..secrets import KEYS_S, keys_actor
+from ..deployment import shipped
+from ..security.secrets import KEYS_S, keys_actor
 from .records import update
 
 

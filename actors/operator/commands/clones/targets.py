@@ -13,7 +13,7 @@ from kernel.errors import ArgosyError, Failed, Missing
 from ...call import Call
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import CloneArguments
-from ..app_records import catch_up
+from ..app.app_records import catch_up
 from . import names, sealing
 from .past import change_past, read_past
 from .records import as_host

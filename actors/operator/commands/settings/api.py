@@ -15,7 +15,7 @@ from ....pace import Pace
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.settings import PlanArguments, SettingsPlan
-from ..volumes import all_copies
+from ..volume.volumes import all_copies
 from . import cluster_steps, ingress_steps
 from .app_steps import AppPlanner
 from .backup_steps import plan_backup

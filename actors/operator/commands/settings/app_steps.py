@@ -21,8 +21,8 @@ from ...verbs import app_rehearsal as rehearsal_verbs
 from ...verbs import volume as volume_verbs
 from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import Risk
-from .. import app_rehearsals
-from ..app_records import contents, find_app
+from ..app import app_rehearsals
+from ..app.app_records import contents, find_app
 from .backup_steps import plan_backup
 from .planner import Planner, check_calendar, differences
 from .route_steps import plan_routes, routes_of

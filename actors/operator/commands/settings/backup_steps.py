@@ -23,7 +23,7 @@ from ...verbs import rebuild as cluster_verbs
 from ...verbs import unit as unit_verbs
 from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import Risk
-from .. import app_backups, cluster_backups
+from ..backup import app_backups, cluster_backups
 from .planner import Planner, check_calendar, differences, merged
 
 _RULES = ("keep", "keep_daily", "keep_weekly", "keep_monthly")

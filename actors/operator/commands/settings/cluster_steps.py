@@ -27,7 +27,10 @@ from ...verbs import notify as notify_verbs
 from ...verbs import release as release_verbs
 from ...verbs import storage as storage_verbs
 from ...verbs.settings import Risk
-from .. import machines, metrics_listener, network, storage
+from ..machine import machines
+from ..monitoring import metrics_listener
+from ..traffic import network
+from ..volume import storage
 from .planner import Planner, differences, mentioned, merged
 
 

@@ -16,7 +16,7 @@ from kernel.errors import BadRequest, Failed
 from ...verbs import ingress as ingress_verbs
 from ...verbs import steering as steering_verbs
 from ...verbs.settings import Risk
-from .. import ingress, ingress_dns
+from ..traffic import ingress, ingress_dns
 from .planner import Planner, differences, mentioned, merged
 
 _CLOUDS = (Provider.HETZNER, Provider.DIGITALOCEAN)

@@ -20,7 +20,7 @@ from ...call import Call
 from ...command import Command
 from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import PendingSetting, Risk, SettingsPlan, SettingsStep
-from ..supplied_secrets import read_credential, read_supplied
+from ..security.supplied_secrets import read_credential, read_supplied
 
 _S = TypeVar("_S", bound=Struct)
 _Result = TypeVar("_Result")

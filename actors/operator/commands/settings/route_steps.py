@@ -20,11 +20,11 @@ from kernel.errors import BadRequest, Failed
 from ...verbs import app as app_verbs
 from ...verbs.app_rehearsal import deployment_of
 from ...verbs.settings import Risk
-from ..app_contents import read_deployed
-from ..app_drafts import draft_release
-from ..app_ports import refuse_collisions
-from ..app_records import contents, find_app
-from ..app_updates import changed_by_hand, running_replicas
+from ..app.app_records import contents, find_app
+from ..app.app_updates import changed_by_hand, running_replicas
+from ..deployment.app_contents import read_deployed
+from ..deployment.app_drafts import draft_release
+from ..deployment.app_ports import refuse_collisions
 from .planner import Planner
 
 #: Stored routes by their names.

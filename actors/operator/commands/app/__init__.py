@@ -1,0 +1,1 @@
+"""Commands that show and operate running applications."""

@@ -1,0 +1,137 @@
+"""The command that opens and closes an application's maintenance window, and sets its page."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps import maintenance
+from fleet.apps.exposure.files import public_ports
+from fleet.apps.records import APPS, AppRecord, Contents, Window
+from fleet.apps.remembered import REMEMBERED, Remembered
+from fleet.ingress.claims import claims_of
+from fleet.ingress.maintenance_page import MaintenancePage, problem_of
+from fleet.ingress.routes import is_stream
+from fleet.records import key_of
+from fleet.version import HAS_MAINTENANCE
+from kernel.errors import BadRequest, Failed
+
+from ....ingress.messages import INGRESS, CheckMaintenance
+from ....leader.maintenance_pages import lagging_ingresses
+from ...call import Call
+from ...verbs.app import MaintenanceArguments, MaintenanceState
+from ...verbs.ingress import CheckMaintenanceArguments
+from ..unit.edits import EDIT_TRIES
+from .app_records import catch_up, contents, find_app, remembered_of, unchanged
+
+#: The most routes or machines that a warning names.
+_NAMED_MAX = 5
+#: Seconds for which the command waits for the ingresses, and between two questions to them.
+_FOLLOW_S = 8.0
+_POLL_S = 0.1
+
+
+async def set_maintenance(call: Call, args: MaintenanceArguments) -> MaintenanceState:
+    """Change the window or the page.  This is allowed during every operation, because it may be the emergency brake."""
+    fleet, name = call.fleet, args.name
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        before = find_app(fleet, name)
+        after = _changed(call, before, args)
+        if after != before:
+            step = commands.put(key_of(APPS, name), after.dump())
+            if not (revision := await call.transaction([unchanged(fleet, APPS, name)], [step])):
+                continue
+            await fleet.catch_up(APPS, revision)
+        page = after.maintenance_page or MaintenancePage()
+        warnings = _warnings(call, name, before, args) + await _await_ingresses(call, name, after.window is not None)
+        return MaintenanceState(name, after.window, bool(page.html), page.retry_after_s, warnings)
+    raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
+
+
+async def _await_ingresses(call: Call, name: str, is_on: bool) -> list[str]:
+    """Wait until the ingresses have followed the window, and warn of those that have not."""
+    deadline = call.actor.now() + _FOLLOW_S
+    confirmed: set[str] = set()
+    while True:
+        lagging = await lagging_ingresses(call.actor, call.host.router, call.host.machine, name, is_on, confirmed)
+        if not lagging:
+            return []
+        if call.actor.now() > deadline:
+            machines = ", ".join(sorted(map(call.fleet.machine_name, lagging))[:_NAMED_MAX])
+            if len(lagging) > _NAMED_MAX:
+                machines += f" and {len(lagging) - _NAMED_MAX} more"
+            doing = "pass requests on" if is_on else "answer with the maintenance page"
+            return [f"the ingress of {machines} may still {doing}; see 'argosy ingress list'"]
+        await call.actor.sleep(_POLL_S)
+
+
+async def check_here(call: Call, args: CheckMaintenanceArguments) -> bool:
+    """Whether this machine's HAProxy has followed the window."""
+    ingress = call.actor.system.find(INGRESS)
+    return ingress is None or bool(await call.ask(ingress, CheckMaintenance(args.name, args.is_on)))
+
+
+def _changed(call: Call, record: AppRecord, args: MaintenanceArguments) -> AppRecord:
+    if args.is_on or args.html is not None or args.retry_after_s is not None:  # closing must always work
+        call.fleet.require(HAS_MAINTENANCE)
+    page = record.maintenance_page or MaintenancePage()
+    if args.html is not None:
+        page = replace(page, html=args.html)
+    if args.retry_after_s is not None:
+        page = replace(page, retry_after_s=args.retry_after_s)
+    if problem := problem_of(page):
+        raise BadRequest(problem)
+    window = record.window
+    if args.is_on is False:
+        window = None
+    elif args.is_on and window is None:
+        window = Window(call.caller, round(call.wall(), 3))
+    elif args.is_on and window is not None and window.release:  # from now on, no deployment closes it
+        window = replace(window, who=call.caller, release=0)
+    return replace(record, window=window, maintenance_page=None if page == MaintenancePage() else page)
+
+
+def _warnings(call: Call, name: str, before: AppRecord, args: MaintenanceArguments) -> list[str]:
+    if args.is_on:
+        return about_routes(name, contents(call.fleet, name, before.current).by_name())
+    window = before.window
+    if args.is_on is False and window is not None:
+        if before.damaged_by:
+            return [f"release {window.migration} has failed after it may have changed the data, which was not restored"]
+        if before.deployment is not None and before.deployment.maintenance is not None:
+            return [f"release {before.releases[-1].number} has not ended, so its services may be stopped"]
+    return []
+
+
+def about_routes(name: str, texts: dict[str, str]) -> list[str]:
+    """Warn of the visitors that a window does not keep out, given the files of a release."""
+    routes = {claim.route for unit, text in texts.items() for claim in claims_of(unit, text)}
+    streams = sorted(filter(is_stream, routes))
+    warnings = []
+    if len(streams) == len(routes):
+        warnings.append(f"{name} has no HTTP route, so nobody gets the maintenance page")
+    if streams:
+        warnings.append(f"a maintenance window does not close {', '.join(streams[:_NAMED_MAX])}")
+    return warnings
+
+
+def open_entrances(release: Contents) -> list[str]:
+    """Name the routes and published ports of a release that a window does not close."""
+    claims = (claim for unit, part in release.parts.items() if part.units for claim in claims_of(unit, part.content))
+    streams = sorted({claim.route for claim in claims if is_stream(claim.route)})
+    return [*streams, *(f"the published port {port}" for port in public_ports(release))]
+
+
+async def window_for_restore(
+    call: Call, name: str, saved: Window | None
+) -> list[tuple[commands.Compare, commands.Operation]]:
+    """Return the guarded write, if any, that gives an application the window for the data of a backup."""
+    remembered = await remembered_of(call, name) or Remembered()
+    record = call.fleet.find(AppRecord, APPS, name)
+    holder = record or remembered
+    window = maintenance.with_data(holder.window, saved)
+    if window == holder.window:
+        return []
+    key = key_of(APPS if record is not None else REMEMBERED, name)
+    return [(unchanged(call.fleet, APPS, name), commands.put(key, replace(holder, window=window).dump()))]

@@ -1,0 +1,104 @@
+"""Commands that find out how the services of an application can be checked, and observe their containers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from fleet.apps import replicas
+from fleet.apps.rehearsals import comparison
+from fleet.apps.rehearsals.comparison import Subject
+from fleet.records import EndpointRecord
+from fleet.records.endpoints import endpoint_key
+from fleet.sessions import Observation, Observe, PageRequest
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import COMPARES_RELEASES
+from kernel.errors import ArgosyError, Failed, code_of
+
+from ....pace import Pace
+from ....unit.sessions import SessionError
+from ...call import Call
+from ...verbs import app_service
+from ...verbs import unit as unit_verbs
+from ...verbs.app_rehearsal import ObserveArguments, SubjectsArguments
+from ...verbs.app_service import OpenArguments, Replica, ServiceArguments
+from ..clones.records import find_clone
+from ..unit.edits import is_timer
+from .app_records import contents
+from .app_rehearsals import live_app, service_of
+from .app_services import list_replicas
+
+#: Seconds for which a machine holds back its answer, and for a whole observation.
+_POLL_S = 2.0
+_OBSERVATION_S = 120.0
+
+
+class _Exchanged(msgspec.Struct):
+    output: list[tuple[str, bytes]]
+    code: int | None
+    error: str
+
+
+async def list_subjects(call: Call, args: SubjectsArguments) -> list[Subject]:
+    """The containers of the live release.  Their open ports are read on their machines; they get no request."""
+    fleet, app = call.fleet, await live_app(call, args.name)
+    pace, found = Pace(call.actor), []
+    for unit, part in contents(fleet, args.name, app.current).parts.items():
+        await pace.spend(len(part.content))
+        if is_timer(unit):
+            continue
+        spec = replicas.instance_spec(unit, part.content)
+        if spec.container is None or spec.container.is_pod:
+            continue
+        states = (state for instance in part.units for state in fleet.states_of(instance).values())
+        has_check = part.is_job or spec.is_checked or any(state.health != "none" for state in states)
+        name, is_started = service_of(args.name, unit), bool(part.units)
+        subject = Subject(name, spec.container.image, is_started and has_check, is_started, part.is_job)
+        if args.compares and is_started and not part.is_job and (replica := await _first(call, args.name, name)):
+            ports = comparison.fixed_ports(spec, (await _observe(call, replica)).ports)
+            subject = msgspec.structs.replace(subject, ports=ports, requests=await _requests(call, replica))
+        found.append(subject)
+    return found
+
+
+async def observe(call: Call, args: ObserveArguments) -> Observation:
+    """The ports and answers of a service in a clone."""
+    find_clone(call.fleet, args.name)
+    replica = await _first(call, args.name, args.service)
+    return await _observe(call, replica, args.requests) if replica is not None else Observation()
+
+
+async def _first(call: Call, name: str, service: str) -> Replica | None:
+    return next(iter(await list_replicas(call, ServiceArguments(name, service))), None)
+
+
+async def _requests(call: Call, replica: Replica) -> tuple[PageRequest, ...]:
+    spec: UnitSpec | None = call.fleet.stored_units().spec(replica.unit)
+    if spec is None or not spec.routes:
+        return ()
+    key = endpoint_key(spec.service, replica.machine, replica.unit)
+    if (item := await call.read(lambda store: store.live.get(key))) is None:
+        raise Failed(f"the routes of {replica.unit} cannot be compared, because it does not serve them at the moment")
+    return comparison.requests_of(spec, EndpointRecord.load(item.value))
+
+
+async def _observe(call: Call, replica: Replica, requests: Sequence[PageRequest] = ()) -> Observation:
+    call.fleet.require(COMPARES_RELEASES)
+    opening = app_service.OPEN_HERE.of(OpenArguments(replica.unit, Observe(tuple(requests))))
+    output, deadline = b"", call.actor.now() + _OBSERVATION_S
+    try:
+        session = str(await call.on(replica.machine, opening))
+        exchange = unit_verbs.EXCHANGE_HERE(replica.unit, session, wait=_POLL_S)
+        while call.actor.now() < deadline:
+            answer = msgspec.convert(await call.on(replica.machine, exchange, _POLL_S + 6.0), _Exchanged)
+            output += b"".join(data for _, data in answer.output)
+            if answer.code == 0:
+                return msgspec.json.decode(output, type=Observation)
+            if answer.code is not None:
+                raise Failed(f"{replica.unit} cannot be observed: {answer.error}")
+    except ArgosyError as error:
+        if code_of(error) != SessionError.code:
+            raise
+        return Observation()  # its container has just ended
+    raise Failed(f"{replica.unit} could not be observed within {_OBSERVATION_S:g} s")

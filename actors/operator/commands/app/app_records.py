@@ -1,0 +1,120 @@
+"""Reads applications for the commands about them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps import one_off, replicas
+from fleet.apps.clones.records import CLONES, CloneRecord
+from fleet.apps.project import ProjectError, check_name
+from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, Phase, owner_of, release_key
+from fleet.apps.rehearsals.records import REHEARSALS, Rehearsals, Run, Verdict
+from fleet.apps.remembered import REMEMBERED, Remembered
+from fleet.records import key_of, name_in
+from kernel.errors import BadRequest, Failed, Missing
+
+from ....leader.app_units import UnitStates
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+
+_contents = lru_cache(16)(Contents.load)
+
+
+async def catch_up(call: Call, name: str) -> None:
+    """Check an application's name, and make sure that the mirrors have every change that was committed."""
+    try:
+        check_name(name)
+    except ProjectError as error:
+        raise BadRequest(str(error)) from None
+    await call.read(lambda store: None)
+    await call.actor.events_taken()
+
+
+def find_app(fleet: FleetMirror, name: str) -> AppRecord:
+    """The record of an application that must exist."""
+    record = fleet.find(AppRecord, APPS, name)
+    if record is None and (clone := fleet.find(CloneRecord, CLONES, name)) is not None:
+        raise Missing(clone.unavailable(name))
+    if record is None:
+        raise Missing(f"unknown application {name[:80]}; 'argosy app list' shows them")
+    return record
+
+
+def contents(fleet: FleetMirror, name: str, number: int) -> Contents:
+    """The contents of a release; empty if they are not kept."""
+    item = fleet.items(RELEASES).get(release_key(name, number))
+    return _contents(item.value) if item is not None else Contents()
+
+
+async def remembered_of(call: Call, name: str) -> Remembered | None:
+    """What is kept of an application since its removal, or for its rebuild."""
+    item = await call.read(lambda store: store.live.get(key_of(REMEMBERED, name)))
+    return Remembered.load(item.value) if item is not None else None
+
+
+def held_snapshots(fleet: FleetMirror, volume: str) -> dict[str, str]:
+    """The snapshots of a volume from before a failed migration, each with the application whose window holds it."""
+    found = {}
+    for key, item in fleet.items(APPS).items():
+        held = AppRecord.load(item.value).held_snapshots if b'"window"' in item.value else {}
+        if volume in held:
+            found[held[volume]] = name_in(APPS, key)
+    return found
+
+
+def returning_files(fleet: FleetMirror, applications: Iterable[str]) -> list[tuple[str, str]]:
+    """The units and files of live releases.  The leader returns to them when a release fails."""
+    records = ((name, fleet.find(AppRecord, APPS, name)) for name in sorted(applications))
+    return [
+        (unit, part.content)
+        for name, record in records
+        if record is not None and (record.deployment is None or record.deployment.phase is not Phase.REMOVING)
+        for unit, part in contents(fleet, name, record.current).parts.items()
+    ]
+
+
+def unit_states(fleet: FleetMirror) -> UnitStates:
+    """The units as this host's mirrors have them; use the result at once."""
+    return UnitStates(fleet.stored_units(), fleet.items, fleet.states_of, fleet.placements_of)
+
+
+def with_extras(fleet: FleetMirror, name: str, parts: Mapping[str, Part]) -> dict[str, Part]:
+    """The parts of a release, and the extra templates of ``app scale`` as if they were parts."""
+    found = dict(parts)
+    for template in replicas.extra_templates(parts):
+        if template not in parts and (record := fleet.unit(template)) is not None and owner_of(record) == name:
+            units, first = tuple(fleet.instances(template)), parts[template.replace("@", "")]
+            found[template] = replace(first, content=record.content, hash=record.hash, units=units)
+    return found
+
+
+def one_offs(fleet: FleetMirror, name: str, parts: Iterable[str]) -> list[str]:
+    """The one-off containers of some parts."""
+    stored = {unit: fleet.unit(unit) for part in parts for unit in one_off.unit_names(part)}
+    own = {unit: record for unit, record in stored.items() if record is not None and owner_of(record) == name}
+    return [unit for unit, record in own.items() if one_off.spec_of(unit, record.content)]
+
+
+def unchanged(fleet: FleetMirror, prefix: bytes, name: str) -> commands.Compare:
+    """The condition that an application's record is still as the mirror has it, or still absent."""
+    item = fleet.items(prefix).get(key := key_of(prefix, name))
+    return commands.modified_at(key, item.mod if item is not None else 0)
+
+
+def rehearsals_of(fleet: FleetMirror, name: str) -> Rehearsals:
+    """An application's rehearsals and their schedules."""
+    return fleet.find(Rehearsals, REHEARSALS, name) or Rehearsals()
+
+
+def passed_rehearsal(call: Call, name: str, number: int, app: AppRecord | None) -> Run:
+    """The caller's run that may now begin its release; raises :class:`Failed` if it was canceled or overtaken."""
+    run = rehearsals_of(call.fleet, name).active
+    if run is None or (run.number, run.verdict, run.sponsor.name) != (number, Verdict.PASSED, call.caller):
+        raise Failed(f"rehearsal {number} of {name} has not passed, or was canceled")
+    if app is None or app.releases[-1].number != run.after:
+        raise Failed(f"{name} was deployed during its rehearsal")
+    return run

@@ -1,0 +1,111 @@
+"""The command that changes the number of a service's replicas until the next deployment."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps import confinement, replicas
+from fleet.apps.records import UNITS_MAX, Part, set_of
+from fleet.records import UNITS, key_of
+from fleet.version import RUNS_ONE_OFFS
+from fleet.volumes import writes
+from kernel.errors import BadRequest, Failed
+
+from ....stored_units import new_record
+from ... import rights
+from ...app_rights import check_confined
+from ...call import Call
+from ...verbs import deploy as deploy_verbs
+from ...verbs.app_service import ScaleArguments
+from ...verbs.unit import ChangeArguments
+from ..unit import scaling, units
+from ..unit.edits import change_units, instance, is_timer, numbered
+from ..unit.listings import UnitRow, rows_in_turns
+from .app_services import parts_of, settled_parts, stored_units
+
+
+class Scaled(Struct):
+    """The replicas of the services that were named."""
+
+    instances: list[UnitRow]
+    warnings: list[str]
+
+
+class _Change(NamedTuple):
+    """``template``: the part itself, or its extra template; ``text``: the file of that."""
+
+    part: str
+    template: str
+    text: str
+    replicas: int
+    warning: str
+
+
+async def scale(call: Call, args: ScaleArguments) -> Scaled:
+    """Check all services, then scale them, and wait until their replicas run."""
+    parts = await settled_parts(call, args.name)
+    named = {part for service in args.replicas for part in parts_of(args.name, parts, service)}
+    room = UNITS_MAX - len(stored_units(call.fleet, args.name, parts.keys() - named))
+    if not args.replicas or min(args.replicas.values()) < 0 or sum(args.replicas.values()) > room:
+        raise BadRequest(f"app_units_max: expected SERVICE=N, with 0 to {room} replicas in all")
+    changes = [_checked(call, args.name, parts, service, count) for service, count in args.replicas.items()]
+    wanted: list[str] = []
+    for change in changes:
+        if change.part == change.template:
+            wanted += (await scaling.scale(call, deploy_verbs.ScaleArguments(change.part, change.replicas))).running
+        else:
+            wanted += await _scale_single(call, args, change)
+    if wanted:
+        await units.start(call, ChangeArguments(wanted, args.within, args.no_block))
+    return Scaled(await rows_in_turns(call, wanted), [change.warning for change in changes if change.warning])
+
+
+def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, count: int) -> _Change:
+    known, part = call.fleet.stored_units(), parts_of(name, parts, service)[0]
+    if is_timer(part) or not rights.belongs_to(name, part, known):
+        raise Failed(f"{service} cannot be scaled: {part} is not a stored service of {name}")
+    template, text = part, known[part].record.content
+    first = replicas.instance_spec(part, text)
+    for template in replicas.extra_templates([part]):
+        text = replicas.template_text(first, text)
+        if any(
+            not rights.belongs_to(name, unit, known) for unit in (template, *known.instances(template)) if unit in known
+        ):
+            raise Failed(f"{service} cannot be scaled: {template} does not belong to {name}")
+        if count > 1:
+            call.fleet.require(RUNS_ONE_OFFS)
+            check_confined(call, part, "add replicas to")
+        if count > 1 and (chosen := next(confinement.chosen_applications(instance(template, 2), text), None)):
+            # also for administrators, since an operator may have written the file
+            raise Failed(f"{service} cannot be scaled: for its second replica, {chosen[1]} does not belong to {name}")
+    second = replicas.instance_spec(template, text, 2)
+    if why := replicas.refusal(first, second, count, len(call.fleet.machines())):
+        raise Failed(f"{service} cannot be scaled to {count}: {why}")
+    if call.keeps_rights:
+        rights.check_scale(template, count, known)
+    shared = writes.common(writes.written(first), writes.written(second)) if count > 1 else []
+    where = ", so they run on one machine" if part in second.machine_of else ""
+    warning = f"all replicas of {service} write to {shared[0]}{where}" if shared else ""
+    return _Change(part, template, text, count, warning)
+
+
+async def _scale_single(call: Call, args: ScaleArguments, change: _Change) -> list[str]:
+    """Store or destroy the extra template, and destroy its surplus; returns the units to start."""
+    known, template = call.fleet.stored_units(), change.template
+    gone = scaling.surplus(known, template, change.replicas)
+    if change.replicas > 1 and template not in known:
+        step = commands.put(key_of(UNITS, template), replace(new_record(change.text), set=set_of(args.name)).dump())
+        await call.fleet.catch_up(UNITS, await change_units(call, [template], lambda *_: {template: step}))
+    elif change.replicas <= 1 and template in known:
+        gone = [*known.instances(template), template]
+    if gone:
+        await units.destroy(call, ChangeArguments(gone, args.within, args.no_block))
+    if not change.replicas:
+        await units.stop(call, ChangeArguments([change.part], args.within, args.no_block))
+        return []
+    return [change.part, *numbered(template, change.replicas)[1:]]

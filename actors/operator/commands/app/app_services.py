@@ -1,0 +1,153 @@
+"""Commands that find, stop and start the services of an application by their own names."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from fleet.apps.records import Part
+from fleet.compose.context import slug
+from fleet.conflicts import Kind, Request
+from fleet.records import MACHINES, Desired, MachineRecord
+from fleet.unitfile import names
+from fleet.version import OPENS_CHANNELS
+from kernel.errors import Missing
+
+from ....unit.messages import SetGrace
+from ...app_rights import check_confined
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs.app_service import GRACE_HERE, GraceArguments, Replica, ServiceArguments, ServicesArguments, StopArguments
+from ...verbs.unit import ChangeArguments
+from ..admission import admit
+from ..unit import units as unit_commands
+from ..unit.edits import is_timer
+from ..unit.listings import UnitRow, rows_in_turns
+from .app_records import catch_up, contents, find_app, unit_states, with_extras
+
+
+def parts_of(application: str, parts: Collection[str], service: str) -> list[str]:
+    """The parts of a service: its unit or template first, and then any extra template and timer."""
+    stems = {part: names.parse(part).prefix.removeprefix(f"{application}-") for part in parts}
+    for wanted in (service, slug(service)):
+        if found := [part for part, stem in stems.items() if stem == wanted]:
+            return sorted(found, key=lambda part: (is_timer(part), part))
+    raise Missing(
+        f"{application} has no service {service[:80]}; it has {', '.join(sorted({*stems.values()})) or 'none'}"
+    )
+
+
+def stored_units(fleet: FleetMirror, application: str, parts: Iterable[str]) -> list[str]:
+    """The units of some parts, without those that have another owner by now."""
+    seen = unit_states(fleet).seen(application, parts)
+    return [unit for one in seen.values() if not one.is_foreign for unit in one.runs]
+
+
+async def settled_parts(call: Call, name: str, only_stops: bool = False) -> dict[str, Part]:
+    """The parts of an application that nothing else is changing."""
+    await catch_up(call, name)
+    record = find_app(call.fleet, name)
+    admit(call, Request(Kind.STOP if only_stops else Kind.START, (name,)))
+    return with_extras(call.fleet, name, contents(call.fleet, name, record.current).parts)
+
+
+async def list_replicas(call: Call, args: ServiceArguments) -> list[Replica]:
+    """The instances of a service that run, also during a deployment.  Those of a global one are counted by machine."""
+    fleet, name = call.fleet, args.name
+    record = find_app(fleet, name)
+    parts = contents(fleet, name, record.current).parts | contents(fleet, name, record.releases[-1].number).parts
+    found = []
+    for unit in stored_units(fleet, name, parts_of(name, with_extras(fleet, name, parts), args.service)):
+        states, instance = fleet.states_of(unit), names.parse(unit).instance
+        for place, machine in enumerate(sorted(states, key=fleet.machine_name), 1):
+            if states[machine].is_busy and states[machine].sub not in ("exited", "auto-restart"):
+                index, host = (
+                    int(instance) if instance.isdecimal() else place,
+                    fleet.find(MachineRecord, MACHINES, machine),
+                )
+                found.append(Replica(index, unit, machine, host.address if host is not None else ""))
+    return sorted(found, key=lambda replica: replica.index)
+
+
+def _chosen(parts: Mapping[str, Part], args: ServicesArguments) -> set[str]:
+    return {part for service in args.services for part in parts_of(args.name, parts, service)} or set(parts)
+
+
+async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
+    """Stop services and schedules, each before those that it depends on.  Jobs that have ended stay as they are."""
+    fleet, parts = call.fleet, await settled_parts(call, args.name, only_stops=True)
+    chosen, deadline = _chosen(parts, args), call.actor.now() + args.within
+    if args.grace is not None:
+        for unit in stored_units(fleet, args.name, (part for part in chosen if parts[part].has_image)):
+            check_confined(call, unit, "choose the timeout of")
+            for machine in fleet.states_of(unit):
+                fleet.require(OPENS_CHANNELS, machine)
+    for wave in [sorted(chosen)] if args.no_block else _dependents_first(parts, chosen):
+        seen = unit_states(fleet).seen(args.name, wave)
+        units = [
+            unit
+            for part in wave
+            for unit, run in seen[part].runs.items()
+            if not seen[part].is_foreign
+            if not parts[part].is_job or (run.is_launched and not run.state.well and not run.state.failed)
+        ]
+        if args.grace is not None:
+            containers = {unit for part in wave if parts[part].has_image for unit in seen[part].runs}
+            for unit in filter(containers.__contains__, units):
+                for machine in list(filter(fleet.is_alive, fleet.states_of(unit))):
+                    await call.on(machine, GRACE_HERE(unit, args.grace, deadline - call.actor.now()))
+        if units:
+            await unit_commands.stop(call, ChangeArguments(units, deadline - call.actor.now(), args.no_block))
+    return await rows_in_turns(call, stored_units(fleet, args.name, sorted(chosen)))
+
+
+async def set_grace_here(call: Call, args: GraceArguments) -> None:
+    """Set the time that a unit on this machine gets for its coming stop."""
+    await call.ask(call.supervisor(args.unit), SetGrace(args.grace, args.within))
+
+
+def _dependents_first(parts: Mapping[str, Part], chosen: set[str]) -> Iterator[list[str]]:
+    left = set(parts)
+    while left:
+        wave = left.difference(*(parts[part].after for part in left)) or left  # templates may form a cycle
+        yield sorted(wave & chosen)
+        left = left - wave
+
+
+async def start(call: Call, args: ServicesArguments) -> list[UnitRow]:
+    """Start services and schedules, and the services that they depend on.  Completed jobs do not run again."""
+    parts = await settled_parts(call, args.name)
+    chosen = _chosen(parts, args)
+    chosen |= needed_by(parts, chosen)
+    await start_parts(call, args.name, {part: parts[part] for part in sorted(chosen)}, args.within, args.no_block)
+    return await rows_in_turns(call, stored_units(call.fleet, args.name, sorted(chosen)))
+
+
+def needed_by(parts: Mapping[str, Part], chosen: Collection[str]) -> set[str]:
+    """The other parts that these depend on, also indirectly."""
+    found, queue = set(chosen), list(chosen)
+    while queue:
+        part = parts[queue.pop()]
+        more = {*part.after, *part.requires}.intersection(parts) - found
+        found |= more
+        queue += more
+    return found.difference(chosen)
+
+
+async def start_parts(call: Call, name: str, parts: Mapping[str, Part], within: float, no_block: bool = False) -> None:
+    """Start the units that are down, except for those that only a timer or another unit's end starts."""
+    seen = unit_states(call.fleet).seen(name, (key for key, part in parts.items() if part.units or part.replicas == 0))
+    down = [
+        unit
+        for part, one in seen.items()
+        for unit, run in one.runs.items()
+        if not one.is_foreign and (not one.is_up(unit) or (run.has_ended and not parts[part].is_job))
+    ]
+    if down:
+        await unit_commands.start(call, ChangeArguments(down, within, no_block))
+
+
+def may_run(fleet: FleetMirror, unit: str) -> bool:
+    """Whether a unit runs, or may start without a command."""
+    record = fleet.unit(unit)
+    is_launched = record is not None and record.desired is Desired.LAUNCHED
+    return is_launched or any(state.is_busy for state in fleet.states_of(unit).values())

@@ -1,0 +1,85 @@
+"""The sites of an application: the URLs of its routes, and the state of their certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from brain.store import Store
+from fleet.ingress.certificate_status import CertificateRow, State
+from fleet.ingress.certificates import Source
+from fleet.ingress.claims import claims_of, family
+from fleet.ingress.floating import FLOATING, Floating
+from fleet.ingress.front import FRONT, Front
+from fleet.ingress.listeners import has_proxies
+from fleet.ingress.records import CONFIG, SERVING, Tls
+from fleet.ingress.routes import TLS, host_of, is_stream
+from fleet.records import name_in
+from kernel import host_port
+
+from ...arguments import Arguments
+from ...call import Call
+from ...verbs.app import Site
+from ..traffic.certificates import list_certificates
+from ..traffic.ingress import items_below
+from ..traffic.ingress_election import Steering
+
+#: The most sites that are listed, and the most ingresses whose addresses a client compares with the DNS.
+SITES_MAX, ADDRESSES_MAX = 100, 100
+
+
+async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
+    """The HTTP routes of these units."""
+    records = {family(unit): record for unit in units if (record := call.fleet.unit(unit)) is not None}
+    claims = [claim for unit, record in records.items() for claim in claims_of(unit, record.content)]
+    passed = {claim.route.removeprefix(TLS) for claim in claims if claim.route.startswith(TLS)}
+    terminated = {claim.route: claim.tls for claim in claims if not is_stream(claim.route)}
+    routes = sorted((terminated | dict.fromkeys(passed, Tls.DEFAULT)).items())
+    if not routes:
+        return []
+    is_enabled, is_direct, floating, serving = await call.read(_read, linearizable=False)
+    machines = call.fleet.machines()
+    addresses = [*floating, *(host_port.host_of(machines[one].address) for one in serving if one in machines)]
+    compared = addresses if is_direct and len(addresses) <= ADDRESSES_MAX else []
+    rows = await list_certificates(call, Arguments()) if is_enabled else []
+    certificates = {host: row for row in rows for host in row.serves}
+    proxy = call.host.ports.proxy
+    ports = proxy.open_ports() if proxy is not None and is_direct else []
+    http, https = ports if len(ports) == 2 else (80, 443)
+    sites = []
+    for route, tls in routes[:SITES_MAX]:
+        host = host_of(route)
+        scheme, port, usual = ("http", http, 80) if tls is Tls.NONE else ("https", https, 443)
+        authority = host if port == usual else f"{host}:{port}"
+        url = f"{scheme}://{authority}{route.removeprefix(host) or '/'}"
+        state, detail = _certificate(certificates.get(host)) if tls is not Tls.NONE else ("none", "")
+        if route in passed:
+            state, detail = "passthrough", ""
+        if not is_enabled:
+            state, detail = "none", "it is not served until you run 'argosy ingress enable'"
+        sites.append(Site(url, host, state, detail, compared))
+    return sites
+
+
+def _read(store: Store) -> tuple[bool, bool, tuple[str, ...], list[str]]:
+    front, item = store.live.get(FRONT), store.live.get(FLOATING)
+    floating = Floating.load(item.value) if item is not None else Floating("")
+    steering = Steering(store)
+    if (election := steering.election) is not None:
+        floating = Floating("", election.addresses, election.command)
+    # a command may move an address or a DNS record that the cluster does not know
+    is_direct = not floating.command and (front is None or not has_proxies(Front.load(front.value)))
+    serving = [name_in(SERVING, key) for key in items_below(store, SERVING)]
+    return CONFIG in store.live, is_direct, (*floating.addresses, *steering.dns_state.published), serving
+
+
+def _certificate(row: CertificateRow | None) -> tuple[str, str]:
+    if row is None:
+        return "pending", "its certificate is still being made"
+    if row.state is State.PROVISIONAL:
+        return "pending", f"browsers warn until its certificate has arrived: {row.problem}"
+    if row.state is not State.VALID:
+        return row.state.value, f"its certificate needs attention: {row.problem or row.state.value}"
+    if row.source == Source.INTERNAL:
+        remedy = "for a public one, run 'argosy ingress enable --acme letsencrypt', and drop any tls=internal"
+        return "internal", f"browsers do not trust its certificate, which the cluster has signed itself; {remedy}"
+    return row.source, ""

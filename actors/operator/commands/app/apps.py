@@ -1,0 +1,561 @@
+"""Commands that show, restart and remove applications."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import TypeVar
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from brain import commands
+from brain.store import prefix_end
+from fleet.apps import maintenance, remembered, way_back
+from fleet.apps.backups import tasks
+from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
+from fleet.apps.parts import Seen
+from fleet.apps.project import scoped
+from fleet.apps.records import (
+    APPS,
+    KEEP_MAX,
+    KEEP_MIN,
+    AppRecord,
+    Change,
+    Contents,
+    Deployment,
+    Part,
+    Phase,
+    Release,
+    Stage,
+    Window,
+    release_key,
+)
+from fleet.apps.release import is_at_work
+from fleet.apps.release_history import trimmed
+from fleet.apps.remembered import REMEMBERED, REMEMBERED_MAX
+from fleet.causes import Cause
+from fleet.conflicts import Kind, Request
+from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
+from fleet.storage.volumes import REPLICATED
+from fleet.troubles.survival import Survival
+from fleet.unitfile import names
+from fleet.version import LIMITS_RELEASES, REMEMBERS_CHOICES
+from fleet.volumes import backups
+from kernel.errors import ArgosyError, BadRequest, Failed, Missing
+
+from ....replica.messages import ReplicaError
+from ...access import Forbidden
+from ...arguments import Arguments
+from ...call import Call
+from ...clone_guard import all_clones
+from ...fleet_mirror import FleetMirror
+from ...troubles.survival import of_units
+from ...verbs import volume as volume_verbs
+from ...verbs.app import (
+    AppArguments,
+    KeepArguments,
+    ReleaseRow,
+    RemoveArguments,
+    ServiceRow,
+    Site,
+    StatusArguments,
+    WaitArguments,
+)
+from ...verbs.app_service import ServicesArguments
+from ...verbs.secret import SecretArguments
+from ...verbs.unit import ChangeArguments, LogsArguments
+from ..admission import admit, admit_and_commit
+from ..monitoring.logs import LogStream, show_logs
+from ..security import secrets
+from ..unit.edits import EDIT_TRIES, change_units, is_timer, want
+from ..unit.listings import UnitRow, rows, rows_in_turns
+from ..unit.restarts import restart_rolling
+from ..unit.units import destroy
+from ..volume import volume_storage, volumes
+from .app_maintenance import open_entrances
+from .app_records import catch_up, contents, find_app, one_offs, remembered_of, unit_states, with_extras
+from .app_schedules import ScheduleRow, schedules
+from .app_services import parts_of
+from .app_sites import sites_of
+
+#: The longest wait for a change of an application's status, in seconds.
+WAIT_S_MAX = 10.0
+#: Lines of the log of a unit that has failed a release.
+LOG_LINES = 10
+#: The most units of backups that fit into the transaction of a removal; a backup destroys its own parts when it stops.
+_BACKUP_UNITS_MAX = 100
+
+
+class _CloneFields(Struct, kw_only=True):
+    clone_of: str | None = None  # the source, if the application is a clone
+    expires: float | None = None
+
+
+class AppRow(_CloneFields):
+    """An application.  ``units``: how many it should run; ``healthy``: those that are well, or have completed."""
+
+    app: str
+    release: int  # the live one; 0 if there is none
+    #: running, maintenance, degraded, stopped, failed, deploying, rolling-back, removing or unknown; copying or removed
+    state: str
+    units: int
+    healthy: int
+    detail: str
+
+
+_Row = TypeVar("_Row", bound=AppRow)
+
+
+class AppStatus(AppRow):
+    """An application with its files, its units and its releases; ``token`` changes when its progress does."""
+
+    services: list[ServiceRow]
+    instances: list[UnitRow]
+    releases: list[ReleaseRow]
+    token: str
+    cpu: float | None = None  # the sums of the instances that were seen
+    memory_bytes: int | None = None
+    survival: Survival = Survival()  # of the loss of any one machine
+    schedules: list[ScheduleRow] = []
+    way_back: str = ""  # after a failed release: what to do if the data no longer fits the live one
+    sites: list[Site] = []  # only on request, and with a quorum
+    maintenance: Window | None = None
+    maintenance_advice: str = ""  # why the window is open, and how to close it
+    maintenance_steps: list[str] = []  # the same, sentence by sentence
+
+
+# -- showing -----------------------------------------------------------------------------------------
+
+
+async def list_apps(call: Call, _: Arguments) -> list[AppRow]:
+    """All applications."""
+    fleet, found = call.fleet, []
+    clones = {name: one for name, one in all_clones(fleet).items() if one.phase is not ClonePhase.ENDED}
+    for name in sorted({*clones, *(name_in(APPS, key) for key in fleet.items(APPS))}):
+        if (record := fleet.find(AppRecord, APPS, name)) is not None:
+            found.append(_summary(fleet, name, record, _services(fleet, name, record)))
+        elif name in clones:
+            found.append(_of_clone(fleet, AppRow(name, 0, "", 0, 0, "")))
+        await call.actor.sleep(0)
+    return found
+
+
+async def show_status(call: Call, args: StatusArguments) -> AppStatus:
+    """An application; with ``since``, as soon as something has changed."""
+    fleet, name = call.fleet, args.name
+    if key_of(APPS, name) not in fleet.items(APPS) and key_of(CLONES, name) in fleet.items(CLONES) and not args.since:
+        return _of_clone(fleet, AppStatus(name, 0, "", 0, 0, "", [], [], [], ""))
+
+    def progress() -> tuple[AppRecord, list[ServiceRow], str]:
+        record = find_app(fleet, name)
+        services = _services(fleet, name, record)
+        return record, services, hashlib.sha256(msgspec.json.encode([record, services])).hexdigest()[:16]
+
+    if args.since:
+        try:
+            await fleet.until(lambda: progress()[2] != args.since or None, min(args.within, WAIT_S_MAX), str)
+        except ReplicaError:
+            pass  # nothing has changed
+    record, services, token = progress()
+    stored = fleet.stored_units()
+    states = unit_states(fleet)
+    own = [row for row in services if row.unit not in stored or states.owner(row.unit) == name]
+    units = [unit for row in own for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
+    runs = [] if args.since else one_offs(fleet, name, (row.unit for row in own))
+    instances = await rows_in_turns(call, (unit for unit in units + runs if not names.parse(unit).is_template))
+    row, history = _summary(fleet, name, record, services), _releases(record)
+    status = AppStatus(
+        name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
+    )
+    status.clone_of, status.expires = row.clone_of, row.expires
+    if record.releases[-1].failure and record.current and not row.clone_of:
+        status.way_back = "{}: '{}'".format(*way_back.advice(name, record, call.wall()))
+    status.maintenance = record.window
+    if record.window is not None:
+        still_open = open_entrances(contents(fleet, name, record.current))
+        status.maintenance_advice = maintenance.advice(name, record, call.wall(), still_open)
+        status.maintenance_steps = maintenance.advice_items(name, record, call.wall(), still_open)
+    status.schedules = schedules(fleet, filter(is_timer, units))
+    if cpus := [one.cpu for one in instances if one.cpu is not None]:
+        status.cpu = round(sum(cpus), 4)
+    if sizes := [one.memory_bytes for one in instances if one.memory_bytes is not None]:
+        status.memory_bytes = sum(sizes)
+    if args.sites and not fleet.last_seen_s:
+        with suppress(ArgosyError):  # the quorum was lost just now
+            status.sites = await sites_of(call, units)
+    if units:
+        status.survival = await of_units(call, units, checks_capacity=not args.since)
+    return status
+
+
+def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:
+    """The releases of an application, the newest last."""
+    return _releases(find_app(call.fleet, args.name))
+
+
+async def keep_releases(call: Call, args: KeepArguments) -> None:
+    """Set how many releases an application keeps, and forget the others."""
+    fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
+    if not KEEP_MIN <= args.releases <= KEEP_MAX:
+        raise BadRequest(f"--keep: an application keeps from {KEEP_MIN} to {KEEP_MAX} releases")
+    fleet.require(LIMITS_RELEASES)
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        record = find_app(fleet, name)
+        if record.deployment is not None:
+            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
+        if (after := trimmed(replace(record, keep=args.releases))) == record:
+            return
+        steps = [commands.put(key, after.dump())]
+        steps += [commands.delete(release_key(name, number)) for number in sorted(record.kept - after.kept)]
+        if revision := await call.transaction([commands.modified_at(key, fleet.items(APPS)[key].mod)], steps):
+            await fleet.catch_up(APPS, revision)
+            return
+    raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
+
+
+async def show_failure_log(call: Call, args: AppArguments) -> list[LogStream]:
+    """The last lines of the unit that has failed the newest release, since that began; the unit may be destroyed."""
+    newest, states = find_app(call.fleet, args.name).releases[-1], unit_states(call.fleet)
+    unit = newest.culprit
+    if not unit or (unit in states.stored and states.owner(unit) != args.name):
+        return []
+    return (await show_logs(call, LogsArguments([unit], lines=LOG_LINES, since=newest.began, earlier=True))).streams
+
+
+def _releases(record: AppRecord) -> list[ReleaseRow]:
+    def state(one: Release) -> str:
+        if not one.ended:
+            return "rolling-back" if one.failure else "deploying"
+        return "failed" if one.failure else "current" if one.number == record.current else "superseded"
+
+    return [
+        ReleaseRow(
+            one.number,
+            state(one),
+            one.who,
+            one.began,
+            one.ended or None,
+            one.changes,
+            one.restores or None,
+            one.failure,
+            one.culprit,
+            one.backup,
+            one.undoes or None,
+            _about_snapshots(one),
+            one.relapse,
+            one.interrupted,
+            one.rehearsal or None,
+            one.cause,
+            one.is_partly_undone,
+            one.conversion.path if one.conversion is not None else "",
+            one.not_listening,
+        )
+        for one in record.releases
+    ]
+
+
+def _about_snapshots(release: Release) -> str:
+    if release.before is None or not release.before.problem:
+        return ""
+    outcome = "has snapshots, but" if release.before.copies else "has no snapshots, because"
+    return f"'app rollback --data' cannot undo release {release.number}: it {outcome} {release.before.problem}"
+
+
+def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceRow]:
+    """The files of the live release, or of the one that is being deployed."""
+    newest, deployment = record.releases[-1], record.deployment
+    live = contents(fleet, name, record.current)
+    coming = contents(fleet, name, newest.number) if deployment is not None else Contents()
+    parts = coming.parts | live.parts if newest.failure else coming.parts or live.parts
+    parts = with_extras(fleet, name, parts)
+    seen, found = unit_states(fleet).seen(name, parts), []
+    for unit, part in sorted(parts.items()):
+        one = seen[unit] if not seen[unit].is_foreign else Seen()
+        is_scaled = deployment is None and one.replicas != part.replicas  # by hand
+        is_timed = not part.units and part.replicas is None  # its units count only while they run as services
+        own = [
+            u for u, run in one.runs.items() if run.is_launched and not (is_timed and (part.is_job or run.has_ended))
+        ]
+        units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
+        down = [run for run in units if fleet.is_outdated or not one.is_up(run)]
+        state, detail = _condition(part, one, units, down)
+        unseen = [
+            run for run in units if fleet.has_stalled_copy(run) and run not in down and not one.runs[run].has_ended
+        ]
+        if unseen and not down:
+            state = "unknown" if len(unseen) == len(units) else "degraded"
+            detail = f"the machine of {unseen[0]} is stalled"
+        down += unseen
+        if deployment is not None and unit in newest.changes:
+            if stage := _stage(unit, newest.changes[unit], deployment, one, part):
+                state, detail = stage, _about_stage(unit, stage, deployment, one, part, fleet.wall())
+            elif deployment.phase is Phase.ROLLING and unit in newest.not_listening and not down:
+                state = "starting"
+                detail = f"waiting up to {part.policy.deadline:g} s for its routed port to accept connections"
+                down = units
+        state = "unknown" if fleet.is_outdated else state
+        cause = _cause(one, down) if state in ("failed", "degraded") else None
+        found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause))
+    return found
+
+
+def _cause(seen: Seen, down: list[str]) -> Cause:
+    """The cause of the first unit that is down although it was started; the others were stopped."""
+    runs = (seen.runs[unit] for unit in down if unit in seen.runs)
+    return next((run.state.cause for run in runs if run.is_launched), Cause.COMMAND)
+
+
+def _condition(part: Part, seen: Seen, units: list[str], down: list[str]) -> tuple[str, str]:
+    """The state of a part that no deployment is changing, and its explanation."""
+    if not seen.hash:
+        return "missing", ""
+    ailing = [unit for unit in down if unit in seen.runs and seen.runs[unit].is_launched]
+    if ailing:
+        first = seen.runs[ailing[0]].state
+        reason = f"{ailing[0]}: {first.reason}" if len(units) > 1 else first.reason
+        return "failed" if first.failed else "degraded", reason
+    if down:
+        return "stopped" if len(down) == len(units) else "degraded", f"not started: {', '.join(down[:5])}"
+    if failed := [run.state.reason for run in seen.runs.values() if run.state.failed and not units]:
+        return "idle", f"its last run has failed: {failed[0]}"
+    has_ended = part.is_job or all(seen.runs[unit].has_ended for unit in units)
+    state = "idle" if not units else "completed" if has_ended else "running"
+    return state, "its file is not that of the release" if seen.differs(part) else ""
+
+
+def _has_passed(deployment: Deployment, unit: str) -> bool:
+    return unit in deployment.progress and deployment.progress[unit].stage in (Stage.UP, Stage.DONE)
+
+
+def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: Part) -> str:
+    """What a deployment is doing with a part; empty if it is done with it."""
+    stage = deployment.progress[unit].stage if unit in deployment.progress else None
+    if deployment.phase is Phase.RETURNING:
+        return "" if stage is None else "undone" if stage is Stage.RETURNED else "rolling-back"
+    if deployment.phase is Phase.FETCHING and deployment.restores:
+        return "restoring" if deployment.stopping_since else "waiting"
+    if deployment.phase is Phase.FETCHING and deployment.maintenance is not None and deployment.maintenance.since:
+        return "waiting"
+    if deployment.phase is not Phase.ROLLING:
+        return ("fetching" if part.has_image else "waiting") if deployment.phase is Phase.FETCHING else ""
+    if seen.active is not None:
+        return {RolloutPhase.PAUSED: "paused", RolloutPhase.WAITING: "canary"}.get(seen.active.phase, "updating")
+    if stage in (None, Stage.PLACED):
+        return "waiting"
+    is_update = change is Change.UPDATE and not part.is_job
+    return "" if stage in (Stage.UP, Stage.DONE) else "updating" if is_update else "starting"
+
+
+def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part, now: float) -> str:
+    """What a part is waiting for; the ordinary steps of a start are not worth a word."""
+    if stage == "waiting" and deployment.restores:
+        return "for its data; 'argosy volume list' shows how far that is"
+    if stage == "waiting":
+        if first := [other for other in deployment.waits.get(unit, ()) if not _has_passed(deployment, other)]:
+            return f"for {', '.join(first[:5])}"
+        return "for the end of its present run" if is_at_work(part, seen) else ""
+    if stage == "starting" and is_at_work(part, seen):
+        return f"its present run may take {part.policy.deadline:g} s more at most; then it is stopped"
+    if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
+        return "the job is not interrupted; 'argosy app rollback' stops it"
+    for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
+        if (run.is_ailing or run.is_held or run.state.is_slow_to_stop(now)) and run.is_launched:
+            return run.state.reason if name == unit else f"{name}: {run.state.reason}"
+    return seen.active.reason if seen.active is not None else ""
+
+
+def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[ServiceRow]) -> AppRow:
+    units, healthy = sum(row.units for row in services), sum(row.healthy for row in services)
+    newest, deployment = record.releases[-1], record.deployment
+    detail = f"release {newest.number} failed: {newest.failure}" if newest.failure else ""
+    if fleet.is_outdated:
+        state, detail = "unknown", "the cluster has no leader"
+    elif deployment is not None:
+        state = {Phase.RETURNING: "rolling-back", Phase.REMOVING: "removing"}.get(deployment.phase, "deploying")
+        detail = f"release {newest.number}" if state == "deploying" else detail
+    elif not record.current:
+        state = "failed"
+    elif ailing := [row for row in services if row.healthy < row.units or row.state == "missing"]:
+        is_stopped = all(row.state in ("stopped", "completed", "idle") for row in services)
+        state, detail = "stopped" if is_stopped else "degraded", ", ".join(f"{r.unit}: {r.state}" for r in ailing[:3])
+        if newest.relapse and not is_stopped:
+            detail += f"; it has been failing since release {newest.number} was rolled back"
+    else:
+        state = "running" if record.window is None else "maintenance"
+    if record.window is not None and state != "maintenance":
+        detail = "; ".join(filter(None, ("in maintenance", detail)))
+    return _of_clone(fleet, AppRow(name, record.current, state, units, healthy, detail))
+
+
+def _of_clone(fleet: FleetMirror, row: _Row) -> _Row:
+    """The row with what the record of a clone adds, if the application is one."""
+    if (clone := fleet.find(CloneRecord, CLONES, row.app)) is not None:
+        row.clone_of, row.expires = clone.source, clone.expires
+        row.detail = "; ".join(filter(None, (clone.summary(fleet.wall()), row.detail)))
+        if clone.phase is not ClonePhase.READY:
+            row.state = "removed" if clone.phase is ClonePhase.ENDED else clone.phase.value
+    return row
+
+
+# -- restarting and removing -------------------------------------------------------------------------
+
+
+async def restart(call: Call, args: WaitArguments) -> list[UnitRow]:
+    """Restart the services that are started, instance by instance; jobs are not run again."""
+    return await restart_services(call, ServicesArguments(args.name, args.within, args.no_block))
+
+
+async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]:
+    """The same for some services.  It has a verb of its own, since an older host would ignore their names."""
+    fleet, name = call.fleet, args.name
+    await catch_up(call, name)
+    record = find_app(fleet, name)
+    admit(call, Request(Kind.RESTART, (name,)))
+    parts, stored = with_extras(fleet, name, contents(fleet, name, record.current).parts), fleet.stored_units()
+
+    def started(chosen: Iterable[str]) -> list[str]:
+        seen = unit_states(fleet).seen(name, (unit for unit in chosen if not parts[unit].is_job and not is_timer(unit)))
+        return stored.launched([unit for one in seen.values() if not one.is_foreign for unit in one.runs])
+
+    named = {service: started(parts_of(name, parts, service)) for service in args.services}
+    if idle := [service for service, found in named.items() if not found]:
+        raise Failed(f"{idle[0]} is a job, or is stopped, so nothing was restarted; see 'argosy app status {name}'")
+    units = sorted({unit for found in named.values() for unit in found}) or started(parts)
+    if not units:
+        raise Failed(f"no service of {name} is started; 'argosy app start {name}' starts them")
+    everywhere = [unit for unit in units if (spec := stored.spec(unit)) is not None and spec.is_global]
+    if everywhere:
+        revision = await change_units(
+            call, everywhere, lambda known, left: want(fleet, known, left, Desired.LAUNCHED, True)
+        )
+        await fleet.catch_up(UNITS, revision)
+    if others := [unit for unit in units if unit not in everywhere]:
+        await restart_rolling(
+            call, ChangeArguments(others, args.within, args.no_block), is_alone=True, application=name
+        )
+    return rows(fleet, units)
+
+
+class Removed(Struct):
+    """What was deleted with an application, and what stays."""
+
+    app: str
+    deleted_volumes: list[str]
+    kept_volumes: list[str]
+    deleted_secrets: list[str]
+    ended_backups: dict[str, str] = {}  # the repository of each destroyed service; without passwords
+    remembered: list[str] = []  # the kind and subject of each choice that the next deployment makes again
+    forgotten: list[str] = []  # those that the cluster cannot remember yet
+
+
+async def remove(call: Call, args: RemoveArguments) -> Removed:
+    """Destroy an application.  Its volumes and secrets can also be deleted later, by the same command."""
+    fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
+    deletes = args.volumes or args.secrets
+    if call.keeps_rights and deletes:
+        raise Forbidden("only administrators can delete volumes and secrets")
+    is_gone, ended = False, dict[str, str]()
+    chosen: list[str] = []
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        request = Request(Kind.REMOVAL, (name,))
+        admit(call, request)
+        if is_gone := deletes and key not in fleet.items(APPS):
+            break
+        record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))
+        guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
+        ended = await _backup_units(call, name)
+        steps = [commands.put(key, record.dump()), *(commands.delete(key_of(UNITS, unit)) for unit in ended)]
+        kept = remembered.at_removal(record, contents(fleet, name, record.current), await remembered_of(call, name))
+        service = fleet.unit(tasks.backup_unit(name))
+        kept = remembered.with_repository(kept, backups.repository_in(service.content) if service else "")
+        steps += await _remembering(call, name, kept)
+        chosen = [f"{choice.kind} {choice.subject}" for choice in kept.choices] if kept and not args.volumes else []
+        if revision := await admit_and_commit(call, request, [guard], steps):
+            await fleet.catch_up(APPS, revision)
+            break
+    else:
+        raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
+    if deletes or not args.no_block:
+        more = "; nothing else was deleted, repeat the command" if deletes else ""
+        why_not = f"the units of {name} are still stopping, and the cluster goes on with it{more}"
+        await fleet.until(lambda: key not in fleet.items(APPS) or None, args.within, lambda: why_not)
+    copies = [(volume, machine) for volume, machine in volumes.all_copies(fleet) if volume.startswith(scoped(name, ""))]
+    named = (name_in(REPLICATED, key) for key in fleet.items(REPLICATED))
+    replicated = [one for one in named if one.startswith(scoped(name, "")) and volumes.is_replicated(fleet, one)]
+    own = sorted({volume for volume, _ in copies}.union(replicated))
+    ended |= await _end_volume_backups(call, own if args.volumes else [], args.within)
+    for volume in replicated if args.volumes else ():
+        await volume_storage.delete(call, volume_verbs.VolumeArguments(volume))
+    for volume, machine in copies if args.volumes else ():
+        if volume not in replicated:
+            await _delete_volume(call, volume, machine)
+    listed = await secrets.list_names(call, Arguments()) if args.secrets else []
+    gone = [row["name"] for row in listed if row["kind"] == "secret" and row["name"].startswith(scoped(name, ""))]
+    forgets = args.volumes and await remembered_of(call, name) is not None
+    if forgets:  # Only now, because a volume may have failed to be deleted.
+        await call.transaction([commands.absent(key)], [commands.delete(key_of(REMEMBERED, name))])
+    if is_gone and not gone and not own and not forgets:
+        raise Missing(f"unknown application {name}, and nothing of it is left to delete")
+    for secret in gone:
+        await secrets.delete(call, SecretArguments(secret))
+    return Removed(
+        name,
+        own if args.volumes else [],
+        [] if args.volumes else own,
+        gone,
+        {unit: to for unit, to in ended.items() if to},
+        remembered=[] if fleet.lacking(REMEMBERS_CHOICES) else chosen,
+        forgotten=chosen if fleet.lacking(REMEMBERS_CHOICES) else [],
+    )
+
+
+async def _remembering(call: Call, name: str, kept: remembered.Remembered | None) -> list[commands.Operation]:
+    """Return the writes that remember an application.  At the limit, an administrator's removal drops the oldest."""
+    key = key_of(REMEMBERED, name)
+    if kept is None or call.fleet.lacking(REMEMBERS_CHOICES) or key_of(CLONES, name) in call.fleet.items(CLONES):
+        return [commands.delete(key)]
+    items = await call.read(lambda store: list(store.range(REMEMBERED, prefix_end(REMEMBERED))))
+    others = {other: item.mod for other, item in items if other != key}
+    steps = [commands.put(key, kept.dump())]
+    if len(others) >= REMEMBERED_MAX and not call.keeps_rights:
+        steps.append(commands.delete(min(others, key=others.__getitem__)))
+    return steps
+
+
+async def _backup_units(call: Call, name: str) -> dict[str, str]:
+    """The units that back an application up or restore it, each with its repository if it is the main one."""
+    prefixes = [key_of(UNITS, f"{kind}.{name}.") for kind in ("backup", "restore")]
+    keys = await call.read(lambda store: [key for one in prefixes for key, _ in store.range(one, prefix_end(one))])
+    units = [unit for key in keys if tasks.is_unit_of(name, unit := name_in(UNITS, key))][:_BACKUP_UNITS_MAX]
+    return {unit: _repository(call.fleet, unit) if unit == tasks.backup_unit(name) else "" for unit in units}
+
+
+async def _end_volume_backups(call: Call, deleted: list[str], within: float) -> dict[str, str]:
+    """Destroy the units of ``volume backup``, which would fail without their volumes."""
+    names_ = (f"{backups.unit_stem(volume)}.{kind}" for volume in deleted for kind in ("timer", "service"))
+    found = {unit: _repository(call.fleet, unit) for unit in names_ if call.fleet.unit(unit) is not None}
+    if found:
+        await destroy(call, ChangeArguments(list(found), within))
+    return found
+
+
+def _repository(fleet: FleetMirror, unit: str) -> str:
+    record = fleet.unit(unit)
+    return backups.without_password(backups.repository_in(record.content)) if record is not None else ""
+
+
+async def _delete_volume(call: Call, volume: str, machine: str) -> None:
+    fleet, key = call.fleet, key_of(VOLUMES, machine, volume)
+    copy = volumes.find_copy(fleet, volume, machine)[1]
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
+    if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:
+        raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it")
+    if not fleet.is_alive(machine):
+        raise Failed(f"volume {volume} was not deleted, because {copy.machine} is lost; repeat this when it is back")
+    await call.on(machine, volume_verbs.DELETE_HERE(volume), volumes.STEP_S)
+    await volumes.commit_change(call, volume, [], [commands.delete(key)])

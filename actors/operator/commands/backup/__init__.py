@@ -1,0 +1,1 @@
+"""Commands that back up and restore applications, volumes and the cluster."""

@@ -1,0 +1,253 @@
+"""Commands that begin and list backups of applications, and begin restores; services carry them out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps import maintenance, way_back
+from fleet.apps.backups import catalog, tasks
+from fleet.apps.backups.catalog import MANIFEST, AppBackup
+from fleet.apps.backups.saved_settings import SavedSettings
+from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
+from fleet.apps.records import APPS, AppRecord, Window
+from fleet.conflicts import Kind, Request
+from fleet.records import key_of
+from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES, UNDOES_RESTORES
+from fleet.volumes import backups
+from fleet.volumes.backup_policy import PolicyChange, Takeover
+from kernel.backups import Snapshot
+from kernel.errors import BadRequest, Failed, Missing
+
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...hold import is_being_rebuilt
+from ...verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
+from ..admission import cancellation_warnings
+from ..app.app_records import catch_up, remembered_of
+from ..clones.records import refuse_clone
+from ..volume.volume_operations import cut_off_warnings
+from ..volume.volumes import all_copies
+from . import app_settings, app_tasks
+from .app_exports import live_inventory
+from .task_states import task_of
+from .volume_backups import read_snapshots, sample_ids
+
+#: The most machines on which a command tries a repository.
+CHECKED_MAX = 16
+
+
+async def back_up(call: Call, args: BackupArguments) -> Task:
+    """Check that a backup can be made, create the repository if needed, and begin one."""
+    fleet, name = call.fleet, args.name
+    address = await repository_of(call, args)
+    if args.policy != PolicyChange():
+        fleet.require(HAS_BACKUP_POLICIES)
+    before, is_extra = _task_before(fleet, args, address)
+    stored_timer = fleet.unit(tasks.backup_timer(name))
+    timer_text = stored_timer.content if stored_timer is not None else ""
+
+    async def files(earlier: list[Snapshot]) -> dict[str, str]:
+        try:
+            task = _changed_task(call, args, address, before, earlier)
+            timer = {tasks.backup_timer(name): task.timer(args.every, timer_text)} if args.every else {}
+        except ValueError as error:
+            raise BadRequest(str(error)) from None
+        return await app_tasks.checked(call, {tasks.backup_unit(name, is_extra): task.unit(), **timer})
+
+    await files([])  # before a repository is created
+    inventory = await live_inventory(call, name)
+    leader = (await call.status()).leader
+    listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
+    texts = await files(_manifests(listed, name))
+    if args.spares_existing:
+        rules = _changed_task(call, args, address, before, _manifests(listed, name)).rules
+        refuse_deletions(catalog.takeover(listed, name, rules, call.wall()))
+    await check_others(call, address, map(fleet.find_machine, inventory.volumes))
+    return await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
+
+
+def refuse_deletions(outcome: Takeover) -> None:
+    """Raise :class:`Failed` if a backup would delete others, to which nobody has consented."""
+    if outcome.deleted:
+        raise Failed(
+            f"these rules would delete {outcome.deleted} of the {outcome.existing} existing backups, which the plan "
+            "has not shown; no backup was made or deleted"
+        )
+
+
+async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
+    """Count the backups that ``app.backup`` would delete with these arguments."""
+    address = await repository_of(call, args)
+    listed = await read_snapshots(call, call.host.machine, address, False)
+    before, _ = _task_before(call.fleet, args, address)
+    try:
+        task = _changed_task(call, args, address, before, _manifests(listed, args.name))
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    return catalog.takeover(listed, args.name, task.rules, call.wall())
+
+
+def _manifests(snapshots: list[Snapshot], name: str) -> list[Snapshot]:
+    return [one for one in snapshots if (one.series, one.volume) == (catalog.series_of(name), MANIFEST)]
+
+
+def _task_before(fleet: FleetMirror, args: BackupArguments, address: str) -> tuple[BackupTask | None, bool]:
+    """The settings that a command starts from, and whether its backup is an extra one beside the schedule."""
+    stored = _stored_task(fleet, args.name)
+    is_scheduled = fleet.unit(tasks.backup_timer(args.name)) is not None
+    is_extra = stored is not None and is_scheduled and stored.repository != address and not args.every
+    extra = _stored_task(fleet, args.name, is_extra=True) if is_extra else None
+    return extra if extra is not None and extra.repository == address else stored, is_extra
+
+
+def _changed_task(
+    call: Call, args: BackupArguments, address: str, before: BackupTask | None, earlier: list[Snapshot]
+) -> BackupTask:
+    """The settings after a command.  The rules of ``earlier`` backups outlast their service; raises ``ValueError``."""
+    is_new, before = before is None or before.repository != address, before or BackupTask(args.name, address)
+    if args.keep is not None and args.keep < 1:
+        raise ValueError(f"at least 1 backup must be kept, not {args.keep}")
+    rules = replace(before.rules, taken_over=0) if is_new else before.rules
+    rules = rules.continuing(earlier, is_new, args.policy.take_over)
+    change = args.policy if args.keep is None else replace(args.policy, keep=args.keep)
+    if is_new and not change.has_retention and not any(manifest.is_own for manifest in earlier):
+        rules = rules.continuing(_restored_from(call.fleet, args.name, earlier), is_new, takes_over=True)
+    rules = rules.changed(change, call.wall())
+    return BackupTask(
+        args.name, address, rules.keep, before.max_pause if args.max_pause is None else args.max_pause, rules
+    )
+
+
+def _restored_from(fleet: FleetMirror, name: str, manifests: list[Snapshot]) -> list[Snapshot]:
+    """The manifests of the backups that the application was restored from."""
+    record = fleet.find(AppRecord, APPS, name)
+    restored = {release.backup for release in record.releases} if record is not None else set()
+    return [manifest for manifest in manifests if manifest.id in restored]
+
+
+async def list_backups(call: Call, args: RepositoryArguments) -> list[AppBackup]:
+    """An application's backups, the newest last."""
+    address = await repository_of(call, args)
+    return catalog.backups_of(await read_snapshots(call, call.host.machine, address, False), args.name)
+
+
+async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
+    """The backup that a restore would take, and the data that it would replace."""
+    address = await repository_of(call, args)
+    try:
+        backups.check_snapshot(args.snapshot)
+    except ValueError:
+        raise BadRequest(f"--snapshot: expected 'latest', or an id from 'argosy app backups {args.name}'") from None
+    snapshots = await read_snapshots(call, call.host.machine, address, False)
+    try:
+        backup = catalog.choose(snapshots, args.name, args.snapshot)
+    except ValueError as error:
+        raise Failed(str(error)) from None
+    copies = all_copies(call.fleet).items()
+    present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
+    replaces = {volume: present[volume] for volume in backup.volumes if volume in present}
+    warnings = [*catalog.about_origin(snapshots, args.name, backup), *_about_lost_machines(call.fleet, backup)]
+    manifest = next(snapshot for snapshot in snapshots if snapshot.id == backup.id)
+    replicated = backup.volumes.keys() & SavedSettings.of_snapshot(manifest).replicated
+    made_local = set() if app_settings.has_storage(call.fleet) else replicated - replaces.keys()
+    if made_local:
+        warnings.append(app_settings.about_missing_storage(made_local))
+    warnings += app_settings.about_schedules(call.fleet, args.name, address, manifest)
+    warnings += cancellation_warnings(call, Request(Kind.RESTORE, (args.name,)))
+    keeps = not args.no_keep and not call.fleet.lacking(UNDOES_RESTORES)
+    window = None
+    if migration := backup.failed_migration:
+        good = catalog.last_unmarked(catalog.backups_of(snapshots, args.name), backup)
+        window = Window(call.caller, round(call.wall(), 3), migration, migration, True, backup=good.id if good else "")
+        window = replace(window, restore_with=way_back.restore_arguments(address, args.trust))
+        other = f"; --snapshot {good.id[:8]} restores the last backup from before that" if good is not None else ""
+        warnings.append(maintenance.about_damaged(args.name, f"backup {backup.id[:8]}", migration) + other)
+    elif SavedSettings.of_snapshot(manifest).is_in_maintenance and await _is_newest_state(call, args.name):
+        window = Window(call.caller, round(call.wall(), 3))
+    return RestorePlan(backup, replaces, warnings, keeps, loses_replication=bool(made_local), window=window)
+
+
+async def _is_newest_state(call: Call, name: str) -> bool:
+    """Whether a rebuild knows nothing later of an application than its backup."""
+    is_unknown = key_of(APPS, name) not in call.fleet.items(APPS) and await remembered_of(call, name) is None
+    return is_unknown and await is_being_rebuilt(call)
+
+
+def _about_lost_machines(fleet: FleetMirror, backup: AppBackup) -> Iterator[str]:
+    volumes, lost = backup.volumes, dict[tuple[str, str], set[str]]()
+    for (volume, machine), copy in all_copies(fleet).items():
+        if volume in volumes and not fleet.is_alive(machine):
+            lost.setdefault((machine, copy.machine), set()).update(copy.units)
+    for (machine, machine_name), units in sorted(lost.items()):
+        yield from cut_off_warnings(fleet, machine, machine_name, sorted(units))
+
+
+async def restore(call: Call, args: RestoreArguments) -> Task:
+    """Begin a restore, or find the same one under way."""
+    fleet, name, key, unit = call.fleet, args.name, key_of(RESTORES, args.name), tasks.restore_unit(args.name)
+    machine = fleet.find_machine(args.machine) if args.machine else ""
+    plan = await plan_restore(call, args)
+    backup = plan.backup
+    address = await repository_of(call, args)
+    await check_others(call, address, [machine] if machine else [])
+    texts = await app_tasks.checked(call, {unit: tasks.restore_file(name, address)})
+    item = await call.read(lambda store: store.live.get(key))
+    await call.actor.events_taken()
+    if item is not None and RestoreRecord.load(item.value).backup == backup.id and app_tasks.is_restoring(fleet, name):
+        return replace(task_of(fleet, unit), since=call.wall())
+    app = fleet.find(AppRecord, APPS, name)
+    newest = app.releases[-1].number if app is not None else 0
+    options = machine, args.overwrite, args.partial, args.data_only, args.trust
+    request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options, no_keep=args.no_keep)
+    request = replace(request, old_routes=args.old_routes, window=plan.window, migration=app.damaged_by if app else 0)
+    return await app_tasks.launch(
+        call, texts, commands.put(key, request.dump()), request=Request(Kind.RESTORE, (name,))
+    )
+
+
+def _stored_task(fleet: FleetMirror, name: str, is_extra: bool = False) -> BackupTask | None:
+    record = fleet.unit(tasks.backup_unit(name, is_extra))
+    return BackupTask.of_unit(record.content) if record is not None else None
+
+
+async def repository_of(call: Call, args: RepositoryArguments) -> str:
+    """The repository that was named, or else the one that the application is backed up to."""
+    await catch_up(call, args.name)
+    call.fleet.require(BACKS_UP_APPLICATIONS)
+    refuse_clone(call.fleet, args.name, "backed up or restored")
+    stored = _stored_task(call.fleet, args.name)
+    if not (address := args.repository or (stored.repository if stored is not None else "")):
+        raise Missing(f"no backups of {args.name} are set up in this cluster: name the repository")
+    try:
+        backups.check_repository(address)
+    except ValueError as error:
+        raise BadRequest(backups.without_password(str(error))) from None
+    return address
+
+
+async def check_others(call: Call, address: str, machines: Iterable[str]) -> None:
+    """Open a repository on these machines, and on those that may run the service; this one has opened it."""
+    fleet = call.fleet
+    voters = [machine for machine, one in fleet.machines().items() if one.role != "agent" and fleet.is_alive(machine)]
+    share = ", so a directory must be a share that they all mount" if address.startswith("/") else ""
+    rule, here = f"the voters and the volumes' machines must open the same repository{share}", call.host.machine
+
+    async def ids_on(machine: str) -> set[str]:
+        try:
+            return await sample_ids(call, machine, address)
+        except Failed as error:
+            raise Failed(f"{error}; {rule}") from None
+
+    def differ(ours: set[str], theirs: set[str]) -> bool:
+        return ours != theirs and ours.isdisjoint(theirs)
+
+    ours = set[str]()
+    for machine in [one for one in dict.fromkeys([*machines, *voters]) if one != here][:CHECKED_MAX]:
+        ours = ours or await ids_on(here)
+        theirs = await ids_on(machine)
+        if differ(ours, theirs) and differ(await ids_on(here), theirs):  # a first backup may have ended meanwhile
+            both = f"{fleet.machine_name(here)} and {fleet.machine_name(machine)}"
+            raise Failed(f"{both} see different repositories at {backups.without_password(address)}; {rule}")

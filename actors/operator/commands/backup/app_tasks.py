@@ -1,0 +1,73 @@
+"""Starts the services that back up and restore applications, and tells how they are doing."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet import claims
+from fleet.apps.backups import tasks
+from fleet.apps.records import APPS, AppRecord
+from fleet.conflicts import Conflict, Request
+from fleet.records import UNITS, Desired, key_of
+from fleet.unitfile import parser
+from kernel.errors import Failed
+
+from ....stored_units import new_record
+from ...arguments import FilesArguments, UnitArguments, UnitFile
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs.app_backup import Task
+from ..admission import admit_and_commit
+from ..unit.edits import check_files, is_timer
+from ..unit.explanations import in_short
+from .task_states import task_of
+
+
+async def show(call: Call, args: UnitArguments) -> Task:
+    """The present run of a job, and what it waits for."""
+    await call.read(lambda store: None)
+    await call.actor.events_taken()
+    task = task_of(call.fleet, args.unit)
+    if task.state == "waiting" and not task.reason:
+        return replace(task, reason="".join(await in_short(call, [args.unit])))
+    return task
+
+
+def is_restoring(fleet: FleetMirror, application: str) -> bool:
+    """Whether an application's restore is under way."""
+    return not task_of(fleet, tasks.restore_unit(application)).is_over
+
+
+def refuse_during_restore(fleet: FleetMirror, application: str) -> None:
+    """Raise :class:`Failed` while an application is being restored.  Commands use ``admission.admit`` instead."""
+    if is_restoring(fleet, application):
+        raise Conflict(claims.of_restore(application).refusal)
+
+
+def refuse_half_restored(fleet: FleetMirror, application: str) -> None:
+    """Raise :class:`Failed` after a partial data rollback.  Commands use ``admission.admit`` instead."""
+    record = fleet.find(AppRecord, APPS, application)
+    if record is not None and (claim := claims.of_partial_rollback(application, record)) is not None:
+        raise Conflict(claim.refusal)
+
+
+async def checked(call: Call, files: dict[str, str]) -> dict[str, str]:
+    """The texts to store for unit files; raises an error if one is invalid."""
+    return (await check_files(call, FilesArguments([UnitFile(unit, text, unit) for unit, text in files.items()]))).texts
+
+
+async def launch(call: Call, texts: dict[str, str], *more: commands.Operation, request: Request | None = None) -> Task:
+    """Store a job and its timer, if any, and begin a run, in one transaction with ``more`` that admits ``request``."""
+    known, steps, since = call.fleet.stored_units(), list(more), call.wall()
+    for unit, text in texts.items():
+        before = known[unit].record if unit in known else new_record(text)
+        record = replace(before, content=text, hash=parser.content_hash(text), next=None, desired=Desired.LAUNCHED)
+        steps.append(commands.put(key_of(UNITS, unit), replace(record, run=record.run + (not is_timer(unit))).dump()))
+    job = next(iter(texts))
+    guards = [known.guard(unit) for unit in texts]
+    revision = await (admit_and_commit(call, request, guards, steps) if request else call.transaction(guards, steps))
+    if not revision:
+        raise Failed(f"another command is changing {job}; try again")
+    await call.fleet.catch_up(UNITS, revision)
+    return Task(job, "waiting", since=since)

@@ -1,0 +1,79 @@
+"""Finds what a backup would be given beyond its application.
+
+Every machine whose volumes are backed up can write to the repository, so a backup is not trusted by default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from fleet.apps import confinement
+from fleet.apps.backups import image_tags
+from fleet.apps.backups.manifest import Inventory
+from fleet.apps.project import scoped
+from fleet.apps.records import APPS, AppRecord, Contents
+from fleet.images import names as image_names
+from fleet.rebuild.records import REBUILD, Rebuild, RebuildStage, unit_digest
+from fleet.troubles.report import some
+from fleet.unitfile import parser, secrets
+from fleet.unitfile.spec import UnitSpec
+
+from ....pace import Pace
+from ...call import Call
+from ..app.app_records import contents
+from ..image.image_pins import find_pushed
+
+
+async def unconfined_units(call: Call, name: str, release: Contents) -> list[str]:
+    """The files that are not confined, each with a reason, except for those of the releases that the cluster keeps."""
+    fleet = call.fleet
+    known = set(await _vouched_for(call, name, release))
+    record = fleet.find(AppRecord, APPS, name)
+    for number in record.kept if record is not None else ():
+        known.update((unit, part.content) for unit, part in contents(fleet, name, number).parts.items())
+        await call.actor.sleep(0)
+    unknown = [unit for unit, part in release.parts.items() if (unit, part.content) not in known]
+    stored = {unit: found.content if (found := fleet.unit(unit)) else "" for unit in unknown}
+    return await _unconfined(call, name, release, stored)
+
+
+async def in_another_cluster(call: Call, name: str, saved: Inventory, specs: Sequence[UnitSpec]) -> list[str]:
+    """Return why a cluster that does not have the application will restore this backup only with ``--trust``."""
+    units = await _unconfined(call, name, saved.contents, dict.fromkeys(saved.contents.parts, ""))
+    return units + await foreign_names(call, name, image_tags.for_restore(name, saved, is_trusted=False), specs)
+
+
+async def _unconfined(call: Call, name: str, release: Contents, stored: Mapping[str, str]) -> list[str]:
+    """Check the files that ``stored`` names, each against its present text.  Each reason is given once."""
+    pace = Pace(call.actor)
+    own = {unit for file, part in release.parts.items() for unit in (file, *part.units)}
+    units_by_reason: dict[str, list[str]] = {}
+    for unit, before in stored.items():
+        text = release.parts[unit].content
+        if reason := confinement.problem(name, unit, text, before, own, is_restored=True):
+            units_by_reason.setdefault(reason, []).append(unit)
+        await pace.spend(8 * len(text))
+    return [f"{some(units)}: {reason}" for reason, units in units_by_reason.items()]
+
+
+async def _vouched_for(call: Call, name: str, release: Contents) -> list[tuple[str, str]]:
+    """Return the files of a release that were in the authenticated backup from which this cluster is being rebuilt."""
+    item = await call.read(lambda store: store.live.get(REBUILD))
+    if item is None or (rebuild := Rebuild.load(item.value)).stage is RebuildStage.FINISHED:
+        return []
+    trusted = set(rebuild.trusted_units)
+    return [(unit, text) for unit, text in release.by_name().items() if unit_digest(name, unit, text) in trusted]
+
+
+async def foreign_names(call: Call, name: str, saved: Inventory, users: Sequence[UnitSpec]) -> list[str]:
+    """The volumes and secrets of others that none of ``users`` has, and the tags of others that would be created."""
+    volumes = {one for group in saved.volumes.values() for one in group}
+    volumes -= {one for spec in users for one in spec.volumes}
+    stored = {secrets.secret_of(one) for one in saved.secrets}
+    stored -= {secrets.secret_of(one) for spec in users for one in parser.secret_names(spec)}
+    stored -= {one for spec in users for one in parser.used_secrets(spec)}
+    tags = {image.tag for image in saved.images if image_names.application_of(image.tag) != name}
+    found = await call.read(lambda store: [f"the image {tag}" for tag in tags if find_pushed(store, tag) is None])
+    for kind, names in (("volume", volumes), ("secret", stored)):
+        found += [f"the {kind} {one}" for one in names if not one.startswith(scoped(name, ""))]
+    return [f"{one} does not belong to {name}" for one in sorted(found)]

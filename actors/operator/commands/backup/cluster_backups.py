@@ -1,0 +1,158 @@
+"""Commands that begin and list the backups of the cluster's own state.  A service makes them, as for applications."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain.store import Store
+from fleet.apps.backups import tasks
+from fleet.apps.backups.tasks import WHOLE_CLUSTER, BackupTask
+from fleet.apps.clones.records import CLONES
+from fleet.apps.records import APPS
+from fleet.cluster.keyring import Keyring
+from fleet.rebuild import catalog, envelope, problems
+from fleet.rebuild.records import REBUILD, RECOVERY_KEY_SAVED, Rebuild
+from fleet.records import CURRENT_KEY, CurrentKey, key_of, name_in
+from fleet.troubles.report import Check, Findings, Problem, some
+from fleet.version import BACKS_UP_ITSELF
+from fleet.volumes import backups
+from fleet.volumes.backup_policy import Policy, Takeover
+from kernel.backups import Snapshot
+from kernel.errors import BadRequest, Missing
+
+from ....secret_keys import Export
+from ...arguments import Arguments
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs.rebuild import BackupArguments, BackupBegun, BackupKey, RepositoryArguments
+from ..security.secrets import KEYS_S, keys_actor
+from . import app_backups, app_tasks
+from .app_exports import require_local
+from .volume_backups import read_snapshots
+
+_UNIT = tasks.backup_unit(WHOLE_CLUSTER)
+_TIMER = tasks.backup_timer(WHOLE_CLUSTER)
+
+
+async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
+    """Create the repository if needed, store the schedule, and begin a backup."""
+    fleet = call.fleet
+    address = await _repository_of(call, args)
+    stored = _stored_task(fleet)
+    if stored is not None and stored.repository != address and fleet.unit(_TIMER) is not None and not args.every:
+        raise BadRequest(
+            f"the cluster is backed up to {backups.without_password(stored.repository)} on a schedule; "
+            "add --every to move that schedule to the new repository"
+        )
+    await _unit_files(call, args, address, [])  # invalid options must not leave a new repository behind
+    leader = (await call.status()).leader
+    listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
+    files = await _unit_files(call, args, address, listed)
+    if args.spares_existing:
+        app_backups.refuse_deletions(await plan_takeover(call, args))
+    await app_backups.check_others(call, address, [])
+    task = await app_tasks.launch(call, files)
+    warnings = [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]
+    if unsaved := _applications_without_schedule(fleet):
+        warnings.append(f"a rebuild needs backups of the applications too, and none are scheduled for {some(unsaved)}")
+    return BackupBegun(task, warnings)
+
+
+async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
+    """Count the backups that ``cluster.backup`` would delete with these arguments."""
+    address = await _repository_of(call, args)
+    listed = await read_snapshots(call, call.host.machine, address, False)
+    return backups.takeover(
+        listed, catalog.CLUSTER_STATE, _changed_task(call, args, address, listed).rules, call.wall()
+    )
+
+
+async def list_backups(call: Call, args: RepositoryArguments) -> list[Snapshot]:
+    """Return the backups of clusters in a repository, the newest last."""
+    address = await _repository_of(call, args)
+    return catalog.cluster_backups(await read_snapshots(call, call.host.machine, address, False))
+
+
+async def backup_key(call: Call, _: Arguments) -> BackupKey:
+    """Return the key for a new backup, to a caller who could read this machine's keys as well."""
+    require_local(call)
+    keyring = Keyring(await call.ask(keys_actor(call), Export(), KEYS_S))
+    current = await call.read(lambda store: CurrentKey.load(store.live[CURRENT_KEY].value).key)
+    if current not in keyring.keys:
+        raise Missing("the key of the secrets is being rotated; repeat the backup")
+    return BackupKey(current, envelope.backup_key(keyring, current))
+
+
+def key_problems(store: Store) -> list[Problem]:
+    """Return a problem unless the current key was printed as part of a recovery key."""
+    current, saved = store.live.get(CURRENT_KEY), store.live.get(RECOVERY_KEY_SAVED)
+    if current is None or (saved is not None and saved.value.decode() == CurrentKey.load(current.value).key):
+        return []
+    return [problems.outdated_recovery_key(was_saved=saved is not None)]
+
+
+async def check(call: Call, findings: Findings, scheduled: set[str]) -> None:
+    """Add the doctor's findings.  A backup that has failed is a trouble, which it has already."""
+    if _UNIT in scheduled:
+        findings.add(await call.read(key_problems, linearizable=False))
+    else:
+        findings.not_enabled("cluster backup")
+    if (item := await call.read(lambda store: store.live.get(REBUILD), linearizable=False)) is not None:
+        findings.made(Check.BACKUPS, problems.of_rebuild(Rebuild.load(item.value)))
+
+
+def _stored_task(fleet: FleetMirror) -> BackupTask | None:
+    record = fleet.unit(_UNIT)
+    return BackupTask.of_unit(record.content) if record is not None else None
+
+
+async def _repository_of(call: Call, args: RepositoryArguments) -> str:
+    await call.fleet.wait_until_ready()
+    await call.read(lambda store: None)
+    await call.actor.events_taken()
+    call.fleet.require(BACKS_UP_ITSELF)
+    stored = _stored_task(call.fleet)
+    if not args.repository and stored is None:
+        raise Missing("no backups of the cluster are set up: name the repository")
+    return checked_address(args.repository or (stored.repository if stored is not None else ""))
+
+
+def checked_address(address: str) -> str:
+    """Return a valid address of a repository; raises :class:`BadRequest` for any other."""
+    try:
+        backups.check_repository(address)
+    except ValueError as error:
+        raise BadRequest(backups.without_password(str(error))) from None
+    return address
+
+
+def _changed_task(call: Call, args: BackupArguments, address: str, listed: list[Snapshot]) -> BackupTask:
+    """Return the settings after a command.  The rules of earlier backups outlast their service."""
+    stored = _stored_task(call.fleet)
+    is_new = stored is None or stored.repository != address
+    rules = stored.rules if stored is not None else Policy()
+    if is_new:
+        rules = replace(rules, taken_over=0)
+    rules = rules.continuing(catalog.cluster_backups(listed), is_new, args.policy.take_over)
+    try:
+        rules = rules.changed(args.policy, call.wall())
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    return BackupTask(WHOLE_CLUSTER, address, rules.keep, policy=rules)
+
+
+async def _unit_files(call: Call, args: BackupArguments, address: str, listed: list[Snapshot]) -> dict[str, str]:
+    task = _changed_task(call, args, address, listed)
+    files = {_UNIT: task.unit()}
+    if args.every:
+        try:
+            files[_TIMER] = task.timer(args.every)
+        except ValueError as error:
+            raise BadRequest(str(error)) from None
+    return await app_tasks.checked(call, files)
+
+
+def _applications_without_schedule(fleet: FleetMirror) -> list[str]:
+    names = [name_in(APPS, key) for key in fleet.items(APPS)]
+    originals = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
+    return [name for name in originals if fleet.unit(tasks.backup_timer(name)) is None]

@@ -1,0 +1,253 @@
+"""The steps of ``argosy cluster rebuild`` in the new cluster.  Each can be repeated."""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Compare, Operation
+from brain.store import Item, Store, prefix_end
+from fleet.apps.records import APPS, AppRecord
+from fleet.cluster.keyring import Keyring
+from fleet.figures.values import SAMPLE_S
+from fleet.ingress.floating import INGRESS_UNITS
+from fleet.ingress.records import IngressConfig
+from fleet.network.records import CONFIG as NETWORK_CONFIG
+from fleet.rebuild import contents
+from fleet.rebuild.capacity import NewMachine
+from fleet.rebuild.records import REBUILD, RECOVERY_KEY_SAVED, Rebuild, RebuildStage
+from fleet.records import CURRENT_KEY, SECRETS, UNITS, CurrentKey, MachineRecord, key_of, name_in
+from fleet.storage.cluster import CLUSTER
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.version import BACKS_UP_ITSELF
+from fleet.volumes import backups, listing_pages
+from kernel.backups import Repository, Snapshot
+from kernel.errors import BadRequest, Failed
+
+from ....replica.messages import OVERLOADED, ReplicaError
+from ....repositories import open_repository
+from ....secret_keys import Decrypt, Encrypt
+from ....storage.access import cluster_of
+from ...call import Call
+from ...verbs import backup as backup_verbs
+from ...verbs.backup import ReadDumpArguments
+from ...verbs.ingress import EnableArguments
+from ...verbs.rebuild import (
+    AdvanceArguments,
+    BeginArguments,
+    CopyArguments,
+    ExamineArguments,
+    ListArguments,
+    OpenArguments,
+    SourceArguments,
+    Target,
+)
+from ...verbs.secret import RecoverArguments
+from ..security import secrets
+from ..traffic import ingress_front
+from .app_backups import CHECKED_MAX
+from .cluster_backups import checked_address, key_problems
+from .repository_listings import list_on, sample_on
+
+#: Seconds to wait for the first figures of machines that have just joined.
+_FIGURES_S = 2 * SAMPLE_S
+
+
+async def examine(call: Call, args: ExamineArguments) -> Target:
+    """Describe this cluster; raises :class:`Failed` if it is in use, and so cannot take the place of another."""
+    fleet = call.fleet
+    rebuild, _guard = await _stored_rebuild(call)
+    fleet.require(BACKS_UP_ITSELF)
+    if rebuild is None:
+        _require_unused(call)
+    deadline = call.actor.now() + _FIGURES_S
+    while call.host.ports.meter is not None and call.actor.now() < deadline:
+        if all(fleet.figures.machine(machine) is not None for machine in _live_machines(call)):
+            break
+        await call.actor.sleep(0.5)
+    storage = cluster_of(fleet.items(CLUSTER).get(CLUSTER))
+    applications = [name_in(APPS, key) for key, item in fleet.items(APPS).items() if AppRecord.load(item.value).current]
+    return Target(
+        cluster=call.host.cluster,
+        rebuild=rebuild,
+        machines=[_describe(call, machine, record) for machine, record in _live_machines(call).items()],
+        has_network=await call.read(lambda store: NETWORK_CONFIG in store.live),
+        storage_room=storage.room if storage is not None and storage.is_ready else None,
+        applications=sorted(applications),
+        is_key_saved=not await call.read(key_problems),
+        time=call.wall(),
+        is_storage_changing=storage is not None and not storage.is_ready,
+        external_pool=(storage.fsid, storage.pool) if storage is not None and storage.is_external else None,
+        floating_problem=await _floating_problem(call, args.floating_addresses),
+    )
+
+
+async def _floating_problem(call: Call, addresses: list[str]) -> str:
+    """Make the checks of ``ingress enable``, and store nothing."""
+    try:
+        await ingress_front.floating_of(call, None, IngressConfig(), EnableArguments(floating_addresses=addresses))
+    except (BadRequest, Failed) as error:
+        return str(error).removeprefix("nothing was changed: ")
+    return ""
+
+
+def _require_unused(call: Call) -> None:
+    for key in call.fleet.items(UNITS):
+        if (unit := name_in(UNITS, key)) not in INGRESS_UNITS and unit not in STORAGE_UNITS:
+            raise Failed(
+                f"this cluster is in use: it has the unit {unit}. A rebuild needs a new cluster, as "
+                "'argosy machine add --bootstrap' creates it; check that --context names the new one"
+            )
+
+
+def _live_machines(call: Call) -> dict[str, MachineRecord]:
+    """Return the machines that are up, the voters first."""
+    live = [(machine, record) for machine, record in call.fleet.machines().items() if call.fleet.is_alive(machine)]
+    live.sort(key=lambda entry: (entry[1].role == "agent", entry[1].name))
+    return dict(live)
+
+
+def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
+    figures = call.fleet.figures.machine(machine)
+    disks = figures.disks if figures is not None else ()
+    return NewMachine(
+        name=record.name,
+        is_voter=record.role != "agent",
+        free=next((disk.free_bytes for disk in disks if "data" in disk.uses), None),
+        free_for_volumes=sum(disk.free_bytes for disk in disks) if disks else None,
+        has_engine=record.engine,
+        programs=tuple(record.distribution.programs) if record.distribution is not None else None,
+        cannot_mount=record.cannot_mount or "",
+        metadata=call.fleet.orders(machine).merged(record.metadata),
+    )
+
+
+async def _open_source(call: Call, args: SourceArguments) -> Repository:
+    await call.fleet.wait_until_ready()
+    return backups.read_only(await open_repository(call.actor, checked_address(args.repository), args.credentials))
+
+
+async def list_snapshots(call: Call, args: SourceArguments) -> list[Snapshot]:
+    """Return the snapshots in a repository.  Every machine that may have to restore one must see them."""
+    repository = await _open_source(call, args)
+    after = args.after if isinstance(args, ListArguments) else None
+    if not after:
+        await _check_source(call, repository)
+    snapshots = await list_on(call, call.host.machine, repository)
+    return snapshots if after is None else listing_pages.page_after(snapshots, after)
+
+
+async def _check_source(call: Call, repository: Repository) -> None:
+    """Raise :class:`Failed` unless the machines can open a repository, and see the same one."""
+    ids: set[str] = set()
+    for machine, record in islice(_live_machines(call).items(), CHECKED_MAX):
+        try:
+            seen = await sample_on(call, machine, repository)
+        except Failed as error:
+            remedy = "every machine needs restic, and the repository"
+            if not ids:
+                remedy = (
+                    "check that the repository is reachable at this address, with credentials such as --password-file"
+                )
+            raise Failed(f"{error}; {remedy}") from None
+        if ids and ids.isdisjoint(seen):
+            shown = backups.without_password(repository.address)
+            raise Failed(f"{record.name} sees another repository at {shown}; a directory must be a network share")
+        ids = seen
+
+
+async def open_backup(call: Call, args: OpenArguments) -> ReadDumpArguments:
+    """Begin to read the backup of a cluster."""
+    try:
+        backups.check_snapshot(args.snapshot)
+    except ValueError:
+        raise BadRequest("--snapshot: expected 'latest', or the id of a backup of a cluster") from None
+    command = backup_verbs.OPEN_DUMP_HERE(await _open_source(call, args), args.snapshot)
+    return ReadDumpArguments(call.host.machine, await call.on(call.host.machine, command))
+
+
+async def begin(call: Call, args: BeginArguments) -> None:
+    """Put this cluster on hold, and store what it needs to read backups and to pull images."""
+    stored, guard = await _stored_rebuild(call)
+    call.fleet.require(BACKS_UP_ITSELF)
+    if args.rebuild.source == call.host.cluster:
+        raise Failed("this cluster has made that backup itself; check that --context names the new cluster")
+    if stored is None:
+        _require_unused(call)
+    elif stored.source != args.rebuild.source:
+        raise Failed(f"this cluster is a copy of the cluster {stored.source[:8]}; rebuild another one on new machines")
+    elif stored.stage is not RebuildStage.HELD:
+        return
+    await _adopt_keys(call, args.keys)
+    await _commit(call, [guard], [commands.put(REBUILD, replace(args.rebuild, stage=RebuildStage.HELD).dump())])
+    for name, value in args.secrets.items():
+        await _put_secret(call, name, value)
+
+
+async def _adopt_keys(call: Call, text: str) -> None:
+    """Continue with the newest key of a recovery key, so that the saved file also opens this cluster's backups."""
+    await secrets.recover(call, RecoverArguments(text))
+    keyring = Keyring(text)
+    await _commit(call, [], [commands.put(CURRENT_KEY, CurrentKey(list(keyring.keys)[-1]).dump())])
+
+    def with_other_keys(store: Store) -> list[tuple[bytes, Item]]:
+        return [(key, item) for key, item in store.range(SECRETS, prefix_end(SECRETS)) if keyring.lacks(item.value)]
+
+    for key, item in await call.read(with_other_keys):  # a new cluster has a few, such as the ingress's authority
+        name = name_in(SECRETS, key)
+        values = await call.ask(secrets.keys_actor(call), Decrypt({name: item.value}), secrets.KEYS_S)
+        await _put_secret(call, name, values[name], commands.modified_at(key, item.mod))
+    await _commit(call, [], [commands.put(RECOVERY_KEY_SAVED, list(keyring.keys)[-1].encode())])
+
+
+async def _put_secret(call: Call, name: str, value: bytes, *guards: Compare) -> None:
+    encrypted = await call.ask(secrets.keys_actor(call), Encrypt(name, value), secrets.KEYS_S)
+    await _commit(call, list(guards), [commands.put(key_of(SECRETS, name), encrypted)])
+
+
+async def advance(call: Call, args: AdvanceArguments) -> None:
+    """Record that a rebuild has reached a stage.  Leaving the first one ends the hold."""
+    rebuild, guard = await _begun_rebuild(call)
+    if not rebuild.stage.has_reached(args.to):
+        await _commit(call, [guard], [commands.put(REBUILD, replace(rebuild, stage=args.to).dump())])
+
+
+async def copy(call: Call, args: CopyArguments) -> None:
+    """Store records of the lost cluster, except for those that exist here and are not to be replaced."""
+    rebuild, guard = await _begun_rebuild(call)
+    if rebuild.stage is not RebuildStage.CONFIRMED:
+        raise Failed("this rebuild has already copied the records of the lost cluster")
+    for key, _ in args.records:
+        if not contents.may_be_copied(key):
+            raise BadRequest(f"a rebuild does not copy the key {key[:100]!r}")
+
+    def wanted(store: Store) -> list[tuple[bytes, bytes]]:
+        return [(key, value) for key, value in args.records if key not in store.live or key in contents.AUTHORITIES]
+
+    if new := await call.read(wanted):
+        guards = [guard, *(commands.absent(key) for key, _ in new if key not in contents.AUTHORITIES)]
+        await _commit(call, guards, [commands.put(key, value) for key, value in new])
+
+
+async def _stored_rebuild(call: Call) -> tuple[Rebuild | None, Compare]:
+    """Return the record, and the condition that it has not changed.  The mirrors are up to date afterwards."""
+    await call.fleet.wait_until_ready()
+    item: Item | None = await call.read(lambda store: store.live.get(REBUILD))
+    await call.actor.events_taken()
+    if item is None:
+        return None, commands.absent(REBUILD)
+    return Rebuild.load(item.value), commands.modified_at(REBUILD, item.mod)
+
+
+async def _begun_rebuild(call: Call) -> tuple[Rebuild, Compare]:
+    rebuild, guard = await _stored_rebuild(call)
+    if rebuild is None:
+        raise Failed("no rebuild has begun in this cluster")
+    return rebuild, guard
+
+
+async def _commit(call: Call, guards: list[Compare], steps: list[Operation]) -> None:
+    if not await call.transaction(guards, steps):
+        raise ReplicaError(OVERLOADED, "the cluster was changed at the same time; repeat the command")

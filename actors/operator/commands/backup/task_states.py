@@ -1,0 +1,24 @@
+"""Tells how the job of a backup, a restore or a clone is doing."""
+
+from __future__ import annotations
+
+from fleet.records import Desired
+
+from ...fleet_mirror import FleetMirror
+from ...verbs.app_backup import Task
+from ..unit.edits import finished_run
+
+
+def task_of(fleet: FleetMirror, unit: str) -> Task:
+    """The present run of a job."""
+    record = fleet.unit(unit)
+    if record is None or record.desired is not Desired.LAUNCHED:
+        return Task(unit, "failed", f"it was {'destroyed' if record is None else 'stopped'}")
+    if finished_run(fleet, unit, record) is not None:
+        return Task(unit, "done")
+    for state in fleet.states_of(unit).values():
+        if state.run_id == record.run_id:
+            if state.active == "failed":
+                return Task(unit, "failed", state.problem or state.last_exit or state.result)
+            return Task(unit, "waiting", state.problem) if state.problem else Task(unit, "running")
+    return Task(unit, "waiting")

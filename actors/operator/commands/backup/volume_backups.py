@@ -1,0 +1,176 @@
+"""Commands about the backups of volumes, and the repositories that hold them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from fleet.apps.backups import tasks
+from fleet.apps.backups.parts import dump_for
+from fleet.apps.records import APPS, AppRecord
+from fleet.programs import RESTIC
+from fleet.records import MACHINES, MachineRecord
+from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older, lacking, refusal
+from fleet.volumes import backups, usage, writers
+from fleet.volumes.backup_jobs import Backups
+from kernel.backups import Repository, Snapshot
+from kernel.errors import BadRequest, Failed, Missing
+
+from ....repositories import open_repository
+from ....storage.lender import LENDER
+from ....storage.messages import HOLD_S
+from ....unit_manager import UnitManager
+from ....volume_worker import LIST_S
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs import backup as backup_verbs
+from ...verbs.backup import DumpArguments, LoanArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
+from ...verbs.volume import BackupArguments
+from ..volume.volumes import all_copies, find_copy, is_replicated, with_volumes
+from .repository_listings import keeping_client, list_on, sample_on
+
+T = TypeVar("T")
+#: Seconds for the first piece of a dump, before which restic reads the whole index.  Its machine notices a stall.
+_FIRST_PIECE_S = 3600.0
+
+
+def known_repository(fleet: FleetMirror, volume: str) -> str:
+    """The repository of a volume's backups, or else of its application's; empty if none are set up."""
+    unit = fleet.unit(f"{backups.unit_stem(volume)}.service") or fleet.unit(tasks.backup_unit(volume.partition(".")[0]))
+    return backups.repository_in(unit.content) if unit is not None else ""
+
+
+def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
+    """The repository that was named, or else the one that the volume is backed up to."""
+    address = given or known_repository(fleet, volume)
+    if not address:
+        raise Missing(f"no backups of {volume} are set up in this cluster: name the repository")
+    try:
+        usage.check_name(volume)
+        backups.check_repository(address)
+    except ValueError as error:
+        raise BadRequest(backups.without_password(str(error))) from None
+    return address
+
+
+def is_too_old(fleet: FleetMirror, machine: str) -> bool:
+    """Whether a machine's host has no worker for volumes."""
+    record = fleet.find(MachineRecord, MACHINES, machine)
+    return record is not None and is_older(record.argosy, OPERATES_VOLUMES)
+
+
+async def list_backups(call: Call, args: BackupArguments) -> list[Snapshot]:
+    """A volume's backups, the newest last; its machine reads them, or this one if that is lost."""
+    fleet = call.fleet
+    address = repository_of(fleet, args.volume, args.repository)
+    machine = _reader(call, args)
+    fleet.require(LISTS_BACKUPS, machine)
+    return [one for one in await read_snapshots(call, machine, address, create=False) if one.volume == args.volume]
+
+
+def _reader(call: Call, args: BackupArguments) -> str:
+    """The machine that opens the repository."""
+    fleet = call.fleet
+    homes = [home for volume, home in sorted(all_copies(fleet)) if volume == args.volume and fleet.is_alive(home)]
+    return fleet.find_machine(args.machine) if args.machine else next(iter(homes), call.host.machine)
+
+
+async def initialize(call: Call, args: BackupArguments) -> None:
+    """Check that a volume's machine can open a repository, and create that if it does not exist."""
+    fleet = call.fleet
+    address = repository_of(fleet, args.volume, args.repository)
+    volume = args.volume
+    machine = _reader(call, args) if is_replicated(fleet, volume) else find_copy(fleet, volume, args.machine)[0]
+    if not is_too_old(fleet, machine):  # otherwise the first backup does both
+        leader = (await call.status()).leader
+        await sample_ids(call, machine, address, True, leader if fleet.is_alive(leader) else "")
+
+
+def _has_old_restic(fleet: FleetMirror) -> bool:
+    installed = (one.distribution.programs for one in fleet.machines().values() if one.distribution is not None)
+    return any(RESTIC.problem(versions.get(RESTIC.name, "")) for versions in installed)
+
+
+async def read_snapshots(call: Call, machine: str, address: str, create: bool, through: str = "") -> list[Snapshot]:
+    """The snapshots that a machine sees; ``through``: the leader, which lets one at a time create a repository."""
+    if create and not await sample_ids(call, machine, address, create, through):
+        return []
+    return await list_on(call, machine, await open_repository(call.actor, address))
+
+
+async def sample_ids(call: Call, machine: str, address: str, create: bool = False, through: str = "") -> set[str]:
+    """Open a repository as :func:`read_snapshots` does, but return only some ids, which is quick at any size."""
+    repository = await open_repository(call.actor, address)
+    if create and _has_old_restic(call.fleet):
+        repository = Repository(repository.address, repository.variables | {backups.FIRST_FORMAT: "1"})
+    if through and is_too_old(call.fleet, through):
+        through = ""
+    return await sample_on(call, machine, repository, create, through)
+
+
+async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
+    """Begin to read a dump, on the machine that lists the volume's backups."""
+    address, machine = repository_of(call.fleet, args.volume, args.repository), _reader(call, args)
+    if older := lacking(READS_DUMPS, call.fleet.machines().values(), [call.fleet.machine_name(machine)]):
+        raise Failed(f"{refusal(READS_DUMPS, older)}, or choose another with --machine")
+    try:
+        backups.check_snapshot(args.snapshot)
+        found = dump_for(await read_snapshots(call, machine, address, False), args.volume, args.snapshot)
+    except ValueError as error:
+        raise Missing(str(error)) from None
+    repository = await open_repository(call.actor, address)
+    return ReadDumpArguments(machine, await call.on(machine, backup_verbs.OPEN_DUMP_HERE(repository, found.id)))
+
+
+async def read_dump(call: Call, args: ReadDumpArguments) -> bytes:
+    """The next piece of a dump; empty at the end."""
+    with keeping_client(call):
+        piece: bytes = await call.on(
+            args.machine, backup_verbs.READ_DUMP_HERE.of(args), LIST_S if args.offset else _FIRST_PIECE_S
+        )
+    return piece
+
+
+async def open_dump_here(call: Call, args: OpenDumpArguments) -> str:
+    """Begin to read a dump on this machine."""
+    return await _with_backups(call, lambda port: port.open_dump(args.repository, args.snapshot))
+
+
+async def read_dump_here(call: Call, args: ReadDumpArguments) -> bytes:
+    """The next piece of a dump that this machine reads."""
+    return await _with_backups(call, lambda port: port.read_dump(args.session, args.offset))
+
+
+async def _with_backups(call: Call, work: Callable[[Backups], T]) -> T:
+    if (port := call.host.ports.backups) is None:
+        raise Failed("this host runs only the store: it reads no backups")
+    return await with_volumes(call, lambda _: work(port))
+
+
+def writers_here(call: Call, args: WritersArguments) -> dict[str, list[writers.Writer]]:
+    """The units of this machine that can change each volume, for a backup's service."""
+    actors = (mailbox.actor for mailbox in call.actor.system.mailboxes())
+    services = [actor.service for actor in actors if isinstance(actor, UnitManager) and actor.service is not None]
+    if not services:  # not even the one that asks
+        raise Failed("this host does not know its units yet")
+    return {
+        volume: [
+            writers.of(one.spec, volume, one.is_up, _failed_migration(call.fleet, one.spec.application))
+            for one in services
+            if writers.writes_to(one.spec, volume)
+        ]
+        for volume in args.volumes
+    }
+
+
+def _failed_migration(fleet: FleetMirror, application: str) -> int:
+    """Return the release that keeps an application in maintenance.  An agent does not know it."""
+    record = fleet.find(AppRecord, APPS, application) if application else None
+    return record.failed_migration if record is not None else 0
+
+
+async def loan_here(call: Call, args: LoanArguments) -> int | str:
+    """Take, mount or delete the snapshot that a backup's service reads."""
+    lender = call.actor.system.find(LENDER)
+    answer: int | str = await call.ask(lender, args, HOLD_S) if lender is not None else 0
+    return answer

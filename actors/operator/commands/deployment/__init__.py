@@ -1,0 +1,1 @@
+"""Commands that plan, check, begin and roll back the releases of applications."""

@@ -1,0 +1,201 @@
+"""Reads and checks the unit files of a release, whether they come from a client, an earlier release or a backup."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
+
+from fleet.apps import choices, identity, parts
+from fleet.apps.project import ProjectError
+from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
+from fleet.apps.restart_with import as_submitted, stamped
+from fleet.unitfile import first_versions, names, parser
+from fleet.version import HAS_APPLICATIONS
+from fleet.volumes import host_paths
+from fleet.volumes.writes import second_writers
+from kernel.errors import BadRequest, Failed
+
+from ....pace import Pace
+from ....stored_units import StoredUnits
+from ...arguments import FilesArguments, UnitFile
+from ...call import Call
+from ...verbs.app import DeployArguments
+from ..app.app_records import catch_up, contents, find_app
+from ..clones import sealing, targets
+from ..unit.edits import (
+    CheckedFiles,
+    check_files,
+    count_dependencies,
+    is_timer,
+    refuse_large_instances,
+    refuse_many_dependencies,
+)
+from . import app_exposure, path_volumes
+from .shipped import require_stored
+
+
+async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
+    """Check the files of a release; those for a clone are sealed first."""
+    await targets.check(call, args)
+    if (clone := sealing.target_of(call, args)) is None:
+        files, given = await read_files(call, args, is_plan)
+        await _refuse_outdated(call, args)
+        new, notes = await app_exposure.for_deployment(call, args, given)
+        warnings = [*files.warnings, *notes]
+        return (files if new == given else await files_of(call, new))._replace(warnings=warnings), new
+    _refuse_many_files(len(args.files), args.size)
+    args, notes = await sealing.sealed(call, args, clone.source, args.name)
+    files, new = await read_files(call, args, is_plan)
+    files.warnings.append(f"{args.name} is a sealed clone: it has its own volumes and networks, also for external ones")
+    files.warnings.extend(notes)
+    return files, sealing.without_timers(files, new)
+
+
+async def _refuse_outdated(call: Call, args: DeployArguments) -> None:
+    """Files that were derived from an earlier release would undo the deployments since then."""
+    if not args.based_on:
+        return
+    await catch_up(call, args.name)
+    if (live := find_app(call.fleet, args.name).current) != args.based_on:
+        raise Failed(f"{args.name} was deployed meanwhile, as release {live}, and stays as it is; repeat the command")
+
+
+async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[CheckedFiles, Contents]:
+    """Check the files of a release as they are."""
+    name = args.name
+    _refuse_many_files(len(args.files), args.size)
+    call.fleet.require(HAS_APPLICATIONS)
+    adopted = path_volumes.adopted_paths(call, name, args.search.paths if args.search is not None else ())
+    paths = adopted | path_volumes.converted_paths(call.fleet, name)
+    args = replace(args, files=await path_volumes.with_volumes(call, name, args.files, paths))
+    files = await check_files(call, args, is_plan)
+    _refuse_foreign_units(name, files)
+    record = call.fleet.find(AppRecord, APPS, name)
+    live = contents(call.fleet, name, record.current).parts if record is not None else {}
+    if record is not None and not args.is_named:
+        _refuse_other_project(args, record, files, live)
+    files.warnings.extend(
+        f"{unit}: on-failure {spec.update.on_failure} has no effect: a failed release is rolled back as a whole"
+        for unit, spec in files.services.items()
+        if spec.update.on_failure != "rollback"
+    )
+    files.texts.update(stamped(files.texts, files.services))
+    new = _contents_of(call, files, args.replicas)
+    files.warnings.extend(
+        f"{unit}: no instance is started; set Replicas= in [X-Argosy]"
+        for unit, part in new.parts.items()
+        if names.parse(unit).is_template and not part.units and part.replicas is None and not part.is_job
+    )
+    for unit, spec in files.services.items():
+        part = new.parts[unit]
+        files.warnings.extend(second_writers(spec, part.content, len(part.units), part.policy.order))
+    return files, new
+
+
+async def read_restored(call: Call, name: str, saved: Contents) -> Contents:
+    """A backup's release, made from its files and numbers of instances alone, as that of a deployment is."""
+    _refuse_many_files(len(saved.parts), sum(map(len, saved.texts())) // 2)  # a deployment has added lines to them
+    files = await files_of(call, saved)
+    _refuse_foreign_units(name, files)
+    return (await read_stored(call, name, _contents_of(call, files, saved.replicas())))[1]
+
+
+async def read_earlier(call: Call, name: str, number: int, old_routes: bool) -> app_exposure.Carried:
+    """Return the release that a rollback to release ``number`` deploys, and what it says about the routes."""
+    _, earlier = await read_stored(call, name, contents(call.fleet, name, number))
+    carried = await app_exposure.for_rollback(call, name, earlier, old_routes)
+    await require_stored(call, carried.contents.texts())
+    return carried
+
+
+async def read_stored(call: Call, name: str, old: Contents) -> tuple[CheckedFiles, Contents]:
+    """An earlier release as it can run now: it gets the volumes that have replaced its host paths since."""
+    files, paths = await files_of(call, old), path_volumes.converted_paths(call.fleet, name)
+    if any(paths.intersection(host_paths.mounted_by(spec)) for spec in files.services.values() if paths):
+        return await reread(call, name, old, paths)
+    return files, old
+
+
+async def reread(call: Call, name: str, old: Contents, paths: Collection[str]) -> tuple[CheckedFiles, Contents]:
+    """A stored release with volumes in place of paths, exactly as a deployment of its project would have it."""
+    submitted = [UnitFile(unit, as_submitted(part.content), unit) for unit, part in old.parts.items()]
+    rewritten = await path_volumes.with_volumes(call, name, submitted, paths)
+    files = await check_files(call, FilesArguments(rewritten), is_plan=True)
+    files.texts.update(stamped(files.texts, files.services))
+    return files, _contents_of(call, files, old.replicas())
+
+
+async def files_of(call: Call, old: Contents) -> CheckedFiles:
+    """Parse the files of a stored release; raises if a machine is too old for one of them."""
+    files, pace = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, []), Pace(call.actor)
+    outdated = call.fleet.outdated_machines()
+    for unit, text in files.texts.items():
+        first_versions.require(unit, text, outdated)
+        if is_timer(unit):
+            files.timers[unit] = parser.load_timer(unit, text)
+        else:
+            files.services[unit] = parser.load_shared(unit, text)
+        await pace.spend(len(text))
+    return files
+
+
+def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -> None:
+    """Older clients and other programs know nothing of choices.  A rehearsed release was checked when it was sent."""
+    record = call.fleet.find(AppRecord, APPS, args.name)
+    if record is None or args.rehearsal or sealing.target_of(call, args) is not None:
+        return
+    live = contents(call.fleet, args.name, record.current)
+    for choice in choices.forgotten(live.texts(), new.texts(), args.dropped_choices):
+        raise BadRequest(
+            f"'{choice.kind} {choice.subject}' is stored with {args.name}, and this release would lose it. Deploy the "
+            f"Compose file with Argosy 0.6.0 or later, which keeps it; a folder of unit files needs {choice.line}"
+        )
+
+
+def _refuse_many_files(count: int, size: int) -> None:
+    if not 0 < count <= PARTS_MAX:
+        raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {count}")
+    if size > RELEASE_BYTES_MAX:
+        raise BadRequest(f"release_bytes_max: the unit files of an application have at most {RELEASE_BYTES_MAX} bytes")
+
+
+def _refuse_foreign_units(name: str, files: CheckedFiles) -> None:
+    for unit in files.texts:
+        spec = files.services.get(unit)
+        if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):
+            raise BadRequest(f"{unit}: the units of {name} must be named {name}-NAME, and must have Application={name}")
+
+
+def _contents_of(call: Call, files: CheckedFiles, replicas: Mapping[str, int]) -> Contents:
+    _refuse_large(call.fleet.stored_units(), files, replicas)
+    try:
+        return parts.contents_of(files.texts, files.services, files.timers, replicas)
+    except ProjectError as error:
+        raise BadRequest(str(error)) from None
+
+
+def _refuse_other_project(
+    args: DeployArguments, record: AppRecord, files: CheckedFiles, live: Mapping[str, Part]
+) -> None:
+    ours, theirs, texts = args.checkout, record.checkout, {unit: part.content for unit, part in live.items()}
+    gone = sorted(live.keys() - files.texts.keys())
+    if 2 * len(gone) > len(live) and not (ours and theirs and identity.only_renames(ours, theirs, files.texts, texts)):
+        raise BadRequest(
+            f"the application {args.name} seems to be another project: this would destroy {', '.join(gone[:10])}. "
+            f"If it is, choose another --name; if not, '--name {args.name}' replaces it"
+        )
+    if ours and theirs and not ours.has_own_name and not identity.is_same_project(ours, theirs, files.texts, texts):
+        raise BadRequest(
+            f"the application {args.name} was deployed from {theirs.place}, and {ours.place} seems to be another "
+            f"project, which would replace it and get its data. If it is, choose another --name; if not, "
+            f"'--name {args.name}' deploys it"
+        )
+
+
+def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str, int]) -> None:
+    """Apply the limits of ``unit scale`` to the instances of a release, before they are parsed."""
+    counts = {unit: min(count, UNITS_MAX) for unit, count in replicas.items() if unit in files.services}
+    refuse_large_instances(sum(count * len(files.texts[unit]) for unit, count in counts.items()))
+    more = {unit: max(0, count - len(known.instances(unit))) for unit, count in counts.items()}
+    refuse_many_dependencies(known, sum(n * count_dependencies([files.services[unit]]) for unit, n in more.items()))

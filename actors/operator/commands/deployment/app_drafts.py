@@ -1,0 +1,194 @@
+"""Compares a release with the running application and the cluster, and refuses one that cannot be deployed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from fleet.apps import handover, parts, path_volumes, storage
+from fleet.apps.adoption import Adoption
+from fleet.apps.data_search import Search
+from fleet.apps.maintenance import services_to_stop
+from fleet.apps.parts import Seen
+from fleet.apps.records import APPS, APPS_MAX, AppRecord, Change, Contents, MaintenancePlan, Part
+from fleet.conflicts import Kind, Request
+from fleet.records import key_of
+from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
+from fleet.unitfile import names, parser
+from fleet.version import HAS_MAINTENANCE
+from fleet.volumes import host_paths
+from fleet.volumes.usage import Volumes
+from kernel.errors import Failed
+
+from ....leader import storage_ledger
+from ....pace import Pace
+from ...app_rights import check_release
+from ...call import Call
+from ...fleet_view import view_of
+from ..admission import admit
+from ..app.app_records import contents, remembered_of, unit_states, with_extras
+from ..image.registry_answers import platforms_of
+from ..traffic.route_claims import Reservation, reserve
+from ..unit import handovers
+from ..unit.edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
+from .app_data import plan_data
+from .path_volumes import converted_paths
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """A checked release, and what it was compared with."""
+
+    name: str
+    record: AppRecord | None
+    revision: int  # of the record
+    new: Contents
+    seen: Mapping[str, Seen]
+    changes: dict[str, Change]
+    reservation: Reservation | None = None
+    waits: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    #: by part that gets a new file: the ids of the machines that could take it
+    machines: dict[str, list[str]] = field(default_factory=dict)
+    data: Adoption = field(default_factory=Adoption)
+    room: storage_ledger.StoredLedger | None = None
+    #: by image of this release and of the live one, the platforms that it is known to be available for
+    platforms: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    maintenance: MaintenancePlan | None = None
+
+    @property
+    def is_new(self) -> bool:
+        """Whether it takes a new release: it changes something, and is not the one that is being deployed."""
+        return bool(self.changes) and not _is_deploying(self.record)
+
+    @property
+    def runs_job(self) -> bool:
+        """Whether it starts a job, such as a migration."""
+        return any(part.is_job and part.units and name in self.changes for name, part in self.new.parts.items())
+
+    @property
+    def snapshot_refusal(self) -> str:
+        """Why its replicated volumes can get no snapshots; empty if they can."""
+        existing = self.data.replication.existing.values()
+        why = self.room.ledger.snapshot_shortage(existing) if self.room and self.runs_job else ""
+        return why and (
+            f"there is no room for the snapshots that precede the release's job: {why}; or deploy with --no-snapshot"
+        )
+
+    @property
+    def number(self) -> int:
+        """The release that has these contents, or will have."""
+        if self.record is None:
+            return 1
+        if self.is_new or _is_deploying(self.record):
+            return self.record.releases[-1].number + self.is_new
+        return self.record.current
+
+
+def _is_deploying(record: AppRecord | None) -> bool:
+    """Whether the newest release is on its way to become live.  One that is being rolled back blocks no other."""
+    return record is not None and record.deployment is not None and not record.releases[-1].failure
+
+
+async def draft_release(
+    call: Call,
+    name: str,
+    files: CheckedFiles,
+    new: Contents,
+    search: Search | None,
+    volumes: Volumes | None = None,
+    stops_all: bool = False,
+    part_of: frozenset[Kind] = frozenset(),
+    has_window: bool = False,
+) -> Draft:
+    """Compare a release with the application as it is now; raises whatever prevents it.
+
+    ``part_of`` has the kinds of running operations that the release is a step of.
+    """
+    fleet = call.fleet
+    await parse_related(call, fleet.stored_units(), [])
+    record, known = fleet.find(AppRecord, APPS, name), fleet.stored_units()
+    old = contents(fleet, name, record.current if record is not None else 0)
+    left = record.releases[-1].changes if record is not None and record.releases[-1].failure else {}
+    seen = unit_states(fleet).seen(name, {*new.parts, *with_extras(fleet, name, old.parts), *left})
+    revision = fleet.items(APPS)[key_of(APPS, name)].mod if record is not None else 0
+    changes = parts.changes(new, old, seen)
+    if record is not None and _is_deploying(record) and contents(fleet, name, record.releases[-1].number) == new:
+        part_of |= {Kind.DEPLOYMENT, Kind.DATA_ROLLBACK}  # the caller only follows the release in progress
+    admit(call, Request(Kind.DEPLOYMENT, (name,), units=tuple(new.parts), part_of=part_of))
+    if record is not None and _is_deploying(record):
+        return Draft(name, record, revision, new, seen, record.releases[-1].changes)
+    if record is None and len(fleet.items(APPS)) >= APPS_MAX:
+        raise Failed(f"apps_max: a cluster has at most {APPS_MAX} applications")
+    for unit in new.parts:
+        if seen[unit].is_foreign:
+            if unit in known and (owner := unit_states(fleet).owner(unit)):
+                raise Failed(f"{unit} belongs to the application {owner}; rename the service, or choose another --name")
+            raise Failed(f"{unit} exists, and does not belong to {name}; destroy it, or choose another --name")
+        if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
+            changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
+    changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
+    window = None
+    if has_window:
+        fleet.require(HAS_MAINTENANCE)
+    if has_window and changes and (old.parts or await _is_in_maintenance(call, name, record)):
+        window = MaintenancePlan(services_to_stop(new, old, changes))
+        changes = dict.fromkeys(window.stops, Change.START) | changes
+    refuse_other_names(known, files)
+    replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
+    for problem in path_volumes.stale_mounts(files.services.values(), replaced):
+        raise Failed(f"{problem}; nothing was changed")
+    changing = handover.pending(new, old, seen)
+    handovers.refuse_older_machines(fleet, changing)
+    own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
+    warnings = refuse_cycles(known, files, own) + handover.warnings(changing)
+    files.warnings.extend(warning for warning in warnings if warning not in files.warnings)
+    if call.keeps_rights:
+        await check_release(call, name, new, [unit for unit in changes if unit in new.parts])
+    claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
+    reservation = await reserve(call, claiming, own) if changes else None
+    stopping = changes.keys() if stops_all else {one.giver for one in changing}
+    stopping = {*stopping, *(window.stops if window is not None else ())}
+    waits = parts.order(new, changes, seen, stops_all or record is None or not record.current, stopping)
+    given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
+    platforms = await platforms_of(call, (new, old), record.platforms if record is not None else {})
+    machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes, {name: platforms})
+    room = await call.read(storage_ledger.read, linearizable=False)
+    data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
+    return Draft(
+        name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms, window
+    )
+
+
+async def _is_in_maintenance(call: Call, name: str, record: AppRecord | None) -> bool:
+    """A first release has no visitors to keep out, but it may have to end a window that has outlived a removal."""
+    known = record or await remembered_of(call, name)
+    return known is not None and known.window is not None
+
+
+async def _qualified(
+    call: Call, given: Mapping[str, Part], volumes: Volumes | None, platforms: dict[str, dict[str, tuple[str, ...]]]
+) -> dict[str, list[str]]:
+    """The machines that could take a unit of each part; raises :class:`Failed` if one has none, whatever else runs."""
+    if not given:
+        return {}
+    async with view_of(call) as view:
+        snapshot = Placements(view.state.machines, volumes=volumes or view.state.volumes, image_platforms=platforms)
+        return await _qualified_among(snapshot, given, Pace(call.actor))
+
+
+async def _qualified_among(snapshot: Placements, given: Mapping[str, Part], pace: Pace) -> dict[str, list[str]]:
+    found: dict[str, list[str]] = {}
+    for name, part in given.items():
+        spec = parser.load_shared(part.units[0] if part.units else name.replace("@.", "@1."), part.content)
+        refusals = {
+            m: lasting_refusal(spec, one, snapshot.volumes) or platform_refusal(spec, one, snapshot)
+            for m, one in sorted(snapshot.machines.items())
+        }
+        found[name] = [machine for machine, why in refusals.items() if not why]
+        if refusals and not found[name] and (part.units or not names.parse(name).is_template):
+            reasons = sorted(set(refusals.values()))
+            why = NO_ENGINE_ANYWHERE if reasons == [NO_ENGINE] else "; ".join(reasons[:3])
+            why = "; ".join(filter(None, (why, storage.split_remedy(spec, snapshot.volumes))))
+            raise Failed(f"{name}: no machine can take it: {why}; nothing was changed")
+        await pace.spend(len(part.content) + 20 * len(refusals))
+    return found

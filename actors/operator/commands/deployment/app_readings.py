@@ -1,0 +1,26 @@
+"""The command that tells a client how an application's Compose file was read."""
+
+from __future__ import annotations
+
+from fleet.apps.deployed import Deployed, is_confined
+from fleet.apps.records import APPS, AppRecord
+
+from ....pace import Pace
+from ...call import Call
+from ...verbs.app import AppArguments
+from ..app.app_records import catch_up, contents
+
+
+async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
+    """The live release; None if there is none."""
+    await catch_up(call, args.name)
+    record = call.fleet.find(AppRecord, APPS, args.name)
+    if record is None or not record.current:
+        return None
+    texts = {unit: part.content for unit, part in contents(call.fleet, args.name, record.current).parts.items()}
+    pace, is_restricted = Pace(call.actor), False
+    for unit in texts if call.keeps_rights else ():
+        is_restricted = is_restricted or not is_confined(args.name, unit, texts)
+        await pace.spend(8 * len(texts[unit]))
+    has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
+    return Deployed(texts, record.reading_of(record.current), has_checkout, is_restricted, call.keeps_rights)

@@ -1,0 +1,476 @@
+"""The commands that plan, begin and cancel the releases of applications.
+
+A command only checks a release and records it in the store. The leader then carries it out
+(``actors/leader/releases.py``), so a release does not depend on the client that began it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps import maintenance, parts, relapses, release_history
+from fleet.apps.backups.tasks import RestoreRecord
+from fleet.apps.clones.records import CloneRecord
+from fleet.apps.data_search import Search
+from fleet.apps.records import (
+    APPS,
+    AppRecord,
+    Change,
+    Checkout,
+    Contents,
+    Deployment,
+    Moment,
+    PathConversion,
+    Phase,
+    Reading,
+    Release,
+    release_key,
+)
+from fleet.apps.rehearsals.records import REHEARSALS, Purpose
+from fleet.apps.remembered import REMEMBERED
+from fleet.causes import Cause
+from fleet.conflicts import Kind, Request
+from fleet.records import VolumeOperation, VolumePhase, key_of
+from fleet.storage import conversions
+from fleet.version import HAS_APPLICATIONS
+from fleet.volumes.usage import Volumes
+from kernel._aliases import keep_old_names
+from kernel.errors import Failed, Missing
+
+from ....leader.inventory import volume_operations
+from ....leader.leader_actor import Transaction
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...troubles import survival
+from ...verbs.app import DeployArguments, RollbackArguments
+from ..admission import admit, admit_update
+from ..app.app_records import catch_up, contents, find_app, passed_rehearsal, remembered_of, unchanged
+from ..traffic.route_claims import about_ingress
+from ..unit.edits import EDIT_TRIES, CheckedFiles
+from ..unit.plans import PlanRow
+from . import old_containers
+from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
+from .app_data import homes_transaction
+from .app_drafts import Draft, draft_release
+from .app_plans import AppPlan, plan_of
+from .app_ports import refuse_collisions
+from .shipped import require_stored
+
+#: The operations that the release of a backup does not conflict with: it is a step of the restore, and it repairs a
+#: rollback that has restored only some volumes.
+_PART_OF_RESTORE = frozenset({Kind.RESTORE, Kind.PARTIAL_ROLLBACK})
+
+
+@dataclass(frozen=True, slots=True)
+class DataRestores:
+    """The volume operations that replace an application's data during a release.
+
+    They belong to a rollback with data, or to the conversion of a host path into a volume.
+    """
+
+    #: The number of the release whose changes to the data are undone.
+    undoes: int
+    operations: list[VolumeOperation]
+    #: The guards and writes that store the operations. They are committed together with the release.
+    transaction: Transaction
+    #: This is set if the operation copies a host path into a volume instead of restoring earlier data.
+    conversion: PathConversion | None = None
+    #: Whether the user has left out a volume that a failed migration may have changed.
+    leaves_damage: bool = False
+
+
+async def plan(call: Call, args: DeployArguments) -> AppPlan:
+    """Return what ``app.deploy`` would change with these arguments, without changing anything."""
+    files, new = await read_deployed(call, args, is_plan=True)
+    refuse_forgotten_choices(call, args, new)
+    draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance)
+    await refuse_collisions(call, draft)
+    answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
+    verdict = await survival.of_release(call, args.name, new, draft.data.replication.records, draft.platforms)
+    return replace(answer, survival=verdict)
+
+
+async def deploy(call: Call, args: DeployArguments) -> AppPlan:
+    """Begin a release with the given unit files and return its plan. Nothing is begun if they change nothing."""
+    files, new = await read_deployed(call, args)
+    refuse_forgotten_choices(call, args, new)
+    return await _begin(
+        call,
+        args.name,
+        files,
+        new,
+        search=args.search,
+        checkout=args.checkout,
+        no_snapshot=args.no_snapshot,
+        backed_up=args.backed_up[:64],
+        reading=args.reading,
+        rehearsal=args.rehearsal,
+        has_window=args.maintenance,
+    )
+
+
+async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
+    """Begin a release with the unit files of an earlier one.
+
+    If a release is being deployed and the caller has named none to return to, that release is canceled instead.
+    """
+    name = args.name
+    fleet = call.fleet
+    await catch_up(call, name)
+    if not args.to:
+        canceled = await cancel(call, name)
+        if canceled:
+            return AppPlan(name, canceled, [], 0, [])
+    record = find_app(fleet, name)
+    call.fleet.require(HAS_APPLICATIONS)
+    number = _rollback_target(fleet, name, record, args.to)
+    new, notes = await read_earlier(call, name, number, args.old_routes)
+    answer = await _begin(call, name, await files_of(call, new), new, restores=number, based_on=record.current)
+    if notes and not answer.changes:
+        notes.append(f"note: release {number} differs in nothing else; --to chooses another release")
+    return replace(answer, notes=[*notes, *answer.notes])
+
+
+async def cancel(call: Call, name: str) -> int:
+    """Mark the release that is being deployed as canceled, so that the leader rolls it back.
+
+    Return its number, or 0 if there is no release to cancel. Raise :class:`Failed` if the application is already being
+    stopped to replace its data.
+    """
+    fleet = call.fleet
+    key = key_of(APPS, name)
+    for _ in range(EDIT_TRIES):
+        record = find_app(fleet, name)
+        if record.deployment is None or record.deployment.phase in (Phase.PRUNING, Phase.REMOVING):
+            return 0
+        if record.deployment.stopping_since and not record.releases[-1].failure:
+            raise Failed(f"it is too late to cancel: the data of {name} is being replaced; see 'argosy volume list'")
+        guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
+        canceled = release_history.fail(record, release_history.CANCELED, cause=Cause.CANCELED)
+        revision = await call.transaction([guard], [commands.put(key, canceled.dump())])
+        if revision:
+            await fleet.catch_up(APPS, revision)
+            return record.releases[-1].number
+        await catch_up(call, name)
+    raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
+
+
+async def begin_with_data(call: Call, name: str, number: int, data: DataRestores, old_routes: bool = False) -> AppPlan:
+    """Begin a rollback to release ``number`` that also stops the application and restores its earlier data."""
+    live = find_app(call.fleet, name).current
+    new, _ = await read_earlier(call, name, number, old_routes)
+    return await _begin(call, name, await files_of(call, new), new, restores=number, data=data, based_on=live)
+
+
+async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Contents, data: DataRestores) -> AppPlan:
+    """Begin the release that replaces a host path with a volume.
+
+    It stops the application for the final pass of the copy, and then starts it with the volume mounted.
+    """
+    record = find_app(call.fleet, name)
+    return await _begin(call, name, files, new, data=data, reading=record.reading_of(record.current))
+
+
+async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
+    """Check that the release saved in a backup could be deployed, and raise the error that would prevent it.
+
+    The check assumes that the volumes are located as ``volumes`` says. Return a suitable machine for each part that has
+    an image, so that it can be pulled in advance, and warnings about the ingress.
+    """
+    files = await files_of(call, saved)
+    draft = await draft_release(call, name, files, saved, None, volumes, part_of=_PART_OF_RESTORE)
+    fetch_on = {
+        unit: machines[0] for unit, machines in draft.machines.items() if machines and saved.parts[unit].has_image
+    }
+    return fetch_on, await about_ingress(call, files.services)
+
+
+async def begin_restored(call: Call, name: str, saved: Contents, request: RestoreRecord) -> AppPlan:
+    """Begin a release with the unit files that were saved in a backup, as a step of ``app restore``."""
+    await require_stored(call, saved.texts())
+    return await _begin(call, name, await files_of(call, saved), saved, request=request)
+
+
+async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneRecord) -> AppPlan:
+    """Begin the first release of a clone, with unit files that already have its network isolation."""
+    await require_stored(call, sealed.texts())
+    source = call.fleet.find(AppRecord, APPS, clone.source)
+    reading = source.reading_of(clone.release) if source is not None else None
+    return await _begin(call, name, await files_of(call, sealed), sealed, reading=reading, clone=clone)
+
+
+def _rollback_target(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
+    """Return the number of the release to roll back to: ``to``, or the previous good release if that is 0.
+
+    Repeated rollbacks go further back instead of alternating between two releases. Releases with the same unit files as
+    the live one are skipped. Raise :class:`Missing` if there is no such release.
+    """
+    good = {release.number: release for release in record.releases if release.ended and not release.failure}
+    if to and to not in good:
+        raise Missing(f"{name} has no release {to} that was live; it has {', '.join(map(str, good)) or 'none'}")
+    origin = record.current
+    while origin in good and good[origin].restores:
+        origin = good[origin].restores
+    live = contents(fleet, name, record.current)
+    candidates = (number for number in reversed(good) if number < origin and contents(fleet, name, number) != live)
+    number = to or next(candidates, 0)
+    if not number:
+        raise Missing(f"{name} has no earlier release; see 'argosy app releases {name}'")
+    return number
+
+
+def _fetch_on(fleet: FleetMirror, draft: Draft, rows: list[PlanRow]) -> dict[str, str]:
+    """Choose the machine that should pull the image of each part that may have no placed unit to pull it for.
+
+    That is the machine of the plan if it is suitable, and otherwise the first suitable one. Newly created parts with
+    units are left out, because the release places those before it pulls.
+    """
+    chosen = {}
+    for row in rows:
+        part = draft.new.parts.get(row.unit)
+        machines = draft.machines.get(row.unit)
+        if part is not None and part.has_image and machines and not (part.units and row.change == Change.CREATE):
+            planned_names = row.machine.split(",")
+            planned = (machine for machine in machines if fleet.machine_name(machine) in planned_names)
+            chosen[row.unit] = next(planned, machines[0])
+    return chosen
+
+
+async def _begin(
+    call: Call,
+    name: str,
+    files: CheckedFiles,
+    new: Contents,
+    restores: int = 0,
+    search: Search | None = None,
+    checkout: Checkout | None = None,
+    request: RestoreRecord | None = None,
+    no_snapshot: bool = False,
+    backed_up: str = "",
+    data: DataRestores | None = None,
+    reading: Reading | None = None,
+    clone: CloneRecord | None = None,
+    rehearsal: int = 0,
+    has_window: bool = False,
+    based_on: int = 0,
+) -> AppPlan:
+    """Check a release, record it in one transaction, and return its plan. Every kind of release begins here.
+
+    If another command changes the application in the meantime, the release is drafted and checked again.
+
+    ``restores`` is the number of the release that a rollback returns to. ``request`` is set for the restore of a
+    backup, ``data`` if the release replaces data, and ``clone`` for the first release of a clone. ``backed_up`` is the
+    id of a backup that was made for the release, and ``rehearsal`` the number of a rehearsal that it has passed.
+    ``based_on`` is the live release whose protections a rollback has taken.
+    """
+    # A release that replaces data keeps the replaced data, so it needs no snapshots.
+    replaces_data = request is not None or data is not None
+    part_of = _part_of(request, data, rehearsal)
+    for _ in range(EDIT_TRIES):
+        draft = await draft_release(
+            call, name, files, new, search, stops_all=data is not None, part_of=part_of, has_window=has_window
+        )
+        if based_on and draft.is_new and draft.record is not None and draft.record.current != based_on:
+            raise Failed(f"{name} was deployed meanwhile, and stays as it is; repeat the command")
+        remembered = await remembered_of(call, name) if clone is None else None
+        is_first = draft.record is None or not draft.record.current
+        ends_remembering = remembered is not None and not call.keeps_rights and bool(is_first or checkout or request)
+        if not restores and request is None:  # A port collision must never block a rollback or a restore.
+            await refuse_collisions(call, draft)
+        answer = await plan_of(
+            call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
+        )
+        rehearsed = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
+        if not draft.is_new and data is not None:
+            raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
+        if not draft.is_new:
+            await _give_up(call, draft)
+            if ends_remembering and not draft.changes:
+                await call.transaction([unchanged(call.fleet, APPS, name)], [commands.delete(key_of(REMEMBERED, name))])
+            return answer
+        refusal = draft.snapshot_refusal if answer.snapshots and not restores else ""
+        if refusal:
+            raise Failed(refusal)
+
+        entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal)
+        entry = _with_origin(call.fleet, name, entry, request, clone, data)
+        if data is not None and data.conversion is not None:  # It creates the volume, so the release must not.
+            draft.data.replication.records.pop(data.operations[0].volume, None)
+
+        begun = _with_release(call.fleet, draft, entry, answer)
+        if draft.record is None and remembered is not None:
+            begun = replace(begun, window=remembered.window)
+        if begun.failed_migration and not has_window and not replaces_data:
+            answer.notes.append(f"warning: {maintenance.outlasts_release(name, begun)}")
+        deployment = replace(_deployment_of(begun, draft, answer), ends_remembering=ends_remembering)
+        guards, steps = homes_transaction(call, draft.data)
+        if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
+            admit_update(call, name)
+            deployment = replace(deployment, snapshots_yield=False, needs_way_back=True)
+        if rehearsed is not None:
+            guards += [unchanged(call.fleet, REHEARSALS, name)]
+        if data is not None:
+            operations = tuple(operation.id for operation in data.operations)
+            deployment = replace(deployment, restores=operations, leaves_damage=data.leaves_damage)
+            data_guards, data_steps = data.transaction
+            guards = guards + data_guards
+            steps = steps + data_steps
+        begun = replace(begun, checkout=checkout or begun.checkout, deployment=deployment, platforms=draft.platforms)
+        begun = replace(begun, retired=old_containers.to_put_back(draft))
+        record_guards, record_steps = _record_transaction(name, draft, begun, new)
+        commit = partial(_commit, call, draft, part_of, guards + record_guards, steps + record_steps)
+        revision = await old_containers.retire_for(call, draft, commit)
+        if revision:
+            await call.fleet.catch_up(APPS, revision)
+            return answer
+        await catch_up(call, name)
+    raise Failed(f"too many concurrent changes to {name}; nothing was changed")
+
+
+def _history_entry(
+    call: Call, draft: Draft, restores: int, backed_up: str, reading: Reading | None, rehearsal: int
+) -> Release:
+    """Return the entry for a new release in its application's history. The arguments are those of :func:`_begin`.
+
+    A rollback records how the Compose file of the release that it returns to was read.
+    """
+    entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
+    if draft.record and restores:
+        reading = draft.record.reading_of(restores)
+    entry = replace(entry, reading=reading, rehearsal=rehearsal)
+    local_volumes = draft.data.precautions.without_snapshot
+    if local_volumes:
+        entry = replace(entry, before=Moment(local=local_volumes))
+    return entry
+
+
+def _with_origin(
+    fleet: FleetMirror,
+    name: str,
+    entry: Release,
+    request: RestoreRecord | None,
+    clone: CloneRecord | None,
+    data: DataRestores | None,
+) -> Release:
+    """Return a new release's entry with the origin of its data, and with the place of the data that it replaces."""
+    if request is not None:
+        before = _replaced_data(_completed_restores(fleet, name), request.migration)
+        return replace(entry, who=request.who, backup=request.backup, before=before)
+    if clone is not None:
+        return replace(entry, who=clone.who, clone_of=clone.source)
+    if data is not None:
+        return replace(entry, undoes=data.undoes, before=_replaced_data(data.operations), conversion=data.conversion)
+    return entry
+
+
+def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan) -> Deployment:
+    """Return the work on the newest release, with what its draft has decided."""
+    assert begun.deployment is not None
+    entry = begun.releases[-1]
+    return replace(
+        begun.deployment,
+        snapshots_yield=bool(answer.snapshots) and (bool(entry.restores) or not draft.runs_job),
+        maintenance=draft.maintenance,
+        stopped=parts.stopped_by_hand(draft.new, draft.seen) if entry.conversion is not None else (),
+    )
+
+
+def _with_release(fleet: FleetMirror, draft: Draft, entry: Release, answer: AppPlan) -> AppRecord:
+    """Return the application's record with ``entry`` as its newest release, and a deployment that carries it out."""
+    rolling_back = [unit for unit, seen in draft.seen.items() if seen.active is not None and not seen.is_foreign]
+    record = draft.record and relapses.noting_late(draft.record, draft.seen)
+    fetch_on = _fetch_on(fleet, draft, answer.rows)
+    return release_history.begin(record, entry, draft.waits, fetch_on, rolling_back, answer.snapshots)
+
+
+def _record_transaction(name: str, draft: Draft, begun: AppRecord, new: Contents) -> Transaction:
+    """Return the guards and writes that store an application's new record and the unit files of its new release.
+
+    They also delete the releases that drop out of the history, and make the draft's reservation.
+    """
+    key = key_of(APPS, name)
+    guards = [commands.modified_at(key, draft.revision)]
+    if draft.room is not None and draft.data.replication.records:
+        guards += draft.room.guards
+    steps = [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
+    dropped = draft.record.kept - begun.kept if draft.record is not None else set()
+    steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
+    if draft.reservation is not None:
+        guards.append(draft.reservation.guard)
+        steps.append(draft.reservation.step)
+    return guards, steps
+
+
+def _part_of(request: RestoreRecord | None, data: DataRestores | None, rehearsal: int) -> frozenset[Kind]:
+    """Return the kinds of running operations that a release is a step of, and so does not conflict with."""
+    if request is not None:
+        return _PART_OF_RESTORE
+    if data is not None and data.conversion is None:
+        return frozenset({Kind.PARTIAL_ROLLBACK})
+    return frozenset({Kind.REHEARSAL, Kind.SCHEDULED_UPDATE}) if rehearsal else frozenset()
+
+
+async def _commit(
+    call: Call, draft: Draft, part_of: frozenset[Kind], guards: list[commands.Compare], steps: list[commands.Operation]
+) -> int:
+    """Check a release against the other running operations, and commit its transaction.
+
+    Return the store's revision, or 0 if something has changed since the draft and the release must be drafted again.
+    """
+    if unchanged(call.fleet, APPS, draft.name) not in guards:  # Another command may have begun the same release.
+        return 0
+    admission = admit(call, Request(Kind.DEPLOYMENT, (draft.name,), units=tuple(draft.new.parts), part_of=part_of))
+    return await call.transaction([*guards, *admission.guards], [*steps, *admission.steps])
+
+
+def _completed_restores(fleet: FleetMirror, name: str) -> list[VolumeOperation]:
+    """Return the volume operations that ``app restore`` has completed since the application's last release began.
+
+    If a volume was restored several times, the first operation is returned, because it has kept the original data.
+    """
+    record = fleet.find(AppRecord, APPS, name)
+    since = record.releases[-1].began if record is not None else 0.0
+    first_by_volume = {}
+    for operation in reversed(volume_operations(fleet.items)):
+        is_app_restore = operation.application == name and not operation.release
+        if is_app_restore and operation.phase is VolumePhase.DONE and operation.began > since:
+            first_by_volume[operation.volume] = operation
+    return list(first_by_volume.values())
+
+
+def _replaced_data(restores: list[VolumeOperation], migration: int = 0) -> Moment | None:
+    """Return where these operations keep the data that they replace, so that a later rollback can return to it.
+
+    The result is None if they keep nothing.
+    """
+    copies = {}
+    for operation in restores:
+        kept_as = conversions.kept_as(operation)
+        if kept_as:
+            copies[operation.volume] = kept_as
+    return (
+        Moment(time=min(operation.since for operation in restores), copies=copies, migration=migration)
+        if copies
+        else None
+    )
+
+
+async def _give_up(call: Call, draft: Draft) -> None:
+    """Mark the newest release as given up if it has failed, so that it is no longer reported as a problem.
+
+    This is called when somebody deploys the live release again, which shows that they no longer want the failed one.
+    """
+    record = draft.record
+    key = key_of(APPS, draft.name)
+    if record is not None and record.deployment is None:
+        *earlier, newest = record.releases
+        if newest.failure and not newest.is_given_up:
+            changed = replace(record, releases=(*earlier, replace(newest, is_given_up=True)))
+            await call.transaction([commands.modified_at(key, draft.revision)], [commands.put(key, changed.dump())])
+
+
+keep_old_names(globals())

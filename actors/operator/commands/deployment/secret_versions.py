@@ -1,0 +1,155 @@
+"""Keeps the values of an application's secrets as versions, which its releases name.
+
+The id of a version is a keyed hash of its value: a plan can name it before it is stored, and it tells those who read
+unit files nothing.  After a rotation of the key, the stored versions are recognized by their values.
+"""
+
+from __future__ import annotations
+
+import hmac
+from dataclasses import dataclass
+
+from brain import commands
+from brain.commands import Operation
+from brain.store import Item, Store, prefix_end
+from fleet.apps.project import check_name, scoped
+from fleet.files.records import COUNTED_BYTES_MIN, GRACE_S, SECRET_VERSIONS, Offer
+from fleet.records import SECRETS, key_of, name_in
+from fleet.sizes import format_size
+from fleet.unitfile import secrets
+from kernel.errors import BadRequest, Failed, Missing, code_of
+
+from ....secret_keys import Decrypt, Encrypt, Fingerprint
+from ...access import Forbidden
+from ...app_rights import check_secret
+from ...call import Call
+from ...verbs.file import PinArguments
+from ..security.secrets import KEYS_S, check_value, keys_actor
+from .shipped import ATTEMPTS_MAX, refuse_older_machines
+
+#: The most versions of one secret, and the most bytes of all versions in a cluster.
+VERSIONS_MAX, VERSIONS_BYTES_MAX = 100, 256 * 1024 * 1024
+#: The codes of the errors of a secret that cannot be decrypted.
+_UNREADABLE = ("missing_key", "damaged_secret")
+
+
+@dataclass(frozen=True, slots=True)
+class _Stored:
+    """A secret and its versions, at one revision."""
+
+    current: Item | None
+    versions: dict[str, Item]
+    offers: dict[str, Item]
+
+
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    """The version that has the wanted value."""
+
+    version: str
+    value: bytes
+    is_current: bool  # the secret has this value already
+    is_stored: bool  # and so has the version
+
+
+async def plan(call: Call, args: PinArguments) -> str:
+    """The version that :func:`pin` would return."""
+    await _check(call, args)
+    return (await _choose(call, args, await call.read(lambda store: _read(store, args.name)))).version
+
+
+async def pin(call: Call, args: PinArguments) -> str:
+    """Set a secret if a value is given, and keep its value as a version; returns that version."""
+    await _check(call, args)
+    key = key_of(SECRETS, args.name)
+    for _ in range(ATTEMPTS_MAX):
+        stored = await call.read(lambda store: _read(store, args.name))
+        choice = await _choose(call, args, stored)
+        offer, offer_key = stored.offers.get(choice.version), key_of(SECRET_VERSIONS, choice.version)
+        steps: list[Operation] = []
+        if not choice.is_current:
+            steps.append(await _put(call, args.name, choice.value))
+        if not choice.is_stored:
+            await _check_room(call, args.name, stored, len(choice.value))
+            steps.append(await _put(call, choice.version, choice.value))
+        if not steps and offer is not None and Offer.load(offer.value).is_fresh(call.wall()):
+            return choice.version
+        guards = [
+            commands.modified_at(one, item.mod if item is not None else 0)
+            for one, item in ((key, stored.current), (offer_key, offer))
+        ]
+        if await call.transaction(guards, [*steps, commands.put(offer_key, Offer(round(call.wall(), 3)).dump())]):
+            return choice.version
+    raise Failed(f"the secret {args.name} is being changed right now; try again")
+
+
+async def _check(call: Call, args: PinArguments) -> None:
+    try:
+        check_name(args.application)
+        secrets.check_name(args.name)
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    if call.keeps_rights and not args.name.startswith(scoped(args.application, "")):
+        raise Forbidden(f"{args.name} is not a secret of the application {args.application}")
+    await refuse_older_machines(call, "a version of a secret")
+    if args.value is not None:
+        await check_value(call, args.name, args.value)
+
+
+def _read(store: Store, name: str) -> _Stored:
+    def versions(below: bytes) -> dict[str, Item]:
+        prefix = key_of(below, secrets.version_of(name, ""))
+        return {name_in(below, key): item for key, item in store.range(prefix, prefix_end(prefix))}
+
+    return _Stored(store.live.get(key_of(SECRETS, name)), versions(SECRETS), versions(SECRET_VERSIONS))
+
+
+async def _choose(call: Call, args: PinArguments, stored: _Stored) -> _Choice:
+    name, value = args.name, args.value
+    if value is not None:
+        is_current = await _has_value(call, name, stored.current, value)
+        if call.keeps_rights and not is_current:
+            await check_secret(call, args.application, name)
+    elif stored.current is not None:
+        value, is_current = await _decrypt(call, name, stored.current), True
+    else:
+        raise Missing(f"secret {name} is not kept in the cluster; argosy secret set {name}")
+    version = secrets.version_of(name, await call.ask(keys_actor(call), Fingerprint(name, value), KEYS_S))
+    for known in sorted(stored.versions, key=lambda known: known != version):
+        if await _has_value(call, known, stored.versions[known], value):
+            return _Choice(known, value, is_current, is_stored=True)
+    return _Choice(version, value, is_current, is_stored=False)
+
+
+async def _decrypt(call: Call, name: str, item: Item) -> bytes:
+    values: dict[str, bytes] = await call.ask(keys_actor(call), Decrypt({name: item.value}), KEYS_S)
+    return values[name]
+
+
+async def _has_value(call: Call, name: str, item: Item | None, value: bytes) -> bool:
+    try:
+        return item is not None and hmac.compare_digest(await _decrypt(call, name, item), value)
+    except Exception as error:
+        if code_of(error) in _UNREADABLE:
+            return False
+        raise
+
+
+async def _put(call: Call, name: str, value: bytes) -> Operation:
+    return commands.put(key_of(SECRETS, name), await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
+
+
+async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None:
+    def used(store: Store) -> int:
+        found = store.range(SECRETS, prefix_end(SECRETS))
+        sizes = (len(item.value) for key, item in found if secrets.is_version(name_in(SECRETS, key)))
+        return sum(max(one, COUNTED_BYTES_MIN) for one in sizes)
+
+    remedy = f"those that no release names are removed within {GRACE_S / 60 + 1:.0f} minutes"
+    if len(stored.versions) >= VERSIONS_MAX:
+        raise Failed(f"secret_versions_max: {name} has {VERSIONS_MAX} versions; {remedy}")
+    if await call.read(used) + size > VERSIONS_BYTES_MAX:
+        raise Failed(
+            "versions_bytes_max: old versions of secrets have reached the limit of "
+            f"{format_size(VERSIONS_BYTES_MAX)}; {remedy}"
+        )

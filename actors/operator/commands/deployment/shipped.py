@@ -1,0 +1,214 @@
+"""Stores the files that are shipped with units, and checks the versions that unit files name."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+
+from brain import commands
+from brain.store import Item, Store, prefix_end
+from fleet.apps.project import ProjectError, check_name, scoped
+from fleet.cluster.keyring import SecretError
+from fleet.files import archive
+from fleet.files.archive import ARCHIVE_BYTES_MAX, PIECE_BYTES
+from fleet.files.privacy import key_of_piece
+from fleet.files.records import (
+    ARCHIVES,
+    CLUSTER_BYTES_MAX,
+    COUNTED_BYTES_MIN,
+    GRACE_S,
+    LAST_OFFER,
+    OWNER_BYTES_MAX,
+    PIECES,
+    UNIT_BYTES_MAX,
+    ArchiveRecord,
+    owner_of,
+    piece_key,
+    version_in,
+)
+from fleet.records import SECRETS, key_of
+from fleet.sizes import format_size
+from fleet.unitfile import files, names, pins
+from fleet.version import ENCRYPTS_FILES, SHIPS_FILES, refusal
+from kernel.errors import BadRequest, Failed
+
+from ....pace import Pace
+from ....secret_keys import EncryptPiece, readable_piece
+from ...access import Forbidden
+from ...call import Call
+from ...verbs.file import OfferArguments, PutArguments
+from ..security.secrets import KEYS_S, keys_actor
+
+#: Attempts to store an offer while others are stored.
+ATTEMPTS_MAX = 20
+
+
+async def offer(call: Call, args: OfferArguments) -> list[int]:
+    """Reserve room for an archive, and keep it for a while; returns the numbers of the pieces that are missing."""
+    await _check_owner(call, args.owner)
+    if not 0 < args.size <= ARCHIVE_BYTES_MAX:
+        raise BadRequest(f"archive_bytes_max: a shipped file or folder has at most {format_size(ARCHIVE_BYTES_MAX)}")
+    is_whole = len(args.hashes) == args.size // PIECE_BYTES + 1
+    if not is_whole or not all(re.fullmatch("[0-9a-f]{64}", one) for one in args.hashes):
+        raise BadRequest(f"hashes: expected the SHA-256 of each piece of {PIECE_BYTES} bytes, and of the rest")
+    version = f"{args.owner}/{archive.digest_of(args.size, args.hashes)}"
+    key, record = key_of(ARCHIVES, version), ArchiveRecord(round(call.wall(), 3), args.size, tuple(args.hashes))
+
+    keys = [piece_key(version, number) for number in range(len(args.hashes))]
+
+    def read(store: Store) -> tuple[Item | None, int, list[Item | None]]:
+        item, last = store.live.get(key), store.live.get(LAST_OFFER)
+        if item is None:
+            _check_room(store, args.owner, args.size)
+        return item, last.mod if last is not None else 0, [store.live.get(one) for one in keys]
+
+    if args.is_private and not call.fleet.lacking(ENCRYPTS_FILES):
+        await _encrypt_stored(call, args.owner, {f"{args.owner}/{digest}" for digest in args.public})
+    for _ in range(ATTEMPTS_MAX):
+        item, last, pieces = await call.read(read)
+        missing = [n for n, piece in enumerate(pieces) if not await _is_kept(call, keys[n], piece, args.is_private)]
+        if item is not None and ArchiveRecord.load(item.value).is_fresh(call.wall()):
+            return missing
+        guard = commands.modified_at(key, item.mod) if item is not None else commands.modified_at(LAST_OFFER, last)
+        if await call.transaction([guard], [commands.put(key, record.dump()), commands.put(LAST_OFFER, b"")]):
+            return missing
+    raise Failed("too many files are being shipped right now; try again")
+
+
+async def _encrypt_stored(call: Call, owner: str, public: Collection[str]) -> None:
+    """Encrypt the pieces that an owner has in the clear, except for those of some versions."""
+    prefix = key_of(PIECES, owner, "")
+    for key, item in await call.read(lambda store: list(store.range(prefix, prefix_end(prefix)))):
+        if not key_of_piece(item.value) and version_in(key) not in public:
+            value = await call.ask(keys_actor(call), EncryptPiece(key, item.value), KEYS_S)
+            await call.transaction([commands.modified_at(key, item.mod)], [commands.put(key, value)])
+
+
+async def _is_kept(call: Call, key: bytes, piece: Item | None, is_private: bool) -> bool:
+    """Whether a piece is stored in a form that all machines can read, and that is encrypted if it can and should be."""
+    if piece is None:
+        return False
+    if not key_of_piece(piece.value):
+        return not is_private or bool(call.fleet.lacking(ENCRYPTS_FILES))
+    try:
+        await readable_piece(call.actor, key, piece.value)
+    except SecretError:
+        return False
+    return not call.fleet.lacking(ENCRYPTS_FILES)
+
+
+async def put(call: Call, args: PutArguments) -> None:
+    """Store a piece of an archive that was offered."""
+    version = f"{args.owner}/{args.digest}"
+    key = key_of(ARCHIVES, version)
+    item = await call.read(lambda store: store.live.get(key))
+    if item is not None:
+        record = ArchiveRecord.load(item.value)
+        size = min(PIECE_BYTES, record.size - args.number * PIECE_BYTES)
+        is_expected = 0 <= args.number < len(record.hashes) and len(args.data) == size
+        if not is_expected or archive.hash_of(args.data) != record.hashes[args.number]:
+            raise BadRequest(f"chunk {args.number} of the upload does not match its announced checksum")
+        place, value = piece_key(version, args.number), args.data
+        # data that looks encrypted is encrypted too, so that no reader has to guess
+        if (args.is_private or key_of_piece(value)) and not call.fleet.lacking(ENCRYPTS_FILES):
+            value = await call.ask(keys_actor(call), EncryptPiece(place, value), KEYS_S)
+        step = commands.put(place, value)
+        if await call.transaction([commands.created_at(key, item.create)], [step]):
+            return
+    raise Failed("the upload is unknown or has expired; repeat the command")
+
+
+async def refuse_older_machines(call: Call, what: str) -> None:
+    """Raise :class:`Failed` while a machine has a version that knows neither shipped files nor versions of secrets."""
+    await call.fleet.wait_until_ready()
+    if older := call.fleet.lacking(SHIPS_FILES):
+        raise Failed(f"{what}: {refusal(SHIPS_FILES, older)}")
+
+
+async def _check_owner(call: Call, owner: str) -> None:
+    await refuse_older_machines(call, "File=")
+    if "." not in owner:
+        try:
+            check_name(owner)
+        except ProjectError as error:
+            raise BadRequest(str(error)) from None
+    elif names.parse(owner).full != owner or not files.is_owner(owner):
+        raise BadRequest(f"owner {owner!r:.80}: expected the full name of a unit")
+    elif call.keeps_rights and not call.fleet.stored_units().source(owner):
+        raise Forbidden(f"{owner} is new: an administrator must submit its first file")
+
+
+def _missing(store: Store, version: str, record: ArchiveRecord) -> list[int]:
+    return [number for number in range(len(record.hashes)) if piece_key(version, number) not in store.live]
+
+
+def _check_room(store: Store, owner: str, size: int) -> None:
+    for prefix, limit, text in (
+        (key_of(ARCHIVES, owner, ""), OWNER_BYTES_MAX, f"owner_bytes_max: the shipped files of {owner}"),
+        (ARCHIVES, CLUSTER_BYTES_MAX, "cluster_bytes_max: the shipped files of a cluster"),
+    ):
+        sizes = [size, *(ArchiveRecord.load(item.value).size for _, item in store.range(prefix, prefix_end(prefix)))]
+        if sum(max(one, COUNTED_BYTES_MIN) for one in sizes) > limit:
+            raise Failed(
+                f"{text} have at most {format_size(limit)} in all kept versions; put large files into an image, or "
+                f"destroy units (what no unit names is removed within {GRACE_S / 60 + 1:.0f} minutes)"
+            )
+
+
+async def check_versions(call: Call, texts: Mapping[str, str], is_plan: bool) -> None:
+    """Refuse unit files whose ``File=`` have no content, or the content of somebody else."""
+    pace, pinned = Pace(call.actor), []
+    for unit, text in texts.items():
+        if not pins.may_have(text):
+            continue
+        found = pins.of_unit(text)
+        await pace.spend(len(text))
+        if found.unshipped:
+            raise BadRequest(
+                f"{unit}: the content of File={found.unshipped[0]} was not sent; "
+                f"submit the unit with the command line of version {SHIPS_FILES} or later"
+            )
+        if call.keeps_rights and not is_plan:
+            _check_own(call, unit, found)
+        pinned.append(text)
+    if not is_plan:
+        await require_stored(call, pinned)
+
+
+def _check_own(call: Call, unit: str, wanted: pins.Pins) -> None:
+    known = call.fleet.stored_units()
+    source = known.source(unit)
+    given = pins.of_unit(known[source].record.content) if source else pins.Pins()
+    for version, name in wanted.files.items():
+        if owner_of(version) not in (unit, *call.applications) and version not in given.files:
+            raise Forbidden(f"{unit}: the content of File={name} belongs to {owner_of(version)}; ship your own")
+    own = tuple(scoped(application, "") for application in call.applications)
+    for version, name in wanted.secrets.items():
+        if not name.startswith(own) and version not in given.secrets:
+            raise Forbidden(f"{unit}: {name} is not a secret of your application, so you cannot choose its version")
+
+
+async def require_stored(call: Call, texts: Iterable[str]) -> None:
+    """Raise :class:`Failed` unless the store has the files and the versions of secrets that these unit files name."""
+    pace, wanted = Pace(call.actor), []
+    for text in filter(pins.may_have, dict.fromkeys(texts)):
+        wanted.append(pins.of_unit(text))
+        await pace.spend(len(text))
+    if any(one.files or one.secrets for one in wanted):
+        await call.read(lambda store: [_require(store, one) for one in wanted])
+
+
+def _require(store: Store, wanted: pins.Pins) -> bool:
+    total = 0
+    for version, source in wanted.files.items():
+        item = store.live.get(key_of(ARCHIVES, version))
+        if item is None or _missing(store, version, record := ArchiveRecord.load(item.value)):
+            raise Failed(f"the content of File={source} is not kept in the cluster; repeat the command beside the file")
+        total += record.size
+    if total > UNIT_BYTES_MAX:
+        listed = ", ".join(list(wanted.files.values())[:5])
+        raise Failed(f"unit_bytes_max: the files of one unit ({listed}) have at most {format_size(UNIT_BYTES_MAX)}")
+    for version, name in wanted.secrets.items():
+        if key_of(SECRETS, version) not in store.live:
+            raise Failed(f"the secret {name} was deleted, with its old versions; set it, and deploy the application")
+    return True

@@ -1,0 +1,77 @@
+"""Compares the files and folders that containers may write with what the machines have."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import msgspec
+
+from fleet.apps.project import scoped
+from fleet.files.sync import Report
+from fleet.files.written import Written
+from fleet.volumes.usage import check_name
+from kernel.errors import BadRequest, Failed
+from kernel.replicated import Stored
+
+from ...access import Forbidden
+from ...call import Call
+from ...verbs import file as file_verbs
+from ...verbs.file import CompareArguments, CompareHereArguments, WrittenArguments
+from ..backup.app_exports import known_volumes
+from ..volume.volumes import with_volumes
+from .app_data import SEARCH_S
+
+#: The most machines that are asked about one volume.
+MACHINES_MAX = 16
+
+
+async def compare(call: Call, args: CompareArguments) -> list[Report]:
+    """The different results for the copies of a volume; none if it does not exist yet."""
+    if call.keeps_rights and not args.volume.startswith(scoped(args.application, "")):
+        raise Forbidden(f"the volume {args.volume} does not belong to {args.application}")
+    fleet = call.fleet
+    await fleet.wait_until_ready()
+    volumes = known_volumes(fleet)
+    record, holders = volumes.replicated.get(args.volume), list(volumes.copies(args.volume))
+    if record is None and not holders:
+        return []
+    command = file_verbs.COMPARE_HERE(args.volume, record.name if record is not None else "", args.tree)
+    asked = [machine for machine in holders or fleet.machines() if fleet.is_alive(machine)][:MACHINES_MAX]
+    replies = await call.on_all([(machine, command) for machine in asked], SEARCH_S)
+    answers = dict.fromkeys(reply for reply in replies if isinstance(reply, bytes))
+    if not answers and record is not None:
+        raise Failed("no machine has the volume mounted")
+    if not answers:
+        raise Failed(str(replies[0]) if replies else "its machine is lost")
+    return [msgspec.json.decode(answer, type=Report) for answer in answers]
+
+
+async def compare_here(call: Call, args: CompareHereArguments) -> bytes:
+    """The report about this machine's copy, in JSON."""
+    if "/" in args.volume + args.stored:
+        raise BadRequest("expected the name of a container's volume")
+    check_name(args.volume)
+    replicated = call.host.ports.replicated
+    mount = replicated.path(Stored(args.stored)) if args.stored and replicated is not None else ""
+    return await with_volumes(call, lambda volumes: volumes.compare(args.volume, mount, args.tree, SEARCH_S))
+
+
+async def written(call: Call, args: WrittenArguments) -> dict[str, list[Written] | None]:
+    """The written copies by name of machine, also where the application no longer runs; None if one does not answer."""
+    fleet = call.fleet
+    await fleet.wait_until_ready()
+    names = {key: record.name for key, record in fleet.machines().items() if record.engine and fleet.is_alive(key)}
+    command = file_verbs.WRITTEN_HERE(args.application, args.digests)
+    replies = await call.on_all([(machine, command) for machine in names], SEARCH_S)
+    return {
+        names[machine]: None if isinstance(reply, BaseException) else msgspec.convert(reply, list[Written])
+        for machine, reply in zip(names, replies, strict=True)
+    }
+
+
+async def written_here(call: Call, args: WrittenArguments) -> list[Written]:
+    """Those of this machine."""
+    if (folders := call.host.ports.files) is None:
+        return []
+    found: list[Written] = await call.actor.outcome(partial(folders.written, args.application, args.digests))
+    return found

@@ -1,0 +1,1 @@
+"""Commands about container images, in the cluster and in registries."""

@@ -1,0 +1,86 @@
+"""What the commands about images ask of single machines."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from fleet.images import logins
+from fleet.images.port import Images, LocalImage, Survey
+from fleet.unitfile import secrets
+from kernel.errors import Failed
+
+from ....images.layers import LayerStore, in_thread
+from ....images.messages import CLEANER, COPIER, Clean, Cleaned, Gather
+from ....unit.messages import ReadSecrets
+from ...call import Call
+from ...verbs.image import ClaimArguments, CleanArguments, FindArguments
+
+T = TypeVar("T")
+#: Seconds that a machine has for a step of a push, and to remove images.
+STEP_S, CLEAN_S = 15.0, 120.0
+
+
+def _images(call: Call) -> Images:
+    images = call.host.ports.images
+    if images is None:
+        raise Failed(f"{call.fleet.machine_name(call.host.machine)} runs only the store: it keeps no images")
+    return images
+
+
+async def _work(call: Call, work: Callable[[Images], T]) -> T:
+    images = _images(call)
+    return await in_thread(call.actor, images, lambda: work(images))
+
+
+def layer_store(call: Call, ticket: str) -> LayerStore:
+    """This machine's blobs."""
+    return LayerStore(call.actor, _images(call), ticket)
+
+
+async def survey(call: Call, args: ClaimArguments) -> Survey:
+    """What this machine has of an image."""
+    return await _work(call, lambda images: images.layers.survey(args.blobs))
+
+
+async def claim(call: Call, args: ClaimArguments) -> list[str]:
+    """Reserve room for an image; returns the blobs that are missing here."""
+    return await _work(call, lambda images: images.layers.claim(args.ticket, args.blobs))
+
+
+async def gather(call: Call, args: ClaimArguments) -> bool:
+    """Fetch the missing blobs from other machines; returns whether all are here."""
+    _images(call)
+    return bool(await call.ask(call.actor.system.find(COPIER), Gather(args.ticket, args.blobs), STEP_S))
+
+
+async def release(call: Call, args: ClaimArguments) -> None:
+    """End the claim of a push."""
+    await _work(call, lambda images: images.layers.release(args.ticket))
+
+
+async def clean(call: Call, args: CleanArguments) -> Cleaned:
+    """Remove unused images from this machine."""
+    _images(call)
+    cleaned: Cleaned = await call.ask(call.actor.system.find(CLEANER), Clean(args.everything, args.needed), CLEAN_S)
+    return cleaned
+
+
+async def find(call: Call, args: FindArguments) -> LocalImage | None:
+    """An image in this machine's engine, or in its registry."""
+    if not args.in_registry:
+        return await _work(call, lambda images: images.engine.find(args.image))
+    login = await _login(call, args.image)
+    return await _work(call, lambda images: images.engine.find_in_registry(args.image, login))
+
+
+async def platforms(call: Call, args: FindArguments) -> dict[str, str]:
+    """The platform of each digest in the index of an image, from its registry."""
+    login = await _login(call, args.image)
+    return await _work(call, lambda images: images.engine.platforms(args.image, login))
+
+
+async def _login(call: Call, image: str) -> logins.Login | None:
+    name = secrets.login_of(secrets.registry_of(image))
+    kept = await call.ask(call.actor.system.find("machine"), ReadSecrets((name,)))
+    return logins.for_image(image, kept.get(name))

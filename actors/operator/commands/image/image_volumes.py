@@ -1,0 +1,89 @@
+"""Finds the volumes that an image declares.
+
+Only an engine knows the mirrors, proxies and certificates with which a registry is reached, and it reads the
+configuration of an image only by pulling it.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import islice
+
+import msgspec
+
+from fleet.container import companions
+from fleet.images import names
+from fleet.images.port import LocalImage
+from fleet.unitfile.dialect import marked
+from fleet.volumes import of_images
+from kernel.actor import AskTimeout
+from kernel.errors import StillPulling, code_of
+
+from ...call import Call
+from ...verbs import deploy as deploy_verbs
+from ...verbs import image as image_verbs
+from ...verbs.image import Declared, VolumesArguments
+from .image_digests import ENGINES_MAX
+from .image_hosts import STEP_S
+
+#: Seconds for which one request waits for a pull, which continues afterwards.
+PULL_S = 10.0
+
+
+async def declared(call: Call, args: VolumesArguments) -> Declared:
+    """The volumes of an image, which is pulled if no machine has it."""
+    engines = _engines(call, args.units)
+    found, reason = await _ask(call, engines, args.image), "no machine has it"
+    voters = [machine for machine in engines if call.fleet.machines()[machine].role != "agent"]
+    if found is None and args.may_pull and engines:
+        machine = (voters or engines)[0]  # an agent gets only the logins that its units need
+        fetch = deploy_verbs.FETCH_HERE(
+            unit="image.service", content=_unit(args), has_login=bool(voters), within=PULL_S / 2
+        )
+        [answer] = await call.on_all([(machine, fetch)], PULL_S)
+        is_advancing = isinstance(answer, BaseException) and code_of(answer) == StillPulling.code
+        if is_advancing or isinstance(answer, AskTimeout):
+            return Declared(pulled_by=call.fleet.machine_name(machine), is_advancing=is_advancing)
+        found, reason = await _ask(call, [machine], args.image), str(answer) or reason
+    return found or Declared(reason=reason, deployed=_deployed(call, args))
+
+
+def _unit(args: VolumesArguments) -> str:
+    """A file with nothing but the image."""
+    platform = zip(("OS", "Arch", "Variant"), filter(None, args.platform.split("/")), strict=False)
+    image = f"[Image]\nImage={args.image}\nPolicy=missing\n" + "".join(f"{key}={value}\n" for key, value in platform)
+    return marked("[Container]\nImage=it.image\nRetry=0\n" + companions.embedded("it.image", image))
+
+
+def _engines(call: Call, units: list[str]) -> list[str]:
+    """Live machines with engines: some of those that run the units and will need the image anyway, then voters."""
+    fleet, machines = call.fleet, call.fleet.machines()
+    placed = (machine for unit in units for machine in fleet.machines_of(unit.replace("@.", "@1.")))
+    homes = set(islice(placed, ENGINES_MAX // 2))
+    alive = (machine for machine, record in machines.items() if record.engine_version and fleet.is_alive(machine))
+    return sorted(alive, key=lambda one: (one not in homes, machines[one].role == "agent", one))[:ENGINES_MAX]
+
+
+async def _ask(call: Call, engines: list[str], image: str) -> Declared | None:
+    """The volumes of the image in any of these engines, where a tag may differ; None if none has it."""
+    found = []
+    for answer in await call.on_all([(one, image_verbs.FIND_HERE(names.local_name(image))) for one in engines], STEP_S):
+        with suppress(msgspec.ValidationError):
+            found.append(msgspec.convert(answer, LocalImage))
+    paths = sorted({path for one in found for path in one.volumes})
+    if not found:
+        return None
+    first = found[0]
+    return Declared(
+        paths, data_format=first.data_format, c_library=first.c_library, has_health_check=first.has_health_check
+    )
+
+
+def _deployed(call: Call, args: VolumesArguments) -> dict[str, list[str]]:
+    known = call.fleet.stored_units()
+    specs = {unit: known.spec(unit) for unit in args.units if unit in known}
+    return {
+        unit: sorted(of_images.mounts(spec))
+        for unit, spec in specs.items()
+        if spec is not None and spec.application == args.application
+    }

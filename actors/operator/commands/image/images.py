@@ -1,0 +1,48 @@
+"""The command with which a rollout has a machine pull a unit's new image in advance."""
+
+from __future__ import annotations
+
+from fleet.container.arguments import image_source
+from fleet.unitfile import parser, secrets
+from kernel.errors import StillPulling, code_of
+from kernel.mailbox import Promise
+
+from ....agent.errors import NotAllowed
+from ....unit.messages import ReadSecrets, ReadSpecifiers
+from ...call import Call
+from ...verbs.deploy import FetchArguments
+
+
+async def fetch_image(call: Call, args: FetchArguments) -> str:
+    """Fetch the image of a unit's new file to this machine; returns why it cannot be had, or nothing."""
+    ports, machine = call.host.ports, call.actor.system.find("machine")
+    here = await call.ask(machine, ReadSpecifiers())
+    spec = parser.load_shared(args.unit, args.content, here)
+    container, engine = spec.container, ports.containers
+    if container is None or engine is None or "Image" in container.late_keys:
+        return ""
+    login = secrets.login_of(secrets.registry_of(container.image))
+    # an agent may read only the logins that it needs
+    needed = (login,) if args.has_login and container.pull != "never" else ()
+    try:
+        kept, refusal = await call.ask(machine, ReadSecrets(needed)), None
+    except Exception as error:
+        if code_of(error) != NotAllowed.code:
+            raise
+        kept, refusal = {}, error  # the unit is not placed here yet; its image may be public
+    source = image_source(container, kept)
+    outcome = Promise()
+
+    def report_progress() -> None:
+        if engine.is_pulling():
+            outcome.fail(StillPulling(f"the image of {args.unit} is still being pulled"))
+
+    if args.within > 0:
+        call.actor.after(args.within, report_progress)
+    engine.fetch(args.unit, source, call.actor.in_turn(outcome.reply))
+    why: str = await outcome
+    if why and refusal is not None:
+        if spec.is_job:  # a scheduled one is placed only when its time comes, and pulls with the login then
+            return ""
+        raise refusal
+    return why

@@ -1,0 +1,147 @@
+"""Commands that show the state of the cluster: its members, its leader, and their problems."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from fleet.cluster.stalls import STALLS
+from fleet.updates import drift
+from fleet.updates.drift import Drift
+from kernel._aliases import keep_old_names
+
+from ....replica.messages import MemberInfo, ReplicaStatus
+from ...arguments import Arguments
+from ...call import Call
+from ...conditions import MachineCondition, conditions
+from ...verbs import cluster as cluster_verbs
+from .members import STORES
+
+
+def show_version(call: Call, _: Arguments) -> dict[str, str]:
+    """The version of this host."""
+    return {"version": call.host.version, "machine": call.host.machine}
+
+
+class MemberRow(Struct):
+    """A machine with a copy of the store; ``seen``: whether it has answered the leader."""
+
+    id: str
+    name: str
+    address: str
+    role: str  # leader, voter or learner
+    state: str  # active, unreachable, or unknown without a leader
+    seen: bool
+    certificate_end: float  # Unix time
+    cannot_write: bool = False
+
+
+class ProblemRow(Struct):
+    """A problem, and the name of the machine that has it."""
+
+    machine: str
+    text: str
+
+
+class ClusterStatus(Struct):
+    """The members; ``quorum_margin``: how many of the voters that answer and can write may still be lost."""
+
+    name: str
+    members: list[MemberRow]
+    leader: str
+    term: int
+    commit_index: int
+    revision: int
+    authority_end: float  # Unix time; 0 without TLS
+    quorum_margin: int
+    store: str  # what keeps the log: one of STORES
+    drift: list[Drift]
+    problems: list[ProblemRow] = []  # of all machines, those of members first
+
+
+async def show_status(call: Call, _: Arguments) -> ClusterStatus:
+    """The cluster as the leader sees it, else as this host does."""
+    status = await call.status()
+    leader = status.leader
+    if leader and leader != call.host.machine:
+        try:
+            answer = await call.on(leader, cluster_verbs.RAFT_STATUS(), 2.0)
+            status = replace(msgspec.convert(answer, ReplicaStatus), leader=leader)
+        except Exception:  # it does not answer, and may no longer lead
+            status = replace(status, leader="")
+    members = {*status.voters, *status.learners}
+    answering = members & {*status.active, status.id} if status.leader == status.id else members
+    stalled = call.fleet.items(STALLS)
+    ailing = {
+        machine: record
+        for machine, record in call.fleet.machines().items()
+        if record.problems or record.cannot_write or (stalled and call.fleet.is_stalled(machine))
+    }
+    return _status(call, status, await conditions(call, ailing, answering))
+
+
+class CallerStatus(ReplicaStatus, frozen=True):
+    """A peer's status for one caller.  The command line asks for it after each command."""
+
+    access_ends: float | None = None  # when the caller's role expires
+
+
+async def show_raft(call: Call, _: Arguments) -> CallerStatus:
+    """The cluster as this host's Raft peer sees it, and the problems of this machine."""
+    status, problems = await call.status(), call.actor.system.problems
+    return replace(
+        CallerStatus(**{name: getattr(status, name) for name in ReplicaStatus.__struct_fields__}),
+        problems=list(problems.texts),
+        cannot_write=problems.cannot_write,
+        is_indexed=call.fleet.is_indexed,
+        access_ends=call.access_ends,
+    )
+
+
+def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition]) -> ClusterStatus:
+    voters, leader, authority = status.voters, status.leader, call.host.authority
+    active = {*status.active, status.id} if leader == status.id else {status.id}
+    cannot_write = {machine for machine, condition in found.items() if condition.cannot_write}
+    members, machines = [], call.fleet.machines()
+    for member in sorted({*voters, *status.learners}):
+        info = status.info.get(member, MemberInfo("", "", ""))
+        members.append(
+            MemberRow(
+                id=member,
+                name=info.name,
+                address=info.address,
+                role="leader" if member == leader else "voter" if member in voters else "learner",
+                state="unknown" if not leader else "active" if member in active else "unreachable",
+                seen=status.match.get(member, 0) > 0,
+                certificate_end=machines[member].certificate_end if member in machines else 0.0,
+                cannot_write=member in cannot_write,
+            )
+        )
+    quorum = 1 if status.external else len(voters) // 2 + 1
+    return ClusterStatus(
+        name=call.host.cluster,
+        members=members,
+        leader=status.name_of(leader),
+        term=status.term,
+        commit_index=status.commit_index,
+        revision=status.revision,
+        authority_end=authority.ends()["authority"] if authority is not None else 0.0,
+        quorum_margin=max(-1, len(active.intersection(voters) - cannot_write) - quorum) if leader else -1,
+        store=STORES[0] if status.external else STORES[1],
+        drift=drift.find(machines.values()),
+        problems=_problems(call, status, found),
+    )
+
+
+def _problems(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition]) -> list[ProblemRow]:
+    names = {
+        machine: status.name_of(machine) if machine in status.info else call.fleet.machine_name(machine)
+        for machine, condition in found.items()
+        if condition.problems
+    }
+    ordered = sorted(names, key=lambda machine: (machine not in status.info, names[machine]))
+    return [ProblemRow(names[machine], text) for machine in ordered for text in found[machine].problems]
+
+
+keep_old_names(globals())

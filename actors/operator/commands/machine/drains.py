@@ -1,0 +1,160 @@
+"""Commands that drain a machine, and explain why units cannot leave it."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from fleet.conflicts import Kind, Request
+from fleet.records import ORDERS, VOLUMES, Drain, key_of
+from fleet.scheduling import placement
+from fleet.scheduling.placement import Placements
+from fleet.storage import homes
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import movable
+from kernel.errors import BadRequest, Failed
+
+from ....leader import inventory
+from ....pace import Pace
+from ....replica.messages import TIMED_OUT, ReplicaError
+from ...arguments import MachineArguments
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...fleet_view import view_of
+from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments
+from ..volume.storage_guards import await_copies, drain_warnings
+from .machines import change_orders
+
+#: The longest deadline of a drain, in seconds.
+DRAIN_DEADLINE_S_MAX = 30 * 86400
+#: The most units, and refusals for each, that a message about a drain names.
+UNITS_SHOWN, REFUSALS_SHOWN = 10, 3
+#: Seconds between checks whether the remaining units can leave a machine; and so many times what one took.
+STUCK_CHECK_S, STUCK_CHECK_REST = 2.0, 4.0
+_LEAVES_LAST = "leaves after the others"
+
+
+class Drained(Struct):
+    """A machine, and the units that it still has."""
+
+    machine: str
+    left: list[str]
+    warnings: list[str] = []
+
+
+async def drain(call: Call, args: DrainArguments) -> Drained:
+    """Move all units off a machine; answers when it is empty, or when no unit that is left can leave."""
+    fleet = call.fleet
+    machine = fleet.find_machine(args.machine)
+    deadline_s = args.deadline_s or DRAIN_DEADLINE_S
+    if not 0 < deadline_s <= DRAIN_DEADLINE_S_MAX:
+        raise BadRequest(f"--deadline: must be positive and at most 30 days, not {deadline_s:g} s")
+    now = call.wall()
+    order = Drain(round(now, 3), round(now + deadline_s, 3), args.reason)
+    revision = await change_orders(call, machine, lambda orders: replace(orders, drain=order), Request(Kind.DRAIN))
+    if not args.no_block:
+        deadline, own = call.actor.now() + args.within, key_of(VOLUMES, machine, "")
+        await _wait_until_empty(call, machine, revision, deadline)
+        while any(key.startswith(own) for key in fleet.items(VOLUMES)) and await call.until(
+            lambda: is_occupied(fleet, machine) or None, movable.SETTLE_S
+        ):
+            await _wait_until_empty(call, machine, revision, deadline)
+        if blocker := await await_copies(call, machine, deadline):
+            raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
+    return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)), await drain_warnings(call, machine))
+
+
+async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: float) -> None:
+    fleet, pause = call.fleet, STUCK_CHECK_S
+
+    def is_empty() -> bool | None:
+        return (not is_occupied(fleet, machine) and fleet.revision(ORDERS) >= revision) or None
+
+    while not await call.until(is_empty, min(pause, deadline - call.actor.now())):
+        began = call.actor.now()
+        staying = await _staying(call, machine)
+        if is_empty():
+            return
+        if began >= deadline:
+            raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, staying))
+        if staying and _left(fleet, machine) == staying.keys() and not _moving(fleet, machine):
+            raise Failed(_still_draining(fleet, machine, staying))
+        pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
+
+
+def is_occupied(fleet: FleetMirror, machine: str) -> bool:
+    """Whether units or their volumes have yet to leave a machine."""
+    return fleet.has_units(machine) or bool(_moving(fleet, machine))
+
+
+def _left(fleet: FleetMirror, machine: str) -> set[str]:
+    return fleet.units_on(machine) - STORAGE_UNITS.keys()
+
+
+def _moving(fleet: FleetMirror, machine: str) -> list[str]:
+    """The volumes that are following their units from a machine."""
+    operations = inventory.volume_operations(fleet.items)
+    return [one.volume for one in operations if one.is_automatic and one.source == machine and not one.phase.is_over]
+
+
+async def undrain(call: Call, args: MachineArguments) -> Drained:
+    """End a drain; the units that left the machine do not return by themselves."""
+    machine = call.fleet.find_machine(args.machine)
+    await change_orders(call, machine, lambda orders: replace(orders, drain=None))
+    return Drained(call.fleet.machine_name(machine), [])
+
+
+async def stranded(call: Call, machine: str) -> list[str]:
+    """The units, other than global ones, that a drain of a machine would have to stop."""
+    return [unit for unit, why in (await _staying(call, machine)).items() if why != _LEAVES_LAST]
+
+
+async def _staying(call: Call, machine: str) -> dict[str, str]:
+    """Why units cannot leave a machine; global units leave last, so they stay with the others."""
+    stuck, last, pace = {}, {}, Pace(call.actor)
+    async with view_of(call) as view:
+        for unit in sorted(_left(call.fleet, machine)):
+            spec = view.state.units.get(unit)
+            if spec is not None and spec.is_global:
+                last[unit] = _LEAVES_LAST
+            elif spec is not None and (reason := await _why_stuck(spec, unit, machine, view.state, pace)):
+                stuck[unit] = reason
+    return stuck | last if stuck else {}
+
+
+async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements, pace: Pace) -> str:
+    """Why a unit can run on no other machine; empty if it can."""
+    for volume in snapshot.volumes.fixed(spec):
+        if snapshot.volumes.home(volume, unit) == machine:
+            how = f"'argosy volume move {volume} MACHINE' takes both to another machine"
+            return f"stays with its volume {volume} ({how})"
+    for volume in movable.by_machine(spec, snapshot).get(machine, ()):
+        if why := movable.failure(volume, snapshot):
+            return f"stays with its volume {volume}, whose move has failed and will be repeated ({why})"
+    refusals, following = [], movable.by_machine(spec, snapshot)
+    for volume in set(homes.block_volumes(spec, snapshot)):
+        for home in snapshot.volumes.copies(volume):
+            following.setdefault(home, []).append(volume)
+    for other in snapshot.machines.values():
+        if other.id != machine:
+            await pace.count(len(snapshot.on.get(other.id, ())))
+            with snapshot.volumes.without(following):
+                refusal = placement.refusal(spec, other, snapshot)
+            if not refusal:
+                return ""
+            refusals.append((other.name, refusal))
+    shown = "; ".join(f"{name}: {refusal}" for name, refusal in sorted(refusals)[:REFUSALS_SHOWN])
+    return f"can run on no other machine ({shown or 'there is none'})"
+
+
+def _still_draining(fleet: FleetMirror, machine: str, staying: dict[str, str]) -> str:
+    """The units that a machine still has, why they stay, and what an operator may do."""
+    name = fleet.machine_name(machine)
+    units = [f"{unit} {staying.get(unit, 'is about to leave')}" for unit in sorted(_left(fleet, machine))]
+    units += [f"the volume {volume} is being moved" for volume in _moving(fleet, machine)]
+    more = [f"and {len(units) - UNITS_SHOWN} more"] if len(units) > UNITS_SHOWN else []
+    return (
+        f"{name} is still draining: {', '.join(units[:UNITS_SHOWN] + more)}; 'argosy machine undrain {name}' ends the "
+        f"drain, 'argosy machine drain {name} --deadline 1s' stops what is left"
+    )

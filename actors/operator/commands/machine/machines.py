@@ -1,0 +1,291 @@
+"""Commands that list, show and remove machines, and set their metadata."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from msgspec import UNSET, Struct, UnsetType
+from msgspec.structs import asdict, replace
+
+from brain import commands, kv
+from brain.store import Item, prefix_end
+from fleet.conflicts import Request
+from fleet.figures.values import Disk, MachineFigures
+from fleet.network.attachments import names_in_member_key
+from fleet.network.records import MEMBERS
+from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
+from fleet.storage.daemons import ROLE_KEY
+from kernel._aliases import keep_old_names
+from kernel.errors import BadRequest, Failed, Missing
+from transport.ca import CERTIFICATE_DAYS
+
+from ....leader.inventory import orders
+from ....pace import Pace
+from ....replica.messages import ChangeConfig
+from ...arguments import Arguments, MachineArguments
+from ...call import Call
+from ...conditions import MachineCondition, conditions
+from ...fleet_mirror import FleetMirror
+from ...verbs.machine import REMOVE, MetadataArguments, RemoveArguments
+from ..admission import admit_and_commit
+from ..unit.snapshots import take_part
+from ..volume.storage import check_removal
+
+#: The most metadata keys that operators may set on one machine, and the longest value in characters.
+METADATA_MAX, METADATA_VALUE_MAX = 100, 256
+#: Seconds for which a removal is recorded; the machine's certificate expires within that time.
+REMOVED_S = (CERTIFICATE_DAYS + 1) * 86400
+#: Seconds that another voter has to remove this one.
+_REMOVE_S = 30.0
+
+
+class MachineRow(Struct):
+    """A machine, as listings show it."""
+
+    id: str
+    name: str
+    address: str
+    metadata: dict[str, str]
+    state: str
+    voter: bool | UnsetType
+    role: str
+    units: int
+    version: str
+    slot: str
+    system: str
+    last_seen_s: float | None  # None: it is lost
+    endpoint: str
+    problems: list[str]  # of a lost machine: those that it reported last
+    cannot_write: bool
+    # None where they were not seen; see :class:`MachineFigures`
+    cpu: float | None
+    cpus: float | None
+    memory_bytes: int | None
+    memory_total_bytes: int | None
+    load: float | None
+    disk_free_bytes: int | None
+    disk_used: float | None
+    argosy: str = ""  # the version of the program; ``version`` may be that of a system release
+    stalled: bool = False  # it is up, but its host process does not renew its lease
+
+
+class MachineDetails(MachineRow, kw_only=True):
+    """A machine with everything that is known of it; times are Unix times, memory in bytes.
+
+    Here ``cpus``, like ``memory``, is what units may reserve.
+    """
+
+    architecture: str
+    systemd: str
+    supervisor: str
+    engine: str
+    memory: int
+    reserved_cpus: float
+    reserved_memory: int
+    drain_reason: str | UnsetType = UNSET
+    drain_deadline: float | UnsetType = UNSET
+    leaving: list[str] | UnsetType = UNSET
+    running: list[str]
+    disks: tuple[Disk, ...]
+    cannot: list[str] | UnsetType = UNSET  # what it is unable to do; absent if it is lost
+
+
+async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
+    """All machines, by name."""
+    return sorted(await rows(call, call.fleet.machines()), key=lambda row: row.name)
+
+
+async def rows(call: Call, records: dict[str, MachineRecord]) -> list[MachineRow]:
+    """The rows of these machines, in their order."""
+    fleet = call.fleet
+    try:
+        voters = set((await call.status()).voters)
+    except Exception:  # the rest of the list is known without a quorum, too
+        voters = set()
+    found = await conditions(call, records, _members(fleet, records))
+    made, pace = list[MachineRow](), Pace(call.actor)
+    for machine, record in records.items():
+        made.append(_row(fleet, machine, record, machine in voters, fleet.count_placed(machine), found[machine]))
+        await pace.rows()
+    return made
+
+
+def _members(fleet: FleetMirror, records: dict[str, MachineRecord]) -> list[str]:
+    """Those of these machines that are alive and have a copy of the store."""
+    return [machine for machine, record in records.items() if record.role != "agent" and fleet.is_alive(machine)]
+
+
+def _row(
+    fleet: FleetMirror,
+    machine: str,
+    record: MachineRecord,
+    is_voter: bool | UnsetType,
+    units: int,
+    condition: MachineCondition,
+) -> MachineRow:
+    figures = _figures(fleet, machine)
+    return MachineRow(
+        id=machine,
+        name=record.name,
+        address=record.address,
+        metadata=fleet.orders(machine).merged(record.metadata),
+        state=state_of(fleet, machine),
+        voter=is_voter,
+        role=record.role,
+        units=units,
+        version=record.version,
+        slot=record.slot,
+        system=record.system,
+        last_seen_s=fleet.last_seen_s if fleet.is_alive(machine) else None,
+        endpoint=record.endpoint,
+        problems=condition.problems,
+        cannot_write=condition.cannot_write,
+        cpu=figures.cpu,
+        cpus=figures.cpus,
+        memory_bytes=figures.memory_bytes,
+        memory_total_bytes=figures.memory_total_bytes,
+        load=figures.load,
+        disk_free_bytes=figures.disk_free_bytes,
+        disk_used=figures.disk_used,
+        argosy=record.argosy,
+        stalled=fleet.is_stalled(machine),
+    )
+
+
+def _figures(fleet: FleetMirror, machine: str) -> MachineFigures:
+    return (fleet.figures.machine(machine) if fleet.is_alive(machine) else None) or MachineFigures()
+
+
+def state_of(fleet: FleetMirror, machine: str) -> str:
+    """``ready``, ``draining``, ``drained``, ``rebooting``, ``lost``, or ``unknown`` while the cluster has no leader."""
+    order = fleet.orders(machine)
+    if order.rebooting:
+        return "rebooting"
+    if not fleet.is_alive(machine):
+        return "lost"
+    if fleet.is_outdated and machine != fleet.here:
+        return "unknown"
+    if order.drain is None:
+        return "ready"
+    return "draining" if fleet.has_units(machine) else "drained"
+
+
+async def show(call: Call, args: MachineArguments) -> MachineDetails:
+    """One machine."""
+    fleet = call.fleet
+    machine = fleet.find_machine(args.machine)
+    record = fleet.machines()[machine]
+    units = sorted(call.fleet.units_on(machine))
+    snapshot = await take_part(call, [machine], units)
+    found = await conditions(call, {machine: record}, _members(fleet, {machine: record}))
+    if machine not in found:
+        raise Missing(f"machine {record.name} has just been removed")
+    drain = fleet.orders(machine).drain
+    running = [unit for unit in units if fleet.placements_of(unit, machine)]
+    cpus, memory = snapshot.reserved(machine)
+    details = MachineDetails(
+        **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])) | {"cpus": record.cpus},
+        architecture=record.architecture,
+        systemd=record.systemd,
+        supervisor=record.supervisor,
+        engine=record.engine_version if record.engine_version is not None else "unknown",
+        memory=record.memory,
+        reserved_cpus=cpus,
+        reserved_memory=memory,
+        running=running,
+        disks=_figures(fleet, machine).disks,
+    )
+    if fleet.is_alive(machine):
+        details.cannot = fleet.verdict(machine, record).inabilities()
+    if drain is not None:
+        details.drain_reason, details.drain_deadline = drain.reason, drain.deadline
+        details.leaving = units
+    return details
+
+
+async def _other_voter(call: Call) -> str:
+    """Another voter that works, preferably the leader; empty if there is none."""
+    fleet, status = call.fleet, await call.status()
+    others = [voter for voter in sorted(status.voters) if voter != fleet.here and fleet.is_alive(voter)]
+    return min(others, key=lambda voter: (voter != status.leader, fleet.is_stalled(voter)), default="")
+
+
+async def remove(call: Call, args: RemoveArguments) -> bool:
+    """Remove a lost machine from the cluster permanently."""
+    fleet = call.fleet
+    machine = fleet.find_machine(args.machine)
+    name = fleet.machine_name(machine)
+    if fleet.is_alive(machine) and not args.force:
+        raise BadRequest(f"{name} is alive: stop its host first, or use --force for a compromised machine")
+    if not args.force:
+        await check_removal(call, machine)
+    if machine == fleet.here and (voter := await _other_voter(call)):
+        # This host could write nothing after the first step, which takes it out of the store's members.
+        return bool(await call.on(voter, REMOVE(machine=machine, force=args.force), _REMOVE_S))
+    lease = int(call.host.ports.rng.token()[:15], 16) + 1
+    if fleet.machines()[machine].role != "agent":
+        await call.ask(call.actor.raft_ref, ChangeConfig("remove", machine))
+    groups = await call.read(lambda store: [name_in(LOCKS, key) for key, _ in store.range(LOCKS, prefix_end(LOCKS))])
+    for group in groups:  # it holds no lock any more, and waits for none
+        call.actor.propose(commands.lock_forget(group, name))
+    await call.change(commands.lease_grant(lease, REMOVED_S * 1000))
+    gone = [commands.delete(key_of(prefix, machine)) for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
+    await call.transaction([], [*gone, commands.put_leased(key_of(REMOVED, machine), b"{}", lease)])
+    members = await call.read(lambda store: [key for key, _ in store.range(MEMBERS, prefix_end(MEMBERS))])
+    left = [commands.delete(key) for key in members if names_in_member_key(key).machine == machine]
+    for at in range(0, len(left), kv.TXN_OPERATIONS_MAX):
+        await call.transaction([], left[at : at + kv.TXN_OPERATIONS_MAX])
+    return True
+
+
+def check_metadata(metadata: dict[str, str]) -> None:
+    """Raise :class:`BadRequest` unless an administrator may set these keys and values."""
+    for key, value in metadata.items():
+        if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_./-]{0,127}", key):
+            raise BadRequest(
+                f"metadata key {key!r}: use letters and digits, and also _ . / - after the first character"
+            )
+        if len(value) > METADATA_VALUE_MAX or not value.isprintable() or "=" in value:
+            raise BadRequest(
+                f"metadata {key}: a value can have at most {METADATA_VALUE_MAX} printable characters, and no '='"
+            )
+    if ROLE_KEY in metadata:
+        raise BadRequest(f"metadata {ROLE_KEY}: only 'argosy storage enable' and 'disable' change it")
+
+
+async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
+    """Change a machine's metadata, and return all of it."""
+    fleet = call.fleet
+    machine = fleet.find_machine(args.machine)
+    check_metadata(args.metadata)
+    own = fleet.machines()[machine].metadata
+
+    def change(orders: Orders) -> Orders:
+        merged = {**orders.metadata, **args.metadata}
+        merged = {key: value for key, value in merged.items() if value != own.get(key, "")}
+        if len(merged) > METADATA_MAX:
+            raise BadRequest(f"metadata_max: a machine can have at most {METADATA_MAX} keys, not {len(merged)}")
+        return replace(orders, metadata=merged)
+
+    revision = await change_orders(call, machine, change)
+    await fleet.catch_up(ORDERS, revision)
+    return fleet.orders(machine).merged(own)
+
+
+async def change_orders(
+    call: Call, machine: str, change: Callable[[Orders], Orders], request: Request | None = None
+) -> int:
+    """Change the stored orders of a machine, and admit ``request``; returns the revision of the change."""
+    key = key_of(ORDERS, machine)
+    item: Item | None = await call.read(lambda store: store.live.get(key))
+    changed = change(orders(item))
+    guard = commands.modified_at(key, item.mod if item is not None else 0)
+    steps = [commands.put(key, changed.dump())]
+    revision = await (admit_and_commit(call, request, [guard], steps) if request else call.transaction([guard], steps))
+    if not revision:
+        raise Failed(f"somebody else is changing {call.fleet.machine_name(machine)} right now; try again")
+    return revision
+
+
+keep_old_names(globals())

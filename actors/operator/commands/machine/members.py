@@ -1,0 +1,91 @@
+"""Commands that change who votes and who leads."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import Struct
+
+from brain import commands
+from brain.protocol import EXTERNAL
+from brain.store import Store
+from fleet.cluster import voters as electorate
+from fleet.records import ELECTORATE, VoterCount
+from fleet.version import KNOWS_EXTERNAL_STORE
+from kernel.errors import ArgosyError, BadRequest, Failed
+
+from ....leader.voter_manager import size_of
+from ....replica.messages import NO_LEADER, ChangeConfig, TransferLeadership
+from ...arguments import MachineArguments
+from ...call import Call
+from ...verbs.cluster import StoreArguments, TransferArguments, VotersArguments
+
+#: The stores that can keep the log, and the seconds in which the new one must catch up.
+STORES, MOVE_S = (EXTERNAL, "built-in"), 30.0
+
+
+async def promote(call: Call, args: MachineArguments) -> Any:
+    """Make a learner that has caught up a voter; a joining host asks this for itself."""
+    return await call.ask(call.actor.raft_ref, ChangeConfig("promote", args.machine))
+
+
+def transfer(call: Call, args: TransferArguments) -> bool:
+    """Make another voter the leader."""
+    call.actor.raft_ref.tell(TransferLeadership(call.fleet.find_machine(args.to) if args.to else ""))
+    return True
+
+
+class VoterList(Struct):
+    """The names of voters and of learners, and how many may vote."""
+
+    size: int
+    voters: list[str]
+    standby: list[str]
+
+
+async def voters(call: Call, args: VotersArguments) -> VoterList:
+    """Show or change how many machines vote, at most."""
+    if args.size is not None:
+        if args.size not in electorate.VOTERS_ACCEPTED:
+            raise BadRequest(f"voters: one of {', '.join(map(str, electorate.VOTERS_ACCEPTED))}, not {args.size}")
+        await call.change(commands.put(ELECTORATE, VoterCount(args.size).dump()))
+    status = await call.status()
+
+    def size(store: Store) -> int:
+        item = store.live.get(ELECTORATE)
+        return size_of({ELECTORATE: item} if item is not None else {})
+
+    names, standby = (sorted(map(status.name_of, members)) for members in (status.voters, status.learners))
+    return VoterList(await call.read(size), names, standby)
+
+
+async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:
+    """Move the log and the vote to another store, without interrupting the cluster."""
+    if args.to not in STORES:
+        raise BadRequest(f"store: one of {', '.join(STORES)}, not {args.to!r}")
+    call.fleet.require(KNOWS_EXTERNAL_STORE)
+    status = await call.status()
+    if status.external != (args.to == EXTERNAL):
+        if args.to == EXTERNAL:
+            if await call.read(lambda store: store.is_compact):
+                raise Failed("etcd cannot keep a store in the compact format; run `argosy cluster format plain` first")
+            await _change_members(call, ChangeConfig("add_learner", EXTERNAL, (EXTERNAL, "", "")))
+            await _change_members(call, ChangeConfig("move_out", EXTERNAL))
+        else:
+            await _change_members(call, ChangeConfig("move_in", status.leader))
+    return {"store": args.to}
+
+
+async def _change_members(call: Call, change: ChangeConfig) -> None:
+    """Make a change, as soon as the store that it is about has caught up."""
+    until = call.actor.now() + MOVE_S
+    while True:
+        try:
+            await call.ask(call.actor.raft_ref, change, 10.0)
+            return
+        except ArgosyError as error:
+            if error.code not in ("not_caught_up", "config_busy", NO_LEADER):
+                raise
+            if call.actor.now() > until:
+                raise Failed(f"{error}; do all hosts have --store, and reach it?") from None
+        await call.actor.sleep(0.2)

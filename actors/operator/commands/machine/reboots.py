@@ -1,0 +1,113 @@
+"""Commands that reboot machines in turn, and show their distributions' updates."""
+
+from __future__ import annotations
+
+from brain import commands
+from brain.locks import GUARDED_VOTERS_MIN
+from fleet.conflicts import Claim, Kind, Request
+from fleet.records import UPDATE_POLICY
+from fleet.troubles.report import some
+from fleet.updates import rounds
+from fleet.updates.rounds import CANCEL, ROUND, Cluster, RebootRound
+from fleet.version import REBOOTS_MACHINES
+from kernel.errors import BadRequest, Failed
+
+from ....leader.reboots import cluster_of, policy_of, round_of
+from ...arguments import Arguments
+from ...call import Call
+from ...verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
+from ..admission import Admission, admit
+from .drains import stranded
+
+#: The most machines that are searched for units which cannot leave them.
+EXAMINED_MAX = 20
+
+
+async def reboot(call: Call, args: RebootArguments) -> RoundStatus:
+    """Begin a round of reboots.  It replaces one of security updates that is only waiting."""
+    current, revision, cluster = await _read(call)
+    chosen = _chosen(call, args)
+    if unable := [cluster.machines[one].name for one in chosen if cluster.machines[one].distribution is None]:
+        raise Failed(f"{some(unable)}: a host reboots its machine only as argosy.service, or with a reboot-command")
+    if lost := [cluster.machines[one].name for one in chosen if one not in cluster.alive]:
+        raise Failed(f"{some(lost)}: lost; start or remove such machines, or name only the others")
+    if args.all:
+        leader = (await call.status()).leader
+        chosen.sort(key=lambda machine: machine == leader)
+    admission = admit(call, Request(Kind.REBOOT), [_claim(current, cluster)] if current.left else [])
+    following = RebootRound(current.number + 1, tuple(chosen), since=cluster.now)
+    return await _write(call, following, revision, cluster, admission)
+
+
+def _claim(current: RebootRound, cluster: Cluster) -> Claim:
+    """Describe a round that has machines left."""
+    has_begun = any(turn.before is not None and not turn.is_over for turn in cluster.turns.values())
+    is_pending = current.installs and not current.failure and not has_begun
+    status = _status(current, cluster)
+    name = f"a round of {status.subject}"
+    refusal = f"{name} is {status.state} ({status.reason}); '{CANCEL}' ends it"
+    return Claim(Kind.PENDING_UPDATES if is_pending else Kind.REBOOT, name, refusal)
+
+
+async def outages(call: Call, args: RebootArguments) -> list[str]:
+    """What is down while these machines reboot."""
+    chosen, status, found = _chosen(call, args), await call.status(), []
+    if len(status.voters) < GUARDED_VOTERS_MIN and set(chosen) & set(status.voters):
+        found.append("with fewer than three voters, the cluster has no quorum while one reboots")
+    for machine in chosen[:EXAMINED_MAX]:
+        if units := await stranded(call, machine):
+            found.append(f"{some(units)} cannot leave {call.fleet.machine_name(machine)}: down while it reboots")
+    if more := chosen[EXAMINED_MAX:]:
+        found.append(f"the units of {len(more)} more machines were not examined")
+    return found
+
+
+async def cancel(call: Call, _: Arguments) -> RoundStatus:
+    """End the round, also one that has halted."""
+    current, revision, cluster = await _read(call)
+    if not current.left:
+        return _status(current, cluster)
+    return await _write(call, rounds.canceled(current, cluster.now), revision, cluster, Admission())
+
+
+async def show_updates(call: Call, _: Arguments) -> Updates:
+    """The round, and the system of each machine."""
+    current, _revision, cluster = await _read(call)
+    rows = [SystemRow(one.name, one.engine_version or "", one.distribution) for one in cluster.machines.values()]
+    rows.sort(key=lambda row: row.machine)
+    return Updates(cluster.policy.security_updates, _status(current, cluster), rows)
+
+
+def _chosen(call: Call, args: RebootArguments) -> list[str]:
+    fleet = call.fleet
+    if args.all == bool(args.machines):
+        raise BadRequest("name the machines to reboot, or use --all")
+    fleet.require(REBOOTS_MACHINES)
+    if args.all:
+        return sorted(fleet.machines(), key=fleet.machine_name)
+    return list(dict.fromkeys(map(fleet.find_machine, args.machines)))
+
+
+async def _read(call: Call) -> tuple[RebootRound, int, Cluster]:
+    item, policy = await call.read(lambda store: (store.live.get(ROUND), store.live.get(UPDATE_POLICY)))
+    cluster = cluster_of(call.fleet.items, policy_of(policy), call.wall())
+    return round_of(item), item.mod if item is not None else 0, cluster
+
+
+async def _write(
+    call: Call, following: RebootRound, revision: int, cluster: Cluster, admission: Admission
+) -> RoundStatus:
+    guards = [commands.modified_at(ROUND, revision), *admission.guards]
+    if not await call.transaction(guards, [commands.put(ROUND, following.dump()), *admission.steps]):
+        raise Failed("another command has just changed the rolling reboot; try again")
+    return _status(following, cluster)
+
+
+def _status(current: RebootRound, cluster: Cluster) -> RoundStatus:
+    left = [cluster.machines[one].name if one in cluster.machines else one for one in current.left]
+    reason = current.failure
+    if current.state == "running":
+        turn = cluster.turns.get(current.left[0])
+        step = turn.reason if turn is not None and turn.round == current.number else rounds.obstacle(current, cluster)
+        reason = f"{left[0]}: {(step or 'is next') if current.left[0] in cluster.alive else 'is down'}"
+    return RoundStatus(current.number, current.subject, current.state, left, reason)

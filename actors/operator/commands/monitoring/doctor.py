@@ -1,0 +1,234 @@
+"""The command that checks the whole cluster, and its parts on other hosts.
+
+It changes nothing, and needs no quorum.  The client adds the checks that need more than the right to look.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import auth
+from fleet.apps.backups.tasks import backup_unit
+from fleet.apps.records import APPS, AppRecord
+from fleet.figures.values import SAMPLE_S
+from fleet.ingress.records import CONFIG
+from fleet.programs import HAPROXY, LEGO, Program
+from fleet.records import MachineRecord, name_in
+from fleet.steering.dns import caveat
+from fleet.steering.records import DNS_SETTINGS, DnsSettings
+from fleet.storage.cluster import CLUSTER
+from fleet.troubles import advice, maintenance, rehearsals
+from fleet.troubles.distributions import of_distributions, of_programs
+from fleet.troubles.open_keys import of_listeners
+from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
+from fleet.troubles.trouble import Kind, Troubles
+from fleet.version import TENDS_STORAGE
+from kernel.errors import ArgosyError
+
+from ....pace import Pace
+from ....storage.access import cluster_of
+from ...arguments import Arguments
+from ...call import Call
+from ...troubles import (
+    host_paths,
+    hung_services,
+    limits,
+    losses,
+    old_containers,
+    own_proxies,
+    precautions,
+    refusing_routes,
+    shared_names,
+    survival,
+)
+from ...troubles.network import MEMBERS_MAX, Network
+from ...troubles.probes import probe_all
+from ...troubles.stopped import stopped_services
+from ...verbs.trouble import ProbeArguments, TroublesArguments
+from ..app.app_records import contents, rehearsals_of
+from ..backup import cluster_backups
+from ..machine.cluster import ClusterStatus, show_status
+from ..traffic.ingress import config_of
+from .troubles import list_troubles, low_disks
+
+#: Seconds to wait for the first figures of hosts that have just started, and between two looks.
+FIGURES_S, AGAIN_S = SAMPLE_S + 1.0, 0.5
+#: The versions whose hosts do not check themselves.
+_RETICENT = ("0.1.0", "0.2.0")
+#: The checks that rest on the stored records.
+_OF_RECORDS = (Check.VERSIONS, Check.CERTIFICATES, Check.BACKUPS, Check.HEALTH_CHECKS)
+
+
+async def check(call: Call, _: Arguments) -> Report:
+    """Make all checks that a host can make."""
+    findings = Findings()
+    troubles, status = await list_troubles(call, TroublesArguments()), await show_status(call, Arguments())
+    await call.actor.sleep(0)  # this and the following steps each look at all machines
+    network = Network(call, status)
+    await call.actor.sleep(0)
+    await network.probe()
+    voters = voters_of(status, network.silent())
+    if status.leader and Kind.MACHINE_LOST not in troubles.unchecked:  # a cause, so it is listed before its effects
+        findings.add((await losses.lost_images(call))[:PROBLEMS_MAX])
+    findings.add_troubles(_with_voters(troubles, voters))
+    if status.leader or voters.silent or voters.unable:
+        findings.made(Check.QUORUM, advice.of_quorum(voters))
+    else:
+        findings.skip(Check.QUORUM, "all voters answer, and have not elected a leader yet")
+    network.report(findings)
+    findings.add(advice.of_authority(status.authority_end, status.leader, call.wall()))
+    try:
+        await call.fleet.wait_until_ready()
+    except ArgosyError as error:
+        for one in _OF_RECORDS:
+            findings.skip(one, str(error))
+    else:
+        await _check_machines(call, findings, call.fleet.machines(), troubles)
+        await _check_units(call, findings)
+        findings.add(list(hung_services.problems(call.fleet, troubles.troubles)))
+        findings.add(list(refusing_routes.problems(call.fleet, troubles.troubles)))
+        await _check_rehearsals(call, findings)
+        await own_proxies.check(call, findings)
+        findings.add(await limits.problems(call))
+        for one in _OF_RECORDS if not status.leader else ():
+            findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))
+    return replace(findings.report(call.host.cluster), access_ends=call.access_ends)
+
+
+def voters_of(status: ClusterStatus, silent: set[str]) -> advice.Voters:
+    """The members in a status; ``silent``: the ids of those that do not answer, which only a leader knows itself."""
+    down = {one.id for one in status.members if one.state == "unreachable" or (not status.leader and one.id in silent)}
+    voting = [one for one in status.members if one.role != "learner"]
+    return advice.Voters(
+        status.quorum_margin,
+        [one.name for one in voting],
+        sorted(one.name for one in voting if one.id in down),
+        sorted(one.name for one in voting if one.id not in down and one.cannot_write),
+        [one.name for one in status.members if one.role == "learner" and one.id not in down],
+    )
+
+
+def _with_voters(troubles: Troubles, voters: advice.Voters) -> Troubles:
+    """Name the voters that a lost quorum lacks."""
+    lacking = f"; unresponsive voters: {some(voters.silent)}" if voters.silent else ""
+    found = [replace(t, reason=t.reason + lacking) if t.kind is Kind.NO_QUORUM else t for t in troubles.troubles]
+    return replace(troubles, troubles=found)
+
+
+async def _check_machines(
+    call: Call, findings: Findings, machines: dict[str, MachineRecord], troubles: Troubles
+) -> None:
+    fleet = call.fleet
+    findings.made(Check.MACHINES)
+    await call.actor.sleep(0)
+    findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
+    findings.add(list(of_distributions(list(machines.values()))))
+    findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
+    exposed = of_listeners(machines.values())
+    if exposed and not await call.read(lambda store: auth.state_of(store).enabled, linearizable=False):
+        findings.add(exposed)
+    findings.add(advice.of_ingresses(await _default_ingresses(call, machines)))
+    await _note_dns_provider(call, findings)
+    findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
+    if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
+        findings.skip(Check.MACHINES, f"{some(older)}: their older version of Argosy reports only some problems")
+    deadline = call.actor.now() + FIGURES_S
+    while True:
+        low, unseen = await low_disks(call, troubles.troubles)
+        due = (m for m in unseen if fleet.is_alive(m) and m in machines and machines[m].argosy not in _RETICENT)
+        if fleet.last_seen_s or call.actor.now() > deadline or not any(due):
+            break
+        await call.actor.sleep(AGAIN_S)
+    findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
+    if unseen:
+        findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current usage data")
+
+
+async def _note_dns_provider(call: Call, findings: Findings) -> None:
+    """Say if the DNS provider is untested.  That is no problem, so it leaves the exit status alone."""
+    item = await call.read(lambda store: store.live.get(DNS_SETTINGS), linearizable=False)
+    if item is not None and (warning := caveat(DnsSettings.load(item.value).provider)):
+        findings.note(Check.NETWORK, warning)
+
+
+async def _default_ingresses(call: Call, machines: dict[str, MachineRecord]) -> int:
+    """Return the number of machines that have an ingress only because nobody has limited it."""
+    config = config_of(await call.read(lambda store: store.live.get(CONFIG), linearizable=False))
+    return len(machines) if config is not None and not config.machine_metadata else 0
+
+
+async def _unused_programs(call: Call) -> list[Program]:
+    config = config_of(await call.read(lambda store: store.live.get(CONFIG), linearizable=False))
+    if config is None:
+        return [HAPROXY, LEGO]
+    programs = []
+    if config.machine_metadata:
+        # an ingress that is limited to some machines refuses to start there, which is reported as the unit's problem
+        programs.append(HAPROXY)
+    if not config.acme_dns:
+        programs.append(LEGO)
+    return programs
+
+
+async def _check_units(call: Call, findings: Findings) -> None:
+    findings.made(Check.UNITS, await stopped_services(call))
+    findings.made(Check.UNITS, await shared_names.problems(call))
+    if call.fleet.items(CLUSTER):
+        findings.made(Check.UNITS, await survival.unreplicated(call))
+    await host_paths.check_originals(call, findings)
+    await old_containers.check(call, findings)
+    storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))
+    if storage is not None and storage.default_sync is None and not call.fleet.lacking(TENDS_STORAGE):
+        findings.add([advice.slow_default()])
+    findings.made(Check.CERTIFICATES, await losses.void_grants(call))
+    services = await precautions.survey(call)
+    findings.add(await precautions.without_memory_limit(call, services))
+    findings.made(Check.UNITS, services.open_databases)
+    if services.unread_timers:
+        for one in (Check.HEALTH_CHECKS, Check.BACKUPS):
+            findings.skip(one, f"the check timed out with {services.unread_timers} timers unread")
+        return
+    if services.unread:
+        findings.skip(Check.HEALTH_CHECKS, f"the check timed out with {services.unread} unit files unread")
+    unchecked, pace = list[Problem](), Pace(call.actor)
+    for problem in precautions.without_health_check(call.fleet, services):
+        unchecked.append(problem)
+        await pace.rows()
+    findings.made(Check.HEALTH_CHECKS, unchecked)
+    problems, spread = await precautions.without_backup(call, services)
+    unsafe, unknown = await precautions.with_unsafe_backup(call, services)
+    findings.made(Check.BACKUPS, problems + unsafe)
+    await cluster_backups.check(call, findings, services.scheduled)
+    if unknown:
+        findings.skip(
+            Check.BACKUPS,
+            f"{some(unknown)}: no backup run is recorded; 'argosy volume backups' shows which backups are safe",
+        )
+    if omitted := await precautions.left_out(call, services):
+        findings.skip(Check.BACKUPS, f"'app backup' leaves out {some(omitted)}")
+    if spread:
+        findings.skip(Check.BACKUPS, f"{some(spread)}: on several machines, which 'volume backup' does not support")
+
+
+async def _check_rehearsals(call: Call, findings: Findings) -> None:
+    fleet = call.fleet
+    for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
+        record, app = rehearsals_of(fleet, name), fleet.find(AppRecord, APPS, name)
+        if fleet.unit(backup_unit(name)) is not None:
+            findings.note(Check.BACKUPS, rehearsals.about_proof(name, record))
+        if app is not None:
+            findings.add(maintenance.reminders(name, app, call.wall()))
+        if record.schedules and app is not None:
+            findings.add(rehearsals.of_updates(name, record, contents(fleet, name, app.current).texts()))
+        await call.actor.sleep(0)
+
+
+def clock_here(call: Call, _: Arguments) -> float:
+    """This machine's Unix time."""
+    return call.wall()
+
+
+async def probe_here(call: Call, args: ProbeArguments) -> list[str]:
+    """Those of some machines that do not answer this host."""
+    probes = await probe_all(call, args.machines[:MEMBERS_MAX])
+    return [machine for machine, probe in probes.items() if not probe.answers]

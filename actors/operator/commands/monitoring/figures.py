@@ -1,0 +1,165 @@
+"""Commands that show the usage of a unit, an application or a machine over time.
+
+Each machine keeps its own series, so those of a unit are added up from the machines on which it has run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from itertools import islice
+
+import msgspec
+from msgspec import Struct
+
+from fleet.figures import series
+from fleet.figures.board import Board
+from fleet.figures.series import DISK_COLUMNS, MACHINE_COLUMNS, UNIT_COLUMNS, Column, Grid, Part, Subject
+from fleet.figures.values import DISKS_MAX, PATH_CHARS_MAX
+from fleet.records import MACHINES, MOVES, key_of, load_moves, name_in
+from fleet.unitfile import names
+from kernel.errors import BadRequest, Missing
+
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs import figures as figure_verbs
+from ...verbs.figures import PartArguments, SeriesArguments
+from ..app.app_records import contents, find_app
+from ..clones.past import read_horizon
+
+#: The period of a series by default, in seconds.
+PERIOD_S = 3600
+#: In a fleet of up to this many machines, all are asked; otherwise those that have the units, or that they have left.
+ASK_ALL_MAX = 32
+#: The most machines that are asked for one series, and the most instances whose machines are looked up.
+MACHINES_MAX, INSTANCES_MAX = 200, 2000
+#: Seconds that a machine has to answer.
+ANSWER_S = 3.0
+#: Machines that a notice names.
+NAMES_MAX = 5
+
+
+class DiskSeries(Struct):
+    """A disk over time; ``free_bytes`` is the least of each step."""
+
+    path: str
+    free_bytes: Column
+    size_bytes: Column
+
+
+class Series(Struct):
+    """Columns with a value or None for each step, which begins at the Unix time in ``times``."""
+
+    step_s: int
+    times: list[int]
+    series: dict[str, Column]
+    disks: list[DiskSeries] = []
+    machines: list[str] = []  # those that had values
+    notices: list[str] = []  # about what may be missing
+
+
+def current(call: Call) -> Board:
+    """The current figures of all machines and their units."""
+    return call.fleet.figures
+
+
+async def show_series(call: Call, args: SeriesArguments) -> Series:
+    """The series of a unit, an application or a machine."""
+    if sum(map(bool, (args.unit, args.app, args.machine))) != 1:
+        raise BadRequest("usage is shown for a unit, an application or a machine: name exactly one")
+    fleet, now = call.fleet, call.wall()
+    until = args.until or now
+    since = args.since or until - PERIOD_S
+    if args.until and since >= until:
+        raise BadRequest("'since' must be before 'until'")
+    await fleet.wait_until_ready()
+    units = [] if args.machine else _units(fleet, args)
+    start = 0.0 if call.is_administrator else max(map(await read_horizon(call), units), default=0.0)
+    grid = series.grid_of(max(since, start), until, args.points, now)
+    if grid.points and grid.start < start:  # the first step would include earlier samples
+        grid = Grid(grid.start + grid.step_s, grid.step_s, grid.points - 1)
+    columns = MACHINE_COLUMNS if args.machine else UNIT_COLUMNS
+    found = Series(grid.step_s, grid.times, {name: [None] * grid.points for name in columns})
+    machines = [fleet.find_machine(args.machine)] if args.machine else _machines(fleet, units, grid, found.notices)
+    for machine, part in await _ask(call, machines, units, grid, found.notices):
+        series.add(found.series, part.series, columns)
+        found.machines += [fleet.machine_name(machine)] if part.series else []
+        found.disks += _disks(part, grid) if args.machine else []
+        await call.actor.sleep(0)
+    found.series = series.rounded(found.series)
+    found.machines.sort()
+    return found
+
+
+def _units(fleet: FleetMirror, args: SeriesArguments) -> list[str]:
+    if args.unit:
+        unit = fleet.unit_name(args.unit)
+        # an instance that was scaled away still has a past
+        return [unit if fleet.unit(names.parse(unit).template or unit) else fleet.known_unit(unit)]
+    record = find_app(fleet, args.app)
+    numbers = {record.current, record.releases[-1].number}
+    if not (units := sorted({unit for number in numbers for unit in contents(fleet, args.app, number).parts})):
+        raise Missing(f"the application {args.app} has no units")
+    return units
+
+
+def _machines(fleet: FleetMirror, units: list[str], grid: Grid, notices: list[str]) -> list[str]:
+    """The machines that are known to have had the units; in a small fleet also all others that are alive."""
+    named = (one for unit in units for one in _instances(fleet, unit) or [unit])
+    instances = list(islice(named, INSTANCES_MAX + 1))
+    homes = (machine for unit in instances[:INSTANCES_MAX] for machine in _homes(fleet, unit, grid.start))
+    found = dict.fromkeys(machine for machine in homes if key_of(MACHINES, machine) in fleet.items(MACHINES))
+    if len(fleet.items(MACHINES)) <= ASK_ALL_MAX:
+        everyone = (name_in(MACHINES, key) for key in fleet.items(MACHINES))
+        return list(found | dict.fromkeys(filter(fleet.is_alive, everyone)))
+    if len(found) > MACHINES_MAX or len(instances) > INSTANCES_MAX:
+        notices.append(
+            f"figure_machines_max: only {MACHINES_MAX} machines with {INSTANCES_MAX} instances are included; "
+            "use Prometheus for the sum of all"
+        )
+    return list(found)[:MACHINES_MAX]
+
+
+def _instances(fleet: FleetMirror, unit: str) -> list[str]:
+    return list(islice(fleet.instances(unit), INSTANCES_MAX + 1)) if names.parse(unit).is_template else []
+
+
+def _homes(fleet: FleetMirror, unit: str, since: float) -> Iterator[str]:
+    yield from fleet.homes_of(unit)
+    if (item := fleet.items(MOVES).get(key_of(MOVES, unit))) is not None:
+        yield from (move.source for move in load_moves(item.value) if move.time >= since)
+
+
+async def _ask(
+    call: Call, machines: list[str], units: list[str], grid: Grid, notices: list[str]
+) -> list[tuple[str, Part]]:
+    """The parts of the machines that answer; a notice names the others."""
+    fleet, parts = call.fleet, []
+    asked = [machine for machine in machines if fleet.is_alive(machine) or machine == fleet.here]
+    command = figure_verbs.SERIES_HERE(grid.start, grid.step_s, grid.points, units)
+    for machine, answer in zip(asked, await call.on_all([(m, command) for m in asked], ANSWER_S), strict=True):
+        try:
+            parts.append((machine, msgspec.msgpack.decode(answer, type=Part)))
+        except (TypeError, ValueError, msgspec.DecodeError, RecursionError):
+            continue  # an error in place of the answer, or an agent's nonsense
+        await call.actor.sleep(0)
+    if missing := sorted(map(fleet.machine_name, set(machines) - {machine for machine, _ in parts})):
+        more = f" and {len(missing) - NAMES_MAX} more" if missing[NAMES_MAX:] else ""
+        notices.append(f"no usage data from {', '.join(missing[:NAMES_MAX])}{more}: lost, silent or older than 0.3.0")
+    return parts
+
+
+def _disks(part: Part, grid: Grid) -> Iterator[DiskSeries]:
+    for path, columns in islice(part.disks.items(), 2 * DISKS_MAX):
+        total: dict[str, Column] = {name: [None] * grid.points for name in DISK_COLUMNS}
+        series.add(total, columns, DISK_COLUMNS)
+        yield DiskSeries(path[:PATH_CHARS_MAX], **series.rounded(total))
+
+
+async def read_here(call: Call, args: PartArguments) -> bytes:
+    """This machine's part of a series, encoded: the transport would check each of its numbers."""
+    meter = call.host.ports.meter
+    if meter is None:
+        raise Missing("this host keeps no usage data")
+    grid = Grid(args.start, args.step_s, args.points)
+    return msgspec.msgpack.encode(await call.actor.outcome(partial(meter.read, Subject(tuple(args.units)), grid)))

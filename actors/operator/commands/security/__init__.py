@@ -1,0 +1,1 @@
+"""Commands about operators, the identities of machines, and secrets."""

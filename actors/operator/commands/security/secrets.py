@@ -1,0 +1,168 @@
+"""Commands about secrets, which can be written and listed but not read back."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from brain import commands
+from brain.store import Item, Store, prefix_end
+from fleet.cluster.keyring import Keyring
+from fleet.cluster.limits import SECRETS_LIMIT
+from fleet.files.records import SECRET_VERSIONS
+from fleet.images import logins
+from fleet.images.logins import LOGINS_MAX, Login
+from fleet.ingress.certificates import SECRETS_PREFIX
+from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
+from fleet.rebuild.records import RECOVERY_KEY_SAVED
+from fleet.records import CURRENT_KEY, SECRETS, CurrentKey, key_of, name_in
+from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
+from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
+from fleet.unitfile import secrets
+from fleet.version import LOGS_IN_BY_PATH, RAISES_LIMITS
+from kernel._aliases import keep_old_names
+from kernel.errors import ArgosyError, BadRequest, Failed, Missing
+
+from ....replica.messages import OVERLOADED, ReplicaError
+from ....secret_keys import Decrypt, Encrypt, Export, Import, Rotate
+from ...arguments import Arguments
+from ...call import Call
+from ...verbs.secret import RecoverArguments, SecretArguments, SetArguments
+
+#: Seconds that re-encrypting all secrets may take.
+ROTATION_S = 120.0
+#: Seconds for other requests about keys, which go to all voters.
+KEYS_S = 15.0
+
+
+async def put(call: Call, args: SetArguments) -> bool:
+    """Store a secret; one of the same name is replaced."""
+    name, value = args.stored_name(), args.value
+    if args.registry:
+        await _change_login(call, args, {"username": args.username, "password": args.password})
+        return True
+    await check_value(call, name, value)
+    stored = await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S)
+    if not await call.transaction([], [commands.put(key_of(SECRETS, name), stored)]):  # see ``clone_guard.py``
+        raise ReplicaError(OVERLOADED, f"the clone that {name} belongs to is being changed right now; try again")
+    return True
+
+
+async def _change_login(call: Call, args: SecretArguments, login: Login | None) -> None:
+    """Store or delete one of a registry's logins."""
+    name, path = args.stored_name(), logins.split(args.registry)[1]
+    if path and login is not None:
+        call.fleet.require(LOGS_IN_BY_PATH)
+    item = await call.read(lambda store: store.live.get(key_of(SECRETS, name)))
+    known = await _logins(call, name, item)
+    if login is None and path not in known and (known or path or item is None):
+        raise Missing(f"no login is stored for {args.registry}")
+    known = {other: one for other, one in known.items() if other != path} | ({path: login} if login else {})
+    if len(known) > LOGINS_MAX:
+        raise Failed(f"logins_max: a registry has at most {LOGINS_MAX} logins")
+    step = commands.delete(key := key_of(SECRETS, name))
+    if known:
+        await check_value(call, name, value := logins.dump(known))
+        step = commands.put(key, await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
+    if not await call.transaction([commands.modified_at(key, item.mod if item is not None else 0)], [step]):
+        raise ReplicaError(OVERLOADED, f"the logins of {args.registry} are being changed right now; try again")
+
+
+async def _logins(call: Call, name: str, item: Item | None) -> dict[str, Login]:
+    """Empty if they cannot be decrypted, so that a new login can replace them."""
+    try:
+        values = await call.ask(keys_actor(call), Decrypt({name: item.value}), KEYS_S) if item is not None else {}
+    except ArgosyError as error:
+        if error.code not in ("missing_key", "damaged_secret"):
+            raise
+        return {}
+    return logins.load(values.get(name))
+
+
+async def check_value(call: Call, name: str, value: bytes) -> None:
+    """Refuse a value that is too large, or one more secret than a cluster keeps."""
+    if not 0 < len(value) <= secrets.SECRET_BYTES_MAX:
+        raise BadRequest(
+            f"secret_bytes_max: a secret must have 1 to {secrets.SECRET_BYTES_MAX} bytes, this one has {len(value)}"
+        )
+    known = await call.read(_names)
+    if name in known or len(known) < SECRETS_LIMIT.before_upgrade:
+        return
+    older = call.fleet.lacking(RAISES_LIMITS)
+    if len(known) >= (most := SECRETS_LIMIT.in_force(older)):
+        advice = SECRETS_LIMIT.upgrade_advice(older)
+        raise Failed(f"secrets_max: the cluster already stores its limit of {most} secrets{advice}")
+
+
+async def rotate(call: Call, _: Arguments) -> Any:
+    """Make a new key, and encrypt every secret with it."""
+    return await call.ask(keys_actor(call), Rotate(), ROTATION_S)
+
+
+async def show_recovery_key(call: Call, _: Arguments) -> Any:
+    """The keys that all secrets are encrypted with.  The doctor learns that the current one has left the cluster."""
+    text = await call.ask(keys_actor(call), Export(), KEYS_S)
+    with suppress(ArgosyError):  # a store that is full must still give up its key
+        current = await call.read(lambda store: CurrentKey.load(store.live[CURRENT_KEY].value).key)
+        if current in Keyring(text).keys:
+            await call.transaction([], [commands.put(RECOVERY_KEY_SAVED, current.encode())])
+    return text
+
+
+async def recover(call: Call, args: RecoverArguments) -> Any:
+    """Import the keys of a recovery key."""
+    try:
+        if not Keyring(args.keys).keys:
+            raise ValueError("it is empty")
+    except ValueError as error:
+        raise BadRequest(f"not a recovery key, as 'argosy secret recovery-key' prints it: {error}") from None
+    return await call.ask(keys_actor(call), Import(args.keys), KEYS_S)
+
+
+async def list_names(call: Call, _: Arguments) -> list[dict[str, str]]:
+    """The names of all secrets, and of the registries that have a login."""
+    rows = []
+    for name, item in await call.read(lambda store: [(one, store.live[key_of(SECRETS, one)]) for one in _names(store)]):
+        if not (registry := secrets.registry_of_login(name)):
+            rows.append({"name": name, "kind": "secret"})
+            continue
+        for path, login in sorted((await _logins(call, name, item) or {"": {}}).items()):
+            target = f"{registry}/{path}".removesuffix("/")
+            rows.append({"name": target, "kind": "registry", "username": login.get("username", "")})
+    return rows
+
+
+async def delete(call: Call, args: SecretArguments) -> bool:
+    """Delete a secret and all its versions; units that run keep their copy."""
+    if args.registry:
+        await _change_login(call, args, None)
+        return True
+    name = args.stored_name()
+    key = key_of(SECRETS, name)
+    versions = [key_of(below, secrets.version_of(name, "")) for below in (SECRETS, SECRET_VERSIONS)]
+    steps = [commands.delete(key), *(commands.delete_range(prefix, prefix_end(prefix)) for prefix in versions)]
+    if not await call.transaction([commands.compare(key, "version", "!=", 0)], steps):
+        raise Missing(f"unknown secret {name}")
+    return True
+
+
+def _names(store: Store) -> list[str]:
+    names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
+    return list(filter(counts_as_secret, names))
+
+
+def counts_as_secret(name: str) -> bool:
+    """Whether a stored name is an operator's secret, and neither a version of one nor a key of Argosy's own."""
+    is_internal = name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, STEERING_PREFIX, CLIENT_KEY, SERVER_SEED))
+    return not is_internal and not secrets.is_version(name)
+
+
+def keys_actor(call: Call) -> Any:
+    """The actor that encrypts on this host."""
+    found = call.actor.system.find("secret-keys")
+    if found is None:
+        raise BadRequest("this host runs only the store: it has no fleet, and no secrets")
+    return found
+
+
+keep_old_names(globals())

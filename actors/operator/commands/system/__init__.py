@@ -1,0 +1,1 @@
+"""Commands that publish and roll out releases of the system image."""

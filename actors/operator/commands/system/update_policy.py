@@ -1,0 +1,51 @@
+"""Commands about the rules for system updates, and about versions that failed on a machine."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from brain import commands
+from brain.store import Item
+from fleet.records import UPDATE_POLICY
+from fleet.updates import policy as update_policy
+from fleet.updates.policy import Policy
+from fleet.version import REBOOTS_MACHINES
+from kernel.errors import BadRequest
+
+from ....update.updater import ReadRecord
+from ...call import Call
+from ...verbs import release as release_verbs
+from ...verbs.release import ForgetArguments, ForgetOnHostArguments, PolicyArguments
+from .release_chunks import with_slots
+
+
+async def policy(call: Call, args: PolicyArguments) -> Policy:
+    """Show or change when machines may reboot, and how long the steps may take; omitted rules are unchanged."""
+    item: Item | None = await call.read(lambda store: store.live.get(UPDATE_POLICY))
+    known = json.loads(item.value) if item is not None else {}
+    given = {name: value for name, value in args.policy.items() if value is not None}
+    try:
+        changed = update_policy.policy({**known, **given})
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    if given.get("security_updates"):
+        call.fleet.require(REBOOTS_MACHINES)
+    if given:
+        await call.change(commands.put(UPDATE_POLICY, changed.dump()))
+    return changed
+
+
+async def forget_on_host(call: Call, args: ForgetOnHostArguments) -> bool:
+    """Allow this machine to retry versions that failed on it."""
+    await with_slots(call, lambda slots: slots.change_record(lambda record: record.forget_bad(args.manifest)))
+    updater = call.actor.system.find("updater")
+    if updater is not None:
+        updater.offer(ReadRecord())
+    return True
+
+
+async def forget(call: Call, args: ForgetArguments) -> Any:
+    """Allow a machine to retry versions that failed on it."""
+    machine = call.fleet.find_machine(args.machine)
+    return await call.on(machine, release_verbs.FORGET_BAD_HERE(args.manifest))

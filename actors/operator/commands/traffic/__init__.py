@@ -1,0 +1,1 @@
+"""Commands about the ingress, its routes and certificates, and the private network."""

@@ -1,0 +1,132 @@
+"""The part of the ingress's commands that concerns proxies in front of it, and the floating address."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+import msgspec
+from msgspec.structs import replace
+
+from brain.store import Item
+from fleet.ingress import floating as floats
+from fleet.ingress.floating import FLOATING, FLOATING_UNIT, Floating, Holding, Share
+from fleet.ingress.front import STOP_NOTICE_S_MAX, Front, ranges
+from fleet.ingress.records import IngressConfig
+from fleet.ingress.settings import is_selected
+from fleet.records import SECRETS, key_of
+from fleet.unitfile.secrets import check_name
+from fleet.version import FACES_INTERNET
+from kernel.errors import BadRequest, Failed
+
+from ....ingress.messages import FLOATING_ADDRESS, ReadHolding
+from ...call import Call
+from ...verbs import ingress as ingress_verbs
+from ...verbs.ingress import EnableArguments, HoldingArguments, ShareArguments
+
+#: Seconds that a machine has to say whether it holds the address.
+ANSWER_S = 3.0
+
+
+def front_of(call: Call, item: Item | None, args: EnableArguments) -> Front | None:
+    """The new settings, given the stored ones; None for the defaults."""
+    front = Front.load(item.value) if item is not None else Front()
+    try:
+        if args.trusted_proxies is not None:
+            front = replace(front, trusted_proxies=ranges("--trusted-proxy", args.trusted_proxies))
+        if args.proxy_protocol is not None:
+            front = replace(front, proxy_protocol=ranges("--proxy-protocol", args.proxy_protocol))
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    if args.stop_notice_s is not None:
+        if not 0 <= args.stop_notice_s <= STOP_NOTICE_S_MAX:
+            raise BadRequest(f"--stop-notice: from 0 to {STOP_NOTICE_S_MAX} seconds")
+        front = replace(front, stop_notice_s=args.stop_notice_s)
+    if front == Front():
+        return None
+    call.fleet.require(FACES_INTERNET)
+    return front
+
+
+async def floating_of(call: Call, item: Item | None, config: IngressConfig, args: EnableArguments) -> Floating | None:
+    """The new settings, once each machine that is up has accepted them; None without an address or a command."""
+    if item is None and not (args.floating_addresses or args.floating_command or args.floating_secret):
+        return None
+    stored = Floating.load(item.value) if item is not None else Floating(call.host.ports.rng.token()[:8])
+    try:
+        floating = changed_floating(stored, args)
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    if not (floating.addresses or floating.command):
+        return None
+    call.fleet.require(FACES_INTERNET)
+    machines = {}
+    for machine, record in call.fleet.machines().items():
+        if (host := floats.peer_host(record)) in floating.addresses:
+            raise BadRequest(f"--floating-address: {host} is the address of {record.name}; choose an unused one")
+        if is_selected(config, call.fleet.orders(machine).merged(record.metadata)):
+            machines[machine] = record
+    if len(machines) > floats.PEERS_MAX:
+        raise BadRequest(f"at most {floats.PEERS_MAX} machines share an address; choose them with --machine-metadata")
+    if floating.secret and not await call.read(lambda store: key_of(SECRETS, floating.secret) in store.live):
+        raise BadRequest(f"--floating-secret: there is no such secret; run 'argosy secret set {floating.secret}'")
+    floating = floats.with_peers(floating, machines)
+    if floating != stored:
+        await _check_everywhere(call, floating)
+    return floating
+
+
+def changed_floating(floating: Floating, args: EnableArguments) -> Floating:
+    """Apply the options for the addresses, the command and its secret; raises ``ValueError``."""
+    if args.floating_addresses is not None:
+        floating = replace(floating, addresses=floats.parse_addresses(args.floating_addresses))
+    if (command := args.floating_command) is not None:
+        if len(command) > floats.COMMAND_CHARS_MAX or "\0" in command:
+            raise ValueError(f"--floating-command: at most {floats.COMMAND_CHARS_MAX} characters of text")
+        floating = replace(floating, command=command, secret=command and floating.secret)
+    if (secret := args.floating_secret) is not None:
+        if secret and not floating.command:
+            raise ValueError("--floating-secret needs --floating-command")
+        floating = replace(floating, secret=secret and check_name(secret))
+    return floating
+
+
+async def _check_everywhere(call: Call, floating: Floating) -> None:
+    asked = sorted(filter(call.fleet.is_alive, floating.peers), key=call.fleet.machine_name)
+    command = ingress_verbs.CHECK_FLOATING_HERE(floating=floating.dump())
+    for machine, answer in zip(asked, await call.on_all([(machine, command) for machine in asked]), strict=True):
+        if isinstance(answer, BaseException):
+            raise Failed(f"nothing was changed: {call.fleet.machine_name(machine)}: {answer}")
+
+
+async def check_here(call: Call, args: ShareArguments) -> None:
+    """Fail unless this machine could hold the address."""
+    if (announcer := call.host.ports.announcer) is None:
+        raise Failed("this machine cannot hold a floating address")
+    await call.actor.outcome(partial(announcer.check, Share(Floating.load(args.floating), call.host.machine, "")))
+
+
+async def holding_here(call: Call, args: HoldingArguments) -> Holding:
+    """Whether this machine holds the address."""
+    actor = call.actor.system.find(FLOATING_ADDRESS)
+    holding: Holding = await call.ask(actor, ReadHolding(args.revision)) if actor is not None else Holding("unknown")
+    return holding
+
+
+async def holdings(call: Call, within: float = ANSWER_S, linearizable: bool = True) -> Mapping[str, Holding]:
+    """The part of each machine that is up and may hold the address, by name."""
+    item = await call.read(lambda store: store.live.get(FLOATING), linearizable=linearizable)
+    if item is None:
+        return {}
+    asked = list(filter(call.fleet.is_alive, Floating.load(item.value).peers))
+    command = ingress_verbs.HOLDING_HERE(revision=item.mod)
+    answers, found = await call.on_all([(machine, command) for machine in asked], within), {}
+    for machine, answer in zip(asked, answers, strict=True):
+        try:
+            holding = msgspec.convert(answer, Holding)
+        except msgspec.ValidationError:  # an error, or nonsense from an agent
+            holding = Holding("unknown", "it has not said whether it holds the floating address")
+        if (state := call.fleet.states_of(FLOATING_UNIT).get(machine)) is not None and state.problem:
+            holding = replace(holding, problem=state.problem)
+        found[call.fleet.machine_name(machine)] = holding
+    return found

@@ -1,0 +1,222 @@
+"""Checks the routes of unit files before they are stored, against those of all other units.
+
+Every transaction that adds a claim writes one key, and requires that it has not changed since the check.  The role
+``operator`` adds no claims: ``actors/operator/rights.py`` lets it choose no route and no service.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from functools import partial
+from typing import NamedTuple
+
+from brain import commands
+from brain.commands import Compare, Operation
+from brain.store import Item, Store, prefix_end
+from fleet.apps.records import APPS, AppRecord, Contents, release_key
+from fleet.ingress.claims import MARK, Claim, claims_of, conflict
+from fleet.ingress.passwords import users_or_problem
+from fleet.ingress.records import CONFIG, LAST_CLAIM
+from fleet.ingress.routes import ROUTES_MAX
+from fleet.records import (
+    ROLLOUTS,
+    UNITS,
+    VERSIONS,
+    RolloutKind,
+    RolloutRecord,
+    UnitRecord,
+    key_of,
+    load_versions,
+    name_in,
+)
+from fleet.unitfile.routes import stored_options
+from fleet.unitfile.secrets import is_version
+from fleet.unitfile.spec import UnitSpec
+from kernel.errors import BadRequest
+
+from ....pace import Pace
+from ....replica.messages import NO_LEADER, ReplicaError
+from ....replica.parts import in_parts
+from ....stored_units import StoredUnits, unit_record
+from ....unit.messages import ReadSecrets
+from ...call import Call
+from ...route_index import RouteIndex
+from ..app.app_records import unit_states
+
+#: Attempts of a command whose claims other commands overtake; each failure means that one of those has succeeded.
+CLAIM_TRIES = 200
+#: The secrets with passwords that one command reads to warn about them.
+SECRETS_CHECKED_MAX = 20
+#: How often a check waits for the mirror of the units while that is read again.
+_MIRROR_TRIES = 3
+#: Seconds that it waits each time.
+_MIRROR_S = 3.0
+
+
+class Reservation(NamedTuple):
+    """Checked claims, which hold as long as no other transaction has claimed a route since this revision."""
+
+    revision: int
+
+    @property
+    def guard(self) -> Compare:
+        """The condition for the transaction that stores the files."""
+        return commands.modified_at(LAST_CLAIM, self.revision)
+
+    @property
+    def step(self) -> Operation:
+        """The write that must be part of that transaction."""
+        return commands.put(LAST_CLAIM, b"")
+
+
+class _Snapshot(NamedTuple):
+    revision: int  # of the last claim
+    rollouts: list[tuple[str, Item, Item]]  # of those that may have had some: the unit, its rollout and its versions
+    releases: list[Item]  # between which applications are changing
+
+
+def _with(store: Store, prefix: bytes, text: str) -> dict[bytes, Item]:
+    return dict(store.live.containing(prefix, prefix_end(prefix), text.encode()))
+
+
+def _with_routes(store: Store, low: bytes, high: bytes) -> list[tuple[bytes, Item]]:
+    return store.live.containing(low, high, MARK.encode())
+
+
+def _snapshot(store: Store) -> _Snapshot:
+    last = store.live.get(LAST_CLAIM)
+    versions = {name_in(VERSIONS, key): item for key, item in _with(store, VERSIONS, MARK).items()}
+    rollouts = [
+        (unit, rollout, item)
+        for unit, item in versions.items()
+        if (rollout := store.live.get(key_of(ROLLOUTS, unit))) is not None and key_of(UNITS, unit) in store.live
+    ]
+    return _Snapshot(last.mod if last is not None else 0, rollouts, _releases(store))
+
+
+def _releases(store: Store) -> list[Item]:
+    keys = []
+    for key, item in _with(store, APPS, '"deployment"').items():
+        record = AppRecord.load(item.value)
+        keys += [release_key(name_in(APPS, key), number) for number in (record.current, record.releases[-1].number)]
+    return [store.live[key] for key in keys if key in store.live and MARK.encode() in store.live[key].value]
+
+
+async def _held(snapshot: _Snapshot, known: StoredUnits, pace: Pace) -> list[Claim]:
+    """The claims of both sides of each rollout and release, which may end with either."""
+    held: list[Claim] = []
+    for name, item, versions in snapshot.rollouts:
+        rollout = RolloutRecord.load(item.value)
+        if not rollout.phase.is_over:
+            units = [name, *(known.instances(name) if rollout.kind is RolloutKind.TEMPLATE else ())]
+            files = [kept.content for kept in load_versions(versions.value) if kept.hash in (rollout.old, rollout.new)]
+            for unit, content in ((unit, content) for unit in units for content in files):
+                held += claims_of(unit, content)
+                await pace.spend(len(content))
+    for item in snapshot.releases:
+        for name, part in Contents.load(item.value).parts.items():
+            held += (claim for unit in (name, *part.units) for claim in claims_of(unit, part.content))
+            await pace.spend(len(part.content))
+    return held
+
+
+async def reserve(
+    call: Call, files: Mapping[str, str], gone: Collection[str] = (), updated: Collection[str] = ()
+) -> Reservation | None:
+    """Check the claims of these files, by unit; None if they have none.  Raises :class:`BadRequest` for a taken route.
+
+    ``gone``: units whose stored files the same command deletes or replaces.  ``updated``: those that it rolls out.
+    """
+    pace, new = Pace(call.actor), list[Claim]()
+    for unit, content in files.items():
+        if MARK in content:
+            new += claims_of(unit, content)
+            await pace.spend(len(content))
+    if not new:
+        return None
+    snapshot = await call.read(_snapshot)
+    # a unit that gets a claim from now on has it from a rollout or release of the snapshot, or ends the reservation
+    changing = await _held(snapshot, call.fleet.stored_units(), pace)
+    index = await _current_index(call, pace)
+    is_near_limit = index.route_count + len({claim.route for claim in (*changing, *new)}) > ROUTES_MAX
+    stored = index.claims(None if is_near_limit else new)
+    held = [claim for claim in (*stored, *changing) if claim.unit not in gone]
+    if reason := conflict(held, new, updated):
+        raise BadRequest(reason)
+    return Reservation(snapshot.revision)
+
+
+async def claims_of_others(call: Call, application: str) -> list[Claim]:
+    """Return the claims that a release of an application must not conflict with."""
+    pace = Pace(call.actor)
+    changing = await _held(await call.read(_snapshot), call.fleet.stored_units(), pace)
+    stored = (await _current_index(call, pace)).claims()
+    states = unit_states(call.fleet)
+
+    def is_own(claim: Claim) -> bool:
+        if claim.unit.startswith(f"{application}-") and claim.unit in states.stored:
+            return states.owner(claim.unit) == application
+        return claim.unit.startswith(f"{application}-") and claim.service.endswith(f".{application}")
+
+    return [claim for claim in (*stored, *changing) if not is_own(claim)]
+
+
+async def _current_index(call: Call, pace: Pace) -> RouteIndex:
+    """Return the index with every change that this replica has applied."""
+    fleet = call.fleet
+    index = fleet.index(RouteIndex)
+    for _ in range(_MIRROR_TRIES):
+        await call.actor.events_taken()
+        await index.refresh(pace)
+        if fleet.follows(UNITS):
+            return index
+        await call.until(lambda: fleet.follows(UNITS) or None, _MIRROR_S)
+    raise ReplicaError(NO_LEADER, "this host is reloading its list of units; try again")
+
+
+async def routed_units(call: Call) -> tuple[Reservation, dict[str, UnitRecord]]:
+    """The stored units that may have routes, and the reservation that holds while no transaction changes a claim."""
+    last = await call.read(lambda store: store.live.get(LAST_CLAIM))
+    items = await in_parts(call.actor, partial(call.read, linearizable=False), UNITS, _with_routes)
+    records = {name_in(UNITS, key): unit_record(item.value) for key, item in dict(items).items()}
+    return Reservation(last.mod if last is not None else 0), records
+
+
+async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Operation]) -> Reservation | None:
+    """Check the edits that create units or replace their files, as :func:`reserve` does."""
+    files, gone = dict[str, str](), set[str]()
+    pace = Pace(call.actor)
+    for unit, step in edits.items():
+        await pace.count()
+        value = commands.PutView(step).value if commands.name_of(step) == commands.PUT else None
+        if value is None:
+            gone.add(unit)
+        elif MARK.encode() not in value and unit not in known:
+            continue
+        elif unit not in known or known[unit].record.hash != unit_record(value).hash:
+            files[unit] = unit_record(value).content
+    return await reserve(call, files, gone | files.keys())
+
+
+async def about_ingress(call: Call, specs: Mapping[str, UnitSpec]) -> list[str]:
+    """Warnings if units have routes that no ingress serves."""
+    unit = next((unit for unit, spec in specs.items() if spec.routes), None)
+    if unit is None or await call.read(lambda store: CONFIG in store.live):
+        return await _about_passwords(call, specs)
+    return [f"{unit}: Route= has no effect until you run 'argosy ingress enable'"]
+
+
+async def _about_passwords(call: Call, specs: Mapping[str, UnitSpec]) -> list[str]:
+    routes = {
+        stored_options(spec, route).password_secret: route.name for spec in specs.values() for route in spec.routes
+    }
+    names, machine = tuple(filter(None, routes))[:SECRETS_CHECKED_MAX], call.actor.system.find("machine")
+    if not names or machine is None:
+        return []
+    values: dict[str, bytes] = await call.ask(machine, ReadSecrets(names))
+    return [
+        f"Route={routes[name]} will answer 503: {found}"
+        for name in names
+        if name in values or not is_version(name)  # a plan stores no version
+        if isinstance(found := users_or_problem(name, values), str)
+    ]

@@ -1,0 +1,235 @@
+"""The command that lists the routes of the ingress."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import msgspec
+from msgspec import Struct
+
+from brain.store import Item, Store
+from fleet.ingress import offers
+from fleet.ingress.certificates import CERTIFICATES, CertificateRecord, Source, names_for
+from fleet.ingress.claims import Claim, record_of
+from fleet.ingress.records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord, Tls
+from fleet.ingress.routes import TLS, host_of
+from fleet.ingress.servers import target
+from fleet.records import ENDPOINTS, UNITS, EndpointRecord, key_of, name_in
+from fleet.version import KNOWS_NEW_KEYS
+from kernel.errors import Failed
+from kernel.host_port import join_host_port
+
+from ....ingress.messages import INGRESS, OUTDATED, CheckPorts, CountInstances, ShowAnswers
+from ....ingress.route_keeper import stored_claims
+from ....ingress.sources import routed_endpoint
+from ....pace import Pace
+from ....replica.parts import in_parts
+from ....replica.window import PAGE_KEYS, scan_items
+from ...arguments import Arguments
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs import ingress as ingress_verbs
+from .ingress import ProxyRow, config_of, items_below, note_holdings, proxy_rows
+
+#: The most machines that are asked what their HAProxy serves, and the seconds that they have to answer.
+ASKED_MAX, ANSWER_S = 32, 3.0
+
+
+class InstanceRow(Struct):
+    """An instance that names a route; ``address`` is empty if the ingress cannot reach its port."""
+
+    unit: str
+    machine: str
+    address: str
+    withdrawn: bool
+
+
+class RouteRow(Struct):
+    """A route: ``serving``, ``maintenance``, ``unreachable``, ``no instance``, ``no ingress`` or ``disabled``."""
+
+    route: str
+    host: str
+    path: str
+    service: str
+    tls: str
+    state: str
+    instances: int  # that get its requests
+    endpoints: list[InstanceRow]
+    ingresses: list[str]  # of the machines that were asked, those whose HAProxy has it
+    problems: list[str]
+    options: list[str] = []
+
+
+class Listing(Struct):
+    """The state of the ingress."""
+
+    enabled: bool
+    machines: list[ProxyRow]
+    routes: list[RouteRow]
+
+
+async def check_ports_here(call: Call, args: ingress_verbs.CheckPortsArguments) -> ingress_verbs.RoutedUnits:
+    """Return which units of an application this machine's HAProxy can connect to."""
+    ingress = call.actor.system.find(INGRESS)
+    if ingress is None:
+        raise Failed("this machine has no ingress")
+    return ingress_verbs.RoutedUnits(await call.ask(ingress, CheckPorts(args.name)))
+
+
+async def answers_here(call: Call, _: Arguments) -> ingress_verbs.RouteAnswers:
+    """Return how this machine's HAProxy has recently answered on each route."""
+    ingress = call.actor.system.find(INGRESS)
+    return ingress_verbs.RouteAnswers(await call.ask(ingress, ShowAnswers()) if ingress is not None else {})
+
+
+async def count_here(call: Call, _: Arguments) -> dict[str, int]:
+    """The instances that this machine's HAProxy can connect to, by route."""
+    ingress = call.actor.system.find(INGRESS)
+    counts: dict[str, int] = await call.ask(ingress, CountInstances()) if ingress is not None else {}
+    return counts
+
+
+async def list_routes(call: Call, _: Arguments) -> Listing:
+    """List the routes of the stored units, also while the ingress is disabled."""
+    await call.fleet.wait_until_ready()
+    item, serving, published = await call.read(_read)
+    config = config_of(item)
+    proxies = proxy_rows(call.fleet, config, serving) if config is not None else []
+    reached = await _ask_proxies(call, serving, proxies)
+    _note_outdated(call.fleet, proxies)
+    await note_holdings(call, proxies)
+    claims, created = await _claims(call)
+    covered = await _covered_by_operator(call)
+    offered, pace = await _offered(call), Pace(call.actor)
+    rows, older = [], [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
+    for route in sorted(claims):
+        current = published.get(key_of(ROUTES, route))
+        stored = RouteRecord.load(current.value) if current is not None else None
+        record = record_of(claims[route], stored, created)
+        row = _row(call.fleet, route, record, offered.get(route, []), config)
+        if record.tls is not Tls.NONE and not covered.isdisjoint(names_for(row.host)):
+            row.tls = Source.OPERATOR
+        if config is not None:
+            _judge(row, {machine: counts[route] for machine, counts in reached.items() if route in counts})
+            if row.ingresses and stored is not None and stored.maintenance is not None:
+                row.state = "maintenance"
+            if lacking := [machine for machine, counts in reached.items() if route not in counts]:
+                row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
+            if row.tls == Tls.ACME and not config.acme:
+                row.problems.append("tls=acme has no effect until you run 'argosy ingress enable --acme URL'")
+        if older and any(offers.is_marked(one.routes[route]) for one in offered.get(route, ())):
+            row.problems.insert(0, f"its unit's routes need Argosy {KNOWS_NEW_KEYS}; upgrade {', '.join(older)}")
+        row.options = record.options.summary()
+        if other := [one.unit for one in claims[route] if record.admits(one.service) and one.options != record.options]:
+            row.problems.append(f"{min(other)} gives it other options than those in effect; its units must agree")
+        refused = sorted({claim.unit for claim in claims[route] if not record.admits(claim.service)})
+        row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
+        rows.append(row)
+        await pace.rows(1 + (len(row.endpoints) + len(claims[route])) // 4)
+    return Listing(config is not None, proxies, rows)
+
+
+def _read(store: Store) -> tuple[Item | None, dict[bytes, Item], dict[bytes, Item]]:
+    return store.live.get(CONFIG), items_below(store, SERVING), items_below(store, ROUTES)
+
+
+async def _offered(call: Call) -> dict[str, list[EndpointRecord]]:
+    """The endpoints that name each route."""
+    read = partial(call.read, linearizable=False)
+    items = await in_parts(call.actor, read, ENDPOINTS, lambda store, low, high: store.range(low, high))
+    pace, offered = Pace(call.actor), dict[str, list[EndpointRecord]]()
+    for _, item in items:
+        if (endpoint := routed_endpoint(item)) is not None:
+            for route in filter(endpoint.offers, endpoint.routes):
+                offered.setdefault(route, []).append(endpoint)
+        await pace.count()
+    return offered
+
+
+async def _covered_by_operator(call: Call) -> set[str]:
+    """The host names and wildcards of the operators' valid certificates, which are preferred to all others."""
+    items = await call.read(lambda store: items_below(store, key_of(CERTIFICATES, f"{Source.OPERATOR}/")))
+    pace, covered = Pace(call.actor), set[str]()
+    for item in items.values():
+        record = CertificateRecord.load(item.value)
+        covered.update(() if record.expired else record.hosts)
+        await pace.spend(len(item.value))
+    return covered
+
+
+async def _ask_proxies(call: Call, serving: dict[bytes, Item], proxies: list[ProxyRow]) -> dict[str, dict[str, int]]:
+    """The answers to :func:`count_here` by the machine's name; the row of a machine without one says so."""
+    rows = {row.machine: row for row in proxies if row.state == "serving"}
+    named = sorted((call.fleet.machine_name(name_in(SERVING, key)), name_in(SERVING, key)) for key in serving)
+    asked = [(name, machine) for name, machine in named if name in rows][:ASKED_MAX]
+    answers = await call.on_all([(machine, ingress_verbs.COUNT_HERE()) for _, machine in asked], ANSWER_S)
+    reached = {}
+    for (name, _), answer in zip(asked, answers, strict=True):
+        try:
+            reached[name] = msgspec.convert(answer, dict[str, int])
+        except msgspec.ValidationError:  # an error, or nonsense from an agent
+            rows[name].state, rows[name].problem = "unknown", "it has not said what its HAProxy serves"
+    return reached
+
+
+def _note_outdated(fleet: FleetMirror, proxies: list[ProxyRow]) -> None:
+    """Add what a host has reported about a HAProxy that runs."""
+    rows = {row.machine: row for row in proxies if not row.problem}
+    for machine, record in fleet.machines().items():
+        for problem in record.problems:
+            if problem.startswith(OUTDATED) and (row := rows.get(fleet.machine_name(machine))) is not None:
+                row.problem = problem
+
+
+async def _claims(call: Call) -> tuple[dict[str, list[Claim]], dict[str, int]]:
+    """The claims by route, and the revision that created each of their units."""
+    pace, claims, created = Pace(call.actor), dict[str, list[Claim]](), dict[str, int]()
+    for number, (key, item) in enumerate(scan_items(call.fleet.items(UNITS)), 1):
+        if number % PAGE_KEYS == 0:
+            await call.actor.sleep(0)
+        for claim in stored_claims(name_in(UNITS, key), item):
+            claims.setdefault(claim.route, []).append(claim)
+            created[claim.unit] = item.create
+            await pace.spend(len(item.value))
+    return claims, created
+
+
+def _row(
+    fleet: FleetMirror, route: str, record: RouteRecord, endpoints: list[EndpointRecord], config: IngressConfig | None
+) -> RouteRow:
+    instances, problems = [], []
+    if any(record.admits(one.service) and not (one.fallback_for or one.withdrawal) for one in endpoints):
+        endpoints = [one for one in endpoints if not one.fallback_for]
+    for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.unit):
+        if record.admits(endpoint.service):
+            found = target(endpoint, endpoint.routes[route])
+            machine, address = fleet.machine_name(endpoint.machine), join_host_port(*found) if found else ""
+            instances.append(InstanceRow(endpoint.unit, machine, address, bool(endpoint.withdrawal)))
+            if endpoint.fallback_for:
+                problems.append(f"{endpoint.unit} fails its health check, and serves only because of fail-open")
+            if found is None:
+                problems.append(
+                    f"{endpoint.unit} is unreachable: add PublishPort=, or run 'argosy network enable' and restart it"
+                )
+    tls: str = record.tls or (Tls.ACME if config is not None and config.acme else Tls.INTERNAL)
+    if route.startswith(TLS):
+        tls = "passthrough"
+    host, used = host_of(route), sum(bool(one.address) and not one.withdrawn for one in instances)
+    return RouteRow(
+        route, host, route.removeprefix(host) or "/", record.service, tls, "disabled", used, instances, [], problems
+    )
+
+
+def _judge(row: RouteRow, reached: dict[str, int]) -> None:
+    """Set the state of a route from the number of instances that each machine's HAProxy can connect to."""
+    row.ingresses = list(reached)
+    if not reached or not row.instances:
+        row.state = "no instance" if reached else "no ingress"
+        return
+    machine, fewest = min(reached.items(), key=lambda pair: pair[1])
+    row.state = "serving" if fewest > 0 else "unreachable"
+    if fewest < row.instances:
+        row.problems.append(
+            f"{machine} can connect to {fewest} of {row.instances} instances; check that they listen on the addresses "
+            "that --json shows, and the firewall"
+        )

@@ -1,0 +1,1 @@
+"""Commands that store, show, update and scale units."""

@@ -1,0 +1,442 @@
+"""Changes to stored units: checked as a whole, and committed only if nobody else changes the same units."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable
+from itertools import islice
+from typing import NamedTuple
+
+from brain import commands
+from brain.commands import Compare, Operation
+from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord, name_in
+from fleet.scheduling import dependencies
+from fleet.scheduling.dependencies import Graph
+from fleet.storage.volumes import REPLICATED
+from fleet.unitfile import first_versions, limits, names, parser, readings, syntax
+from fleet.unitfile.dialect import Dialect, dialect_of
+from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.timer import TimerSpec
+from fleet.version import KNOWS_DIALECTS, OUTLASTS_STALLS
+from fleet.volumes import partitions, usage
+from kernel.errors import BadRequest, Failed, Missing
+
+from ....pace import Pace, batches
+from ....replica.messages import NO_LEADER, ReplicaError
+from ....stored_units import StoredUnits
+from ...arguments import FilesArguments
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ..deployment.shipped import check_versions
+from ..image.image_pins import pin_pushed
+from ..traffic.route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
+from ..volume.storage_guards import refuse_storage_units
+
+#: The most units in one command, and in one transaction (other commands run between batches).
+UNITS_MAX, EDIT_BATCH = 10_000, 100
+#: The instances of a template that is updated or restarted as a whole; an entry of the log holds fewer names.
+INSTANCES_MAX = 600_000
+#: The records that resolving a name counts for.
+NAME_RECORDS = 2
+#: Seconds that a change waits for the mirror of the units while that is read again.
+MIRROR_S = 6.0
+#: The bytes of unit files in one transaction, which the scheduler parses in one turn.
+EDIT_BATCH_BYTES = 256 * 1024
+#: The bytes of the files of all instances that one command creates.
+INSTANCE_BYTES_MAX = 64 * 1024 * 1024
+#: The units of a cluster.  In sets they take far less of the store's quota than of the voters' memory.
+CLUSTER_UNITS_MAX = 2_000_000
+#: The names in After=, Wants= and the like, of all units of a cluster.
+DEPENDENCIES_MAX = 500_000
+#: The most problems, and the most warnings of a kind, that one command reports.
+MESSAGES_MAX = 1_000
+#: Attempts to change units that are changed concurrently.
+EDIT_TRIES = 10
+#: The store command that changes each unit.
+Edits = dict[str, Operation]
+
+
+async def unit_names(call: Call, texts: list[str], verb: str = "", *, paths: bool = False) -> list[str]:
+    """The full names of units that a command names; ranges are expanded.
+
+    With a ``verb`` a template with replicas stands for its instances: for all desired ones
+    in a ``start``, else for those that exist.  ``paths``: the path of a unit file names its unit, as
+    clients before 0.3.0 expect; not for commands that destroy, because a host cannot see whether the file exists.
+    """
+    parse = names.parse_name_or_path if paths else names.parse_name
+    fleet, pace, out = call.fleet, Pace(call.actor), list[str]()
+    named = 0  # also templates without instances
+    for text in texts:
+        for name in names.expand(text):
+            await pace.count(NAME_RECORDS)
+            known, named = fleet.stored_units(), named + 1
+            unit = known.canonical(parse(name).full)
+            count = replicas(known, unit) if verb else None
+            if count is None:
+                out.append(unit)
+            elif verb == "start":
+                refuse_many_units(count)
+                out += numbered(unit, count)
+            else:
+                out += islice(fleet.instances(unit), UNITS_MAX + 1)
+            refuse_many_units(max(named, len(out)))
+    if not out:
+        raise BadRequest("name at least one unit")
+    return list(dict.fromkeys(out))
+
+
+def refuse_many_units(count: int) -> None:
+    """Refuse a command about more than :data:`UNITS_MAX` units."""
+    if count > UNITS_MAX:
+        raise BadRequest(f"units_max: a command changes at most {UNITS_MAX} units; use several commands")
+
+
+def replicas(known: StoredUnits, template: str) -> int | None:
+    """The desired number of instances of a template (``unit scale`` or Replicas=); None if it is not set."""
+    if template not in known or not names.parse(template).is_template:
+        return None
+    record = known[template].record
+    if record.replicas is not None:
+        return record.replicas
+    spec = known.spec(template)
+    return spec.replicas if spec is not None else None
+
+
+def instance(template: str, number: int) -> str:
+    """The name of an instance."""
+    parsed = names.parse(template)
+    return f"{parsed.prefix}@{number}{parsed.suffix}"
+
+
+def numbered(template: str, count: int) -> list[str]:
+    """The names of the instances from 1 to ``count``."""
+    return [instance(template, number) for number in range(1, count + 1)]
+
+
+def refuse_many_instances(fleet: FleetMirror, units: Iterable[str]) -> None:
+    """Refuse to read all instances of these templates at once, if there are more than :data:`INSTANCES_MAX`."""
+    for unit in units:
+        if "@." in unit and names.parse(unit).is_template and fleet.count_instances(unit) > INSTANCES_MAX:
+            raise BadRequest(
+                f"instances_max: {unit} has more than {INSTANCES_MAX} instances, too many to change as a whole; "
+                "name ranges of them, or divide them among several templates"
+            )
+
+
+def is_timer(unit: str) -> bool:
+    """Whether a unit is a timer."""
+    return unit.endswith(".timer")
+
+
+class CheckedFiles(NamedTuple):
+    """The files of a command, by unit: the texts to store, and what they mean."""
+
+    texts: dict[str, str]
+    services: dict[str, UnitSpec]
+    timers: dict[str, TimerSpec]
+    warnings: list[str]
+
+    def only(self, unit: str) -> CheckedFiles:
+        """One of the files, without warnings."""
+        if is_timer(unit):
+            return CheckedFiles({unit: self.texts[unit]}, {}, {unit: self.timers[unit]}, [])
+        return CheckedFiles({unit: self.texts[unit]}, {unit: self.services[unit]}, {}, [])
+
+
+async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, is_whole: bool = True) -> CheckedFiles:
+    """Merge unit files with their drop-ins, and check them; raises the problems of all files at once.
+
+    ``is_plan``: the shipped files and the versions of secrets that they name need not be stored yet.
+    ``is_whole``: the command also changes the instances of the templates.
+    """
+    if excess := limits.of_command(len(args.files), args.size):
+        raise BadRequest(excess)
+    if any(len(path) > limits.PATH_CHARS_MAX for file in args.files for path in file.paths):
+        raise BadRequest(f"path_chars_max: the path of a file has at most {limits.PATH_CHARS_MAX} characters")
+    await refuse_storage_units(call, [file.name for file in args.files])
+    fleet, pace = call.fleet, Pace(call.actor)
+    has_systemd, older = fleet.has_systemd(), fleet.lacking(KNOWS_DIALECTS)
+    outdated, may_outlast = fleet.outdated_machines(), not fleet.lacking(OUTLASTS_STALLS)
+    replicated = {name_in(REPLICATED, key) for key in fleet.items(REPLICATED)}
+    problems: list[syntax.Problem] = []
+    checked = CheckedFiles({}, {}, {}, [])
+    for file in await pin_pushed(call, args.files, checked.warnings):
+        unit, content = names.parse(file.name).full, file.content
+        try:
+            content, origins = file.merged()
+            checked.warnings.extend(parser.check(unit, content, file.path, origins, has_systemd))
+            await pace.spend(len(content))
+            first_versions.require(unit, content, outdated)
+            stored = fleet.unit(unit)
+            content, about_dialect = readings.to_store(unit, content, older, stored.content if stored else "")
+            checked.warnings.extend(about_dialect)
+            content = partitions.to_store(unit, content, stored.content if stored else "", replicated, may_outlast)
+            await pace.spend(2 * len(content))
+            if is_timer(unit):
+                checked.timers[unit] = parser.load_timer(unit, content)
+            else:
+                checked.services[unit] = parser.load_shared(unit, content)
+                if excess := usage.excess(checked.services[unit]):
+                    raise BadRequest(excess)
+        except syntax.UnitFileError as error:
+            problems += error.problems
+        await pace.spend(len(content))
+        if checked.texts.setdefault(unit, content) != content:
+            raise BadRequest(f"{unit} is given twice, with different content")
+        if len(problems) >= MESSAGES_MAX:
+            break
+    if problems:
+        raise syntax.UnitFileError(problems)
+    if is_whole:
+        refuse_many_instances(fleet, checked.texts)
+    await check_versions(call, checked.texts, is_plan)
+    warnings = await about_ingress(call, checked.services) + checked.warnings
+    return checked._replace(warnings=limits.shortened(warnings, MESSAGES_MAX))
+
+
+async def new_meanings(call: Call, files: CheckedFiles) -> list[str]:
+    """Warnings about units that an earlier version stored, and that these files make the cluster read differently."""
+    pace, warnings = Pace(call.actor), []
+    for unit, text in files.texts.items():
+        stored = call.fleet.unit(unit)
+        if stored is not None:
+            warnings += [f"{unit} changes {change}" for change in partitions.changes(unit, stored.content, text)]
+        if stored is None or dialect_of(stored.content) is not Dialect.LEGACY or stored.content == text:
+            continue
+        if changes := readings.changes(unit, stored.content, text):
+            warnings.append(f"{unit} is no longer read as in Argosy 0.2.0, which changes {'; '.join(changes)}")
+        await pace.spend(2 * (len(stored.content) + len(text)))
+    return limits.shortened(warnings, MESSAGES_MAX)
+
+
+def refuse_other_names(known: StoredUnits, files: CheckedFiles) -> None:
+    """Refuse a name that belongs to another unit already, as its own or as an alias."""
+    taken = {alias: unit for alias, unit in known.aliases.items() if unit not in files.texts}
+    for unit in files.texts:
+        if unit in taken:
+            raise BadRequest(f"{unit} is another name of {taken[unit]} (Alias=)")
+        for alias in files.services[unit].aliases if not is_timer(unit) else ():
+            owner = taken.setdefault(alias, unit)
+            if owner != unit:
+                raise BadRequest(f"{unit}: Alias={alias} is another name of {owner}")
+            if alias in known or alias in files.texts:
+                raise BadRequest(f"{unit}: Alias={alias} is a unit of its own")
+
+
+def refuse_cycles(known: StoredUnits, files: CheckedFiles, replaced: Container[str] = ()) -> list[str]:
+    """Refuse units that would wait for each other; warn of names that no unit has yet.
+
+    ``replaced``: stored units that the same command destroys, or gives the files of their templates.
+    """
+    new = {unit: known.by_own_names(spec) for unit, spec in files.services.items() if not spec.name.is_template}
+    stored = known.related_to(new, new)
+    specs = stored | new
+    refuse_many_dependencies(known, count_dependencies(specs.values()) - count_dependencies(stored.values()))
+    lasting = {unit: spec for unit, spec in specs.items() if unit in new or unit not in replaced}
+    _refuse_cycle(Graph(_with_named(known, lasting)).cycle(new), BadRequest)
+    absent = (
+        f"{unit}: {key}={other} is ignored until that unit exists"
+        for unit, spec in new.items()
+        for key, others in spec.related.items()
+        for other in others
+        if not known.source(other) and other not in files.texts and names.parse(other).template not in files.texts
+    )
+    return list(islice(absent, MESSAGES_MAX))
+
+
+def _with_named(known: StoredUnits, specs: dict[str, UnitSpec]) -> dict[str, UnitSpec]:
+    """These units, and the stored ones that they are ordered with; of those, only the existence matters."""
+    orders = [spec.related.get(key, ()) for spec in specs.values() for key in ("After", "Before", "BindsTo")]
+    named = sorted({unit for others in orders for unit in others if unit in known and not is_timer(unit)})
+    return {unit: UnitSpec(names.parse(unit)) for unit in named} | specs
+
+
+def _refuse_cycle(cycle: list[str], error: type[Exception]) -> None:
+    if cycle:
+        raise error(f"these units would wait for each other for ever: {' after '.join(cycle)}")
+
+
+async def change_units(
+    call: Call, units: list[str], change: Callable[[StoredUnits, list[str]], Edits], in_parts: bool = False
+) -> int:
+    """Change stored units and return the revision of the last change, 0 if nothing was to be changed.
+
+    ``change(known, units)`` gets the units as they are stored now.  It is called again for those that are not changed
+    yet if somebody else has changed one of them.  ``in_parts``: it may get units that have no relations a few at a
+    time, so that this host serves others meanwhile; nothing is written before it has accepted all of them.
+    The routes of new files are claimed in the same transactions.
+    """
+    left, newest, tries = list(units), 0, 0
+    reservation: Reservation | None = None
+    while tries < (EDIT_TRIES if reservation is None else CLAIM_TRIES):
+        tries += 1
+        await parse_related(call, call.fleet.stored_units(), left)
+        await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
+        known = await mirrored_units(call)
+        edits: list[tuple[str, Compare, Operation]] = []
+        is_divisible = in_parts and not await _are_related(call, known, left)
+        created = 0
+        for part in batches(left, known.size, EDIT_BATCH, EDIT_BATCH_BYTES) if is_divisible else [left]:
+            steps_of = change(known, part)
+            edits += [(unit, known.guard(unit), step) for unit, step in steps_of.items()]
+            created += sum(unit not in known for unit in steps_of)
+            await call.actor.sleep(0)
+        _refuse_full_cluster(known, created)
+        await refuse_storage_units(call, [unit for unit, _, _ in edits])
+        reservation = await reserve_edits(call, known, {unit: step for unit, _, step in edits})
+        for batch in batches(edits, lambda edit: _written_bytes(edit[2]), EDIT_BATCH, EDIT_BATCH_BYTES):
+            guards, steps = [guard for _, guard, _ in batch], [step for _, _, step in batch]
+            if reservation is not None:
+                guards, steps = [*guards, reservation.guard], [*steps, reservation.step]
+            revision = await call.transaction(guards, steps)
+            if not revision:
+                break
+            reservation = reservation and Reservation(revision)
+            changed = {unit for unit, _, _ in batch}
+            newest, left = revision, [unit for unit in left if unit not in changed]
+        else:
+            return newest
+    raise Failed("too many concurrent changes to the same units; nothing more was changed")
+
+
+def _refuse_full_cluster(known: StoredUnits, created: int) -> None:
+    if created and len(known) + created > CLUSTER_UNITS_MAX:
+        raise BadRequest(f"cluster_units_max: a cluster has at most {CLUSTER_UNITS_MAX} units; destroy some first")
+
+
+async def parse_related(call: Call, known: StoredUnits, units: list[str]) -> None:
+    """Parse, in short turns, the files that a change of these units consults; ``known`` keeps the results."""
+    pace, created, relating, size = Pace(call.actor), list[str](), list[str](), 0
+    for unit in units:
+        if unit not in known:
+            created.append(unit)
+            size += known.size(unit)
+        if known.may_relate(unit):
+            relating.append(unit)
+        await pace.count(NAME_RECORDS)
+    refuse_large_instances(size)
+    for unit in known.unparsed(relating):
+        known.parse(unit)
+        await pace.spend(known.size(unit))
+    if related := set(created).intersection(relating):
+        refuse_many_dependencies(known, count_dependencies(map(known.spec, related)))
+
+
+async def _are_related(call: Call, known: StoredUnits, units: list[str]) -> bool:
+    pace = Pace(call.actor)
+    for part in parts(units):
+        if known.are_related(part):
+            return True
+        await pace.count(NAME_RECORDS * len(part))
+    return False
+
+
+def count_dependencies(specs: Iterable[UnitSpec | None]) -> int:
+    """How many names of other units these have in [Unit]."""
+    return sum(len(others) for spec in specs if spec is not None for others in spec.related.values())
+
+
+def refuse_many_dependencies(known: StoredUnits, more: int) -> None:
+    """Refuse to add dependencies beyond what the scheduler can relate in one turn."""
+    if more > 0 and known.dependency_count + more > DEPENDENCIES_MAX:
+        raise BadRequest(
+            f"dependencies_max: all units of a cluster have at most {DEPENDENCIES_MAX} dependencies, counted for each "
+            "instance; name fewer units in After=, Wants= and the like"
+        )
+
+
+def refuse_large_instances(size: int) -> None:
+    """Refuse to create instances of this size in all: each is sent to the leader with a copy of its template's file."""
+    if size > INSTANCE_BYTES_MAX:
+        raise BadRequest(
+            f"instance_bytes_max: the files of the instances that a command creates have at most {INSTANCE_BYTES_MAX} "
+            "bytes; create fewer at a time, or shorten the template"
+        )
+
+
+def _written_bytes(step: Operation) -> int:
+    return len(commands.PutView(step).value or b"") if commands.name_of(step) == commands.PUT else 0
+
+
+def parts(units: list[str]) -> list[list[str]]:
+    """Split units into batches that take a few milliseconds each."""
+    return [units[first : first + EDIT_BATCH] for first in range(0, len(units), EDIT_BATCH)]
+
+
+async def mirrored_units(call: Call) -> StoredUnits:
+    """The stored units, at least as new as this replica was at the call.  They follow the store between turns."""
+    fleet = call.fleet
+    await call.actor.events_taken()
+    while not (fleet.follows(UNITS) and fleet.is_indexed):
+        if not await call.until(lambda: (fleet.follows(UNITS) and fleet.is_indexed) or None, MIRROR_S):
+            raise ReplicaError(NO_LEADER, "this host is reloading its list of units; try again")
+        await call.actor.events_taken()
+    return fleet.stored_units()
+
+
+def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desired, again: bool = False) -> Edits:
+    """The edits that set the desired state of units; instances are made from templates.  ``again``: a new run."""
+    edits: Edits = {}
+    for unit in units:
+        parsed = names.parse(unit)
+        if parsed.is_template:
+            raise BadRequest(f"{unit} is a template: name an instance like {parsed.prefix}@1.service")
+        if not known.source(unit):
+            also = f" (and unknown template {parsed.template})" if parsed.template else ""
+            raise Missing(f"unknown unit {unit}{also}; submit its file first")
+        # starting a unit that has ended begins a new run, with its own outcome
+        has_ended = desired is Desired.LAUNCHED and (
+            any(state.is_over for state in fleet.states_of(unit).values())
+            or (
+                unit in known
+                and finished_run(fleet, unit, known[unit].record) is not None
+                and not _remains(known, unit)
+            )
+        )
+        step = known.change(unit, desired, again=again or has_ended)
+        if step is not None:
+            edits[unit] = step
+    return edits
+
+
+def _remains(known: StoredUnits, unit: str) -> bool:
+    spec = known.spec(unit)
+    return spec is not None and spec.remain_after_exit
+
+
+def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], verb: str, desired: Desired) -> Edits:
+    """Like :func:`want`, with the edits for the dependencies and dependents of the units.
+
+    ``verb``: what happens to the named units (``start``, ``stop`` or ``restart``).
+    """
+    if not known.are_related(units):
+        return want(fleet, known, units, desired, again=verb == "restart")
+    specs = known.related_to(units)
+    plan = dependencies.plan(verb, units, specs, known.spec, known.instances)
+    for unit, other in plan.requisites:
+        if not any(state.active in ("active", "reloading") for state in fleet.states_of(other).values()):
+            raise Failed(f"{unit} is not started: Requisite={other}, which is not active")
+    if verb == "start":
+        chosen = {unit: spec for unit in [*units, *plan.launch] if (spec := known.spec(unit)) is not None}
+        _refuse_cycle(Graph({**specs, **chosen}).cycle(chosen), Failed)
+    skipped = {unit for unit in (*plan.launch, *plan.restart) if _is_skipped(fleet, known, unit)}
+    resumed = {unit: known.change(unit, Desired.LAUNCHED, False) for unit in plan.launch if unit in skipped}
+    launch, restart = ([unit for unit in others if unit not in skipped] for others in (plan.launch, plan.restart))
+    return (
+        want(fleet, known, units, desired, again=verb == "restart")
+        | want(fleet, known, launch, Desired.LAUNCHED)
+        | {unit: step for unit, step in resumed.items() if step is not None}
+        | want(fleet, known, known.launched(plan.stop), Desired.LOADED)
+        | want(fleet, known, known.launched(restart), Desired.LAUNCHED, again=True)
+    )
+
+
+def _is_skipped(fleet: FleetMirror, known: StoredUnits, unit: str) -> bool:
+    """Whether a rollback has given a job its old file; it then runs only if a command names it."""
+    end = finished_run(fleet, unit, known[unit].record) if unit in known else None
+    return end is not None and not end.machine
+
+
+def finished_run(fleet: FleetMirror, unit: str, record: UnitRecord) -> JobEnd | None:
+    """When and where a job has completed, in its current run."""
+    end = fleet.find(JobEnd, DONE, unit)
+    return end if end is not None and end.run_id == record.run_id else None

@@ -1,0 +1,124 @@
+"""The command that begins a rolling restart and waits for it; the leader carries it out."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Compare, Operation
+from fleet.conflicts import Kind, Request
+from fleet.deploy.restart import RESTARTS, RestartRecord
+from fleet.records import key_of
+from fleet.unitfile import names
+from fleet.version import RESTARTS_IN_STEPS
+from kernel.errors import BadRequest, Failed, Missing
+
+from ....replica.messages import TIMED_OUT, ReplicaError
+from ....stored_units import StoredUnits
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs.unit import ChangeArguments
+from ..admission import admit
+from ..volume.storage_guards import refuse_storage_units
+from .edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
+from .explanations import in_short
+from .listings import UnitRow, rows_in_turns
+
+#: The most templates in one command: their restarts begin in one transaction.
+TEMPLATES_MAX = 100
+
+
+async def restart_rolling(
+    call: Call, args: ChangeArguments, is_alone: bool = False, application: str = ""
+) -> list[UnitRow]:
+    """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
+    fleet = call.fleet
+    fleet.require(RESTARTS_IN_STEPS)
+    for _ in range(EDIT_TRIES):
+        await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
+        await call.actor.events_taken()
+        groups = _groups(fleet, await unit_names(call, args.units, paths=True))
+        await refuse_storage_units(call, groups)
+        owners = {*groups, *(unit for units in groups.values() for unit in units)}
+        admission = admit(
+            call, Request(Kind.RESTART, (application,) if application else (), units=tuple(sorted(owners)))
+        )
+        guards, steps = _begin(fleet, groups, call.wall(), is_alone)
+        if revision := await call.transaction([*guards, *admission.guards], [*steps, *admission.steps]):
+            break
+    else:
+        raise Failed("too many concurrent changes to the same units; nothing was changed")
+    await fleet.catch_up(RESTARTS, revision)
+    if not args.no_block and not await call.until(lambda: _is_over(fleet, groups) or None, args.within):
+        if records := _records(fleet, groups):
+            raise ReplicaError(TIMED_OUT, await _why_not(call, records[0]))
+    return await rows_in_turns(call, (unit for units in groups.values() for unit in units if fleet.unit(unit)))
+
+
+def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
+    """The launched units that a command names, by the name of their restart."""
+    known = fleet.stored_units()
+    named: list[str] = []
+    refuse_many_instances(fleet, full_names)
+    for unit in full_names:
+        is_template = names.parse(unit).is_template
+        units = known.instances(unit) if is_template else [unit]
+        _check(fleet, known, unit, units)
+        named += known.launched(units)
+    groups: dict[str, list[str]] = {}
+    for unit in sorted(set(named)):
+        groups.setdefault(names.parse(unit).template, []).append(unit)
+    if len(groups) > TEMPLATES_MAX:
+        raise BadRequest(f"templates_max: a command restarts the instances of at most {TEMPLATES_MAX} templates")
+    return {template or units[0]: units for template, units in groups.items()}
+
+
+def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) -> None:
+    """Refuse a unit, or a template with these instances, that cannot be restarted in steps."""
+    if name not in known and not any(unit in known for unit in units):
+        raise Missing(f"unknown unit {name}")
+    if is_timer(name):
+        raise BadRequest(f"{name} is a timer: restart it without --rolling")
+    if not (launched := known.launched(units)):
+        raise Failed(f"{name} is not started; 'argosy unit start' starts it")
+    if (spec := known.spec(launched[0])) is not None and spec.is_global:
+        raise BadRequest(f"{name} is global: 'argosy unit update' with a changed file restarts it machine by machine")
+
+
+def _begin(
+    fleet: FleetMirror, groups: dict[str, list[str]], now: float, is_alone: bool
+) -> tuple[list[Compare], list[Operation]]:
+    """The transaction that begins the restarts; one that is under way gets the further units."""
+    known = fleet.stored_units()
+    guards, steps = [], []
+    for name, units in groups.items():
+        key, active = key_of(RESTARTS, name), fleet.find(RestartRecord, RESTARTS, name)
+        record = RestartRecord({unit: known[unit].record.run_id for unit in units}, (), round(now, 3))
+        if active is not None and not active.failure:
+            restarted = tuple(unit for unit in active.restarted if unit not in record.waiting)
+            record = RestartRecord(active.waiting | record.waiting, restarted, record.since)
+        guards.append(commands.modified_at(key, fleet.items(RESTARTS)[key].mod if active is not None else 0))
+        steps.append(commands.put(key, replace(record, is_alone=is_alone).dump()))
+    return guards, steps
+
+
+def _records(fleet: FleetMirror, groups: dict[str, list[str]]) -> list[RestartRecord]:
+    return [record for name in groups if (record := fleet.find(RestartRecord, RESTARTS, name)) is not None]
+
+
+def _is_over(fleet: FleetMirror, groups: dict[str, list[str]]) -> bool:
+    records = _records(fleet, groups)
+    for record in records:
+        if record.failure:
+            raise Failed(f"the restart was stopped, because {record.failure}; not restarted: {_some(record)}")
+    return not records
+
+
+async def _why_not(call: Call, record: RestartRecord) -> str:
+    now = "".join(await in_short(call, record.restarted[:1])) or "waiting for other instances to be healthy"
+    return f"not done in time, and the cluster goes on with it: {now}; still to be restarted: {_some(record)}"
+
+
+def _some(record: RestartRecord) -> str:
+    units = list(record.waiting)
+    return ", ".join(units[:5]) + (f" and {len(units) - 5} more" if len(units) > 5 else "") or "none"

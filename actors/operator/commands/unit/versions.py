@@ -1,0 +1,46 @@
+"""Reads and changes the versions and rollouts of units, for commands."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import count
+from typing import TypeVar
+
+from brain.store import Item, Store, prefix_end
+from fleet.records import ROLLOUTS, VERSIONS
+from kernel._aliases import keep_old_names
+from kernel.errors import Failed
+
+from ....stored_versions import PlannedChange, StoredVersions
+from ...call import Call
+from ..traffic.route_claims import CLAIM_TRIES, reserve
+from .edits import EDIT_TRIES, mirrored_units
+
+T = TypeVar("T")
+
+
+def _read(store: Store) -> list[dict[bytes, Item]]:
+    return [dict(store.range(prefix, prefix_end(prefix))) for prefix in (ROLLOUTS, VERSIONS)]
+
+
+async def read_stored(call: Call) -> StoredVersions:
+    """Read versions and rollouts together, and the units from the mirror."""
+    rollouts, versions = await call.read(_read)
+    return StoredVersions(await mirrored_units(call), rollouts, versions)
+
+
+async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:
+    """Change units, versions and rollouts together; ``change`` is called again if somebody else changed them."""
+    for tries in count(1):
+        found = change(await read_stored(call))
+        guards, steps = found.guards, found.steps
+        if reservation := await reserve(call, found.files, updated=found.files.keys()):
+            guards, steps = [*guards, reservation.guard], [*steps, reservation.step]
+        if not steps or await call.transaction(guards, steps):
+            return found.answer
+        if tries >= (EDIT_TRIES if reservation is None else CLAIM_TRIES):
+            break
+    raise Failed("too many concurrent changes to the same units; nothing was changed")
+
+
+keep_old_names(globals())

@@ -1,0 +1,1 @@
+"""Commands about volumes and the replicated storage."""

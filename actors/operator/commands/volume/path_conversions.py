@@ -1,0 +1,162 @@
+"""``volume replicate`` of a host path: a release that copies a directory into a volume, and then mounts that.
+
+The command stores the release together with an import that waits for it.  The leader does the rest, as for a rollback
+with data: see ``fleet/apps/release.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps import path_volumes
+from fleet.apps.clones.records import CLONES
+from fleet.apps.records import APPS, AppRecord, PathConversion
+from fleet.conflicts import Kind, Request
+from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
+from fleet.storage import choices, conversions
+from fleet.troubles.report import some
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import CONVERTS_PATHS
+from fleet.volumes import host_paths, usage
+from kernel.errors import BadRequest, Failed
+from kernel.findings import Question
+
+from ....leader import storage_ledger
+from ....pace import Pace
+from ...call import Call
+from ...fleet_view import view_of
+from ...verbs.volume import OperationArguments, OperationRow, ReplicateArguments
+from ..admission import admit
+from ..app.app_records import catch_up, contents, find_app, unchanged
+from ..backup.app_exports import specs_of
+from ..deployment import app_contents, app_releases
+from ..deployment.app_data import survey_machines
+from ..deployment.app_releases import DataRestores
+from ..deployment.path_volumes import existing_volumes, refuse_other_units
+from . import volume_operations
+from .volumes import all_copies, running_on
+
+
+async def resolve(call: Call, name: str) -> str:
+    """The volume that an argument of ``volume replicate`` means.  For a host path, that volume may not exist yet."""
+    if not name.startswith("/") and ".path-" not in name:
+        return name
+    path, pace, found = host_paths.normalized(name), Pace(call.actor), set[str]()
+    async with view_of(call) as view:
+        for spec in list(view.state.units.values()):
+            await pace.count()
+            if name in usage.mounted(spec):  # a state directory, or a named volume that looks like a pin
+                return name
+            found.update(
+                host_paths.volume_of(spec.application, mounted)
+                for mounted in (host_paths.mounted_by(spec) if spec.application else ())
+                if mounted == path or path_volumes.pin_of(spec.application, mounted) == name
+            )
+    found = found or {volume for volume in existing_volumes(call.fleet) if host_paths.path_of(volume) == path}
+    found = {volume for volume in found if key_of(CLONES, volume.partition(".")[0]) not in call.fleet.items(CLONES)}
+    if len(found) > 1:
+        raise BadRequest(f"{name} is ambiguous; name one of these volumes instead: {some(found)}")
+    if not found and name.startswith("/") and not any(volume == name for volume, _ in all_copies(call.fleet)):
+        raise Failed(f"no application mounts {name[:200]}; give the path as its Compose file has it")
+    return found.pop() if found else name
+
+
+async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
+    """Begin to copy a directory into its volume ``args.volume``, or find that conversion under way."""
+    fleet, volume = call.fleet, args.volume
+    application, path = volume.partition(".")[0], host_paths.path_of(volume)
+    fleet.require(CONVERTS_PATHS)
+    await catch_up(call, application)
+    for running in running_on(fleet, volume):
+        return await volume_operations.show(call, OperationArguments(running.id))
+    if why := host_paths.refusal(application, path):
+        raise BadRequest(why)
+    record = find_app(fleet, application)
+    is_still_live = unchanged(fleet, APPS, application)  # the new release is made from the live one
+    live = contents(fleet, application, record.current)
+    _require_settled(call, application, record, [*live.parts])
+    files, new = await app_contents.reread(call, application, live, {path})
+    specs = await specs_of(call, new)
+    for problem in path_volumes.stale_mounts(specs, {path}):
+        raise Failed(f"{path} cannot become a volume: {problem}")
+    users = choices.users_of(specs)
+    if why := choices.obstacle(volume, users) if volume in users else f"no service of {application} mounts it":
+        raise Failed(f"{path} cannot become a volume: {why}")
+    if new == live:
+        raise Failed(f"no machine has the volume {volume}; see 'argosy volume list'")
+    machine = _home(call, application, path, users[volume])
+    await refuse_other_units(call, application, path, machine)
+    await _check_directory(call, path, machine)
+
+    last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
+    revision = last.mod if last is not None else 0
+    await fleet.catch_up(VOLUME_OPERATIONS, revision)
+    operation = await volume_operations.plan_operation(call, await _draft(call, args, machine, users))
+    placed = tuple(spec.name.full for spec in users[volume] if machine in fleet.placements_of(spec.name.full))
+    operation = replace(operation, placed=placed, release=record.releases[-1].number + 1)
+    steps = [
+        commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump()),
+        commands.put(LAST_VOLUME_OPERATION, operation.id.encode()),
+    ]
+    guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision), is_still_live]
+    pin = path_volumes.pin_of(application, path)
+    conversion = PathConversion(path, machine, "" if any(pin in spec.volumes for spec in specs) else pin)
+    data = DataRestores(0, [operation], (guards, steps), conversion)
+    await app_releases.begin_converted(call, application, files, new, data)
+    return await volume_operations.show(call, OperationArguments(operation.id))
+
+
+def _require_settled(call: Call, application: str, record: AppRecord, parts: list[str]) -> None:
+    """A unit that the release had to create would wait for the volume, and the volume for that unit."""
+    admit(call, Request(Kind.DEPLOYMENT, (application,)))
+    if record.deployment is not None:  # unlike other releases, this one cannot take over from a rollback
+        raise Failed(f"{application} is being rolled back; 'argosy app status {application}' shows the progress")
+    if not parts or any(call.fleet.unit(part) is None for part in parts):
+        raise Failed(f"some units of {application} are missing; run 'argosy app deploy' first")
+
+
+def _home(call: Call, application: str, path: str, users: Sequence[UnitSpec]) -> str:
+    """The id of the machine whose directory the units use."""
+    fleet, pin = call.fleet, path_volumes.pin_of(application, path)
+    machines = {machine for volume, machine in all_copies(fleet) if volume == pin}
+    machines.update(machine for spec in users for machine in fleet.placements_of(spec.name.full))
+    if not machines:
+        raise Failed(f"it is not known which machine has {path}; start the services of {application} first")
+    if len(machines) > 1:
+        names = some(map(fleet.machine_name, machines))
+        raise Failed(f"{application} uses {path} on several machines ({names}), whose data cannot be merged")
+    return machines.pop()
+
+
+async def _check_directory(call: Call, path: str, machine: str) -> None:
+    """Refuse at once what the machine would find only later."""
+    where = f"{path} on {call.fleet.machine_name(machine)}"
+    survey = await survey_machines(call, Question(directories=(path,)), among=[machine])
+    if machine not in survey.answers:
+        raise Failed(f"{where} cannot be read, because the machine does not answer; see 'argosy doctor'")
+    if (finding := survey.answers[machine].found.get(path)) is None:
+        raise Failed(f"{where} does not exist; create the directory first")
+    if finding.obstacle:
+        raise Failed(f"{where} cannot become a volume: {finding.obstacle}")
+    if running := [user.name for user in finding.users if user.is_running]:
+        raise Failed(
+            f"{where} is also used by the container {some(running)}, which would see stale data; stop it first"
+        )
+
+
+async def _draft(call: Call, args: ReplicateArguments, machine: str, users: choices.Users) -> VolumeOperation:
+    """The import.  Without replicated storage, the volume is a local one."""
+    volume = args.volume
+    draft = volume_operations.draft_operation(call, "import", volume, "", machine)
+    draft = replace(draft, copy_of=host_paths.path_of(volume), application=volume.partition(".")[0], is_held=True)
+    ledger, _ = await call.read(storage_ledger.read)
+    if ledger.cluster is None and not args.shared and not args.size:
+        return draft
+    if why := ledger.creation_refusal([]):
+        raise Failed(why)
+    volume_operations.require_mounter(call.fleet, machine)
+    choice = choices.for_conversion(volume, users[volume], ledger.cluster, args.shared, args.size)
+    return conversions.creating(draft, choice)

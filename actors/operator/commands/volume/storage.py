@@ -1,0 +1,329 @@
+"""Commands that enable, show and disable replicated storage.  They check and record; the leader does the work."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Compare, Operation
+from brain.store import Item, prefix_end
+from fleet.network.records import CONFIG as NETWORK_CONFIG
+from fleet.records import SECRETS, UNITS, key_of, name_in
+from fleet.storage import judgement, membership, releases
+from fleet.storage.cluster import CLIENT_KEY, CLUSTER, COPIES, FAILURE, MONITOR_PORT, SERVER_SEED, Phase, StorageCluster
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.storage.membership import Applicant
+from fleet.storage.server_keys import AES256K, derive_key
+from fleet.storage.server_port import StorageServers
+from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
+from fleet.storage.volumes import REPLICATED
+from fleet.troubles.storage import of_notices
+from fleet.version import REPLICATES_STORAGE, TENDS_STORAGE
+from kernel.errors import BadRequest, Failed
+from transport.handshake import AGENT
+
+from ....replica.messages import TIMED_OUT, ReplicaError
+from ....secret_keys import Encrypt
+from ....storage.access import cluster_of, status_of
+from ....storage.server_requests import Members
+from ...arguments import Arguments
+from ...call import Call
+from ...verbs.storage import ConfigureArguments, ConnectArguments, DisableArguments, EnableArguments
+from ..security.supplied_secrets import read_supplied
+from .storage_guards import own_storage
+
+#: Seconds between two looks at a change that is under way.
+POLL_S = 0.2
+#: The most machines beside the members that are asked which keys they can use.
+_ASKED_MAX = 20
+_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
+_MONITOR = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?")
+
+
+class MemberRow(Struct):
+    """A machine that keeps copies: ``up``, ``down``, ``unknown``, ``creating`` or ``removing``."""
+
+    machine: str
+    state: str
+    device: str  # empty for a file
+    monitor: bool
+    size: int
+    used: int
+    problem: str
+
+
+class StorageReport(Struct):
+    """``state``: ``disabled``, ``creating``, ``removing``, or the health."""
+
+    state: str = "disabled"
+    reason: str = ""
+    external: bool = False
+    copies: int = 0
+    repaired_percent: int = 0
+    room: int = 0  # for volumes and snapshots
+    size: int = 0  # of the fullest disk
+    used: int = 0
+    machines: list[MemberRow] = []
+    failure: str = ""  # why the last change was rolled back
+    warnings: list[str] = []
+    sync: bool = True  # the default of new block volumes
+
+
+async def status(call: Call, args: Arguments) -> StorageReport:
+    """The storage as the leader has last seen it."""
+    stored, seen, failure = await call.read(lambda store: [store.live.get(key) for key in (CLUSTER, STATUS, FAILURE)])
+    if (cluster := cluster_of(stored)) is None:
+        return StorageReport(failure=failure.value.decode() if failure is not None else "")
+    known = status_of(seen)
+    return StorageReport(
+        state=(known.health if cluster.is_ready else cluster.phase).value,
+        reason=known.reason,
+        external=cluster.is_external,
+        copies=known.copies,
+        repaired_percent=known.repaired_percent,
+        room=cluster.room,
+        size=known.size,
+        used=known.used,
+        machines=_rows(cluster, known),
+        failure=cluster.failure,
+        sync=cluster.default_sync is not False,
+        warnings=[f"{one.summary}: {one.reason}" for one in of_notices(known.notices)],
+    )
+
+
+def _rows(cluster: StorageCluster, known: StorageStatus) -> list[MemberRow]:
+    rows, by_machine = [], {one.machine: one for one in known.members}
+    for one in cluster.members:
+        seen = by_machine.get(one.machine, MemberStatus(one.machine, one.name))
+        serving = "unknown" if known.health is Health.UNKNOWN else "up" if seen.is_up else "down"
+        state = serving if one.phase is Phase.READY else one.phase.value
+        rows.append(MemberRow(one.name, state, one.device, one.is_monitor, one.size, seen.used, seen.problem))
+    return sorted(rows, key=lambda row: row.machine)
+
+
+async def enable(call: Call, args: EnableArguments) -> StorageReport:
+    """Make a new storage or add machines to it, and wait until their servers run."""
+    item, draw = await _begin(call), call.host.ports.rng.token
+    cluster = cluster_of(item) or StorageCluster(_fsid(draw()), default_sync=_first_sync(call))
+    if cluster.is_external:
+        raise Failed("this cluster uses an external Ceph; disconnect it with 'argosy storage disable'")
+    devices = new_members(call, cluster, args)
+    if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
+        raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
+    if devices:
+        changed, applicants = await _admit(call, cluster, devices, args.size)
+        uses_aes256k = item is None and await _all_have_aes256k(call, applicants)
+        seed = (AES256K if uses_aes256k else "") + draw() + draw()
+        keys = {SERVER_SEED: seed, CLIENT_KEY: derive_key(seed, f"client.{cluster.user}")} if item is None else {}
+        await _store(call, item, changed, [await _secret(call, name, value) for name, value in keys.items()])
+    report = await _settled(call, args.within)
+    if report.state == "disabled" or (report.failure and (devices or membership.is_changing(cluster))):
+        raise Failed(report.failure or "the storage was disabled meanwhile")
+    return report
+
+
+def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
+    """The device of each machine to add, by id; empty for a file."""
+    fleet, common = call.fleet, args.devices.get("", "")
+    if not all(path.startswith("/") and path.isprintable() for path in args.devices.values()):
+        raise BadRequest("--device: expected an absolute path such as /dev/sdb, or MACHINE=PATH")
+    named = {fleet.find_machine(name): path for name, path in args.devices.items() if name}
+    chosen = {*map(fleet.find_machine, args.machines), *named}
+    if not args.machines and not cluster.members:
+        chosen |= {machine for machine, record in fleet.machines().items() if record.role != AGENT}
+    new = {one: named.get(one, common) for one in sorted(chosen, key=fleet.machine_name) if cluster.member(one) is None}
+    for member in (one for one in cluster.members if one.machine in chosen or not chosen):
+        wants_device = bool(named.get(member.machine, common))
+        if not member.device and (wants_device or args.size not in (0, member.size)):
+            remedy = f"run 'argosy storage disable --machine {member.name}', then enable it again"
+            raise BadRequest(f"{member.name} has a disk already; to replace that, {remedy}")
+    count = len(cluster.members) + len(new)
+    if count > membership.MEMBERS_MAX or (count < COPIES and not cluster.members):
+        remedy = "choose them with --machine, or add some with 'argosy machine add --storage'"
+        limit = "members_max: " if count > membership.MEMBERS_MAX else ""
+        raise BadRequest(
+            f"{limit}the storage needs {COPIES} to {membership.MEMBERS_MAX} machines, not {count}; {remedy}"
+        )
+    return new
+
+
+async def _admit(
+    call: Call, cluster: StorageCluster, devices: dict[str, str], size: int
+) -> tuple[StorageCluster, list[Applicant]]:
+    """The record with these machines; raises :class:`Failed` with all that is wrong with them."""
+    fleet, members = call.fleet, _members(call)
+    if not await call.read(lambda store: NETWORK_CONFIG in store.live):
+        raise Failed("replicated storage needs the private network; run 'argosy network enable' first")
+    if not cluster.members and (taken := [unit for unit in STORAGE_UNITS if key_of(UNITS, unit) in fleet.items(UNITS)]):
+        raise Failed(f"the unit name {taken[0]} is reserved for the storage; destroy that unit first")
+    if lost := [fleet.machine_name(machine) for machine in devices if not fleet.is_alive(machine)]:
+        raise Failed(f"{', '.join(lost)}: {judgement.LOST}; start it, or choose others with --machine")
+    records = fleet.machines()
+    applicants = [await members.examine(machine, records[machine], device) for machine, device in devices.items()]
+    size = size // 1024**2 * 1024**2 if size else membership.default_size(cluster, applicants)
+    found = [text for one in applicants for text in membership.objections(cluster, one, size)]
+    found += releases.objections(status_of(fleet.items(STATUS).get(STATUS)) if cluster.members else None, applicants)
+    if found:
+        raise Failed("\n".join(["these machines cannot store replicas; nothing was changed", *found]))
+    return membership.admit(cluster, applicants, size, call.wall()), applicants
+
+
+async def _all_have_aes256k(call: Call, members: list[Applicant]) -> bool:
+    """Whether the members, and the other machines that have Ceph's clients, can use the safe type of key."""
+    fleet, chosen = call.fleet, {one.machine for one in members}
+    if fleet.lacking(TENDS_STORAGE) or not all(one.fitness.has_aes256k for one in members):
+        return False
+    others = [(one, record) for one, record in fleet.machines().items() if one not in chosen and fleet.is_alive(one)]
+    for machine, record in others[:_ASKED_MAX]:
+        fitness = (await _members(call).examine(machine, record, "")).fitness
+        if fitness.has_clients and not fitness.has_aes256k:
+            return False
+    return True
+
+
+async def connect(call: Call, args: ConnectArguments) -> StorageReport:
+    """Keep volumes in a Ceph that the operator runs; given again, it changes the monitors and the room."""
+    item, cluster = await _begin(call), external_cluster(args)
+    value = (await read_supplied(call, args.value_secret)).encode() if args.value_secret else args.value.strip()
+    if not re.fullmatch(rb"[A-Za-z0-9+/=]{20,200}", value):
+        raise BadRequest(
+            f"--key-file: it must hold only the key, as 'ceph auth get-key client.{cluster.user}' prints it"
+        )
+    key = value.decode()
+    cluster = replace(cluster, fsid=await call.actor.outcome(partial(_servers(call).check_external, cluster, key)))
+    old = cluster_of(item)
+    cluster = replace(cluster, default_sync=_first_sync(call) if old is None else old.default_sync)
+    if old is not None:
+        if replace(old, external_monitors=cluster.external_monitors, external_room=args.size) != cluster:
+            raise Failed("this cluster has another storage, user or pool; run 'argosy storage disable' first")
+    seen: StorageStatus = await call.actor.outcome(partial(_servers(call).survey_external, cluster, key))
+    await _store(call, item, cluster, [await _secret(call, CLIENT_KEY, key), commands.put(STATUS, seen.dump())])
+    return await status(call, args)
+
+
+def external_cluster(args: ConnectArguments) -> StorageCluster:
+    """Return the record of an external Ceph without its fsid, or raise :class:`BadRequest`."""
+    user, found = args.user.removeprefix("client."), [_MONITOR.fullmatch(text) for text in args.monitors]
+    if not 0 < len(found) <= membership.MEMBERS_MAX or not all(found):
+        raise BadRequest(
+            f"--monitor: expected 1 to {membership.MEMBERS_MAX} IP addresses such as 10.0.0.1:{MONITOR_PORT}"
+        )
+    if not all(_NAME.fullmatch(name) for name in (user, args.pool, args.file_system or "none")):
+        raise BadRequest("--user, --pool and --file-system: use at most 64 letters, digits and _ . -")
+    if args.size < membership.GIB:
+        raise BadRequest("--size: at least 1G")
+    monitors = tuple(match[1] + (match[2] or f":{MONITOR_PORT}") for match in found if match)
+    cluster = StorageCluster(_fsid("0" * 32), Phase.READY, user, args.pool, args.file_system)
+    return replace(cluster, external_monitors=monitors, external_room=args.size)
+
+
+def _first_sync(call: Call) -> bool | None:
+    """The default of a new storage.  An earlier version would leave writes in memory for 30 s."""
+    return None if call.fleet.lacking(TENDS_STORAGE) else False
+
+
+async def configure(call: Call, args: ConfigureArguments) -> StorageReport:
+    """Change the default for new volumes."""
+    await call.fleet.wait_until_ready()
+    call.fleet.require(TENDS_STORAGE)
+    item = await _stored(call)
+    if (cluster := cluster_of(item)) is None:
+        raise Failed("replicated storage is not enabled; see 'argosy storage enable'")
+    await _store(call, item, replace(cluster, default_sync=args.sync), [])
+    return await status(call, args)
+
+
+async def disable(call: Call, args: DisableArguments) -> StorageReport:
+    """Remove the storage, or one member of it, and wait until the machines have deleted their copies."""
+    await call.fleet.wait_until_ready()
+    item = await _stored(call)
+    if (cluster := cluster_of(item)) is None:
+        return StorageReport()
+    if args.machine:
+        machine = call.fleet.find_machine(args.machine)
+        if cluster.member(machine) is None:
+            raise BadRequest(f"{args.machine} stores no replicas; 'argosy storage status' lists the machines that do")
+        await check_removal(call, machine)
+        await _store(call, item, replace(membership.with_phase(cluster, [machine], Phase.REMOVING), failure=""), [])
+    else:
+        await _store(call, item, replace(membership.dissolve(cluster), failure=""), [], await _holds_no_volume(call))
+    return await _settled(call, args.within)
+
+
+async def _holds_no_volume(call: Call) -> Compare:
+    """The condition that the storage is still empty; raises :class:`Failed` if it is not now."""
+    end = prefix_end(REPLICATED)
+    if keys := await call.read(lambda store: [key for key, _ in store.range(REPLICATED, end, 0, 1)]):
+        remedy = "'argosy volume list' shows all volumes, and 'argosy volume localize' takes one out"
+        raise Failed(f"the storage still holds the volume {name_in(REPLICATED, keys[0])}; {remedy}")
+    return commands.compare_range(REPLICATED, end, "version", "=", 0)
+
+
+async def check_removal(call: Call, machine: str) -> None:
+    """Raise :class:`Failed` unless a new survey shows that the storage can do without a machine."""
+    cluster = await own_storage(call)
+    if cluster is None or (member := cluster.member(machine)) is None or member.phase is Phase.REMOVING:
+        return
+    others = [one for one in cluster.members if one != member and call.fleet.is_alive(one.machine)]
+    try:
+        refusal = judgement.removal_refusal(cluster, await _members(call).tend(others), machine)
+    except Failed as error:
+        refusal = f"the monitors do not answer ({error})"
+    if refusal:
+        raise Failed(f"the replicated storage needs {member.name}: {refusal}; see 'argosy storage status'")
+
+
+def _fsid(digits: str) -> str:
+    return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:32]))
+
+
+def _members(call: Call) -> Members:
+    return Members(call.actor, call.host.router, call.host.ports.clock, call.host.machine)
+
+
+def _servers(call: Call) -> StorageServers:
+    if call.host.ports.storage_servers is None:
+        raise Failed("this host runs only the store, and has no replicated storage")
+    return call.host.ports.storage_servers
+
+
+async def _begin(call: Call) -> Item | None:
+    _servers(call)
+    await call.fleet.wait_until_ready()
+    call.fleet.require(REPLICATES_STORAGE)
+    return await _stored(call)
+
+
+async def _stored(call: Call) -> Item | None:
+    return await call.read(lambda store: store.live.get(CLUSTER))
+
+
+async def _secret(call: Call, name: str, value: str) -> Operation:
+    stored = await call.ask(call.actor.system.find("secret-keys"), Encrypt(name, value.encode()), 15.0)
+    return commands.put(key_of(SECRETS, name), stored)
+
+
+async def _store(
+    call: Call, item: Item | None, cluster: StorageCluster, more: list[Operation], *guards: Compare
+) -> None:
+    guard = commands.modified_at(CLUSTER, item.mod if item is not None else 0)
+    steps = [commands.put(CLUSTER, cluster.dump()), commands.delete(FAILURE), *more]
+    if not await call.transaction([guard, *guards], steps):
+        raise Failed("the storage has changed meanwhile, so nothing was done; try again")
+
+
+async def _settled(call: Call, seconds: float) -> StorageReport:
+    deadline = call.actor.now() + seconds
+    call.repeat_reads_until(deadline)
+    while (cluster := cluster_of(await _stored(call))) is not None and membership.is_changing(cluster):
+        if call.actor.now() >= deadline:
+            reason = (await status(call, Arguments())).reason or "the machines have not finished"
+            raise ReplicaError(
+                TIMED_OUT, f"{reason}; the cluster continues, and 'argosy storage status' shows the progress"
+            )
+        await call.actor.sleep(POLL_S)
+    return await status(call, Arguments())

@@ -1,0 +1,395 @@
+"""Commands that begin, show and cancel moves and restores of volumes; the leader executes them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Container
+from typing import Literal
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet import claims
+from fleet.apps.records import APPS, owner_of
+from fleet.conflicts import Kind, Request
+from fleet.records import (
+    LAST_VOLUME_OPERATION,
+    PLACES,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    Desired,
+    PlaceRecord,
+    VolumeCopy,
+    VolumeOperation,
+    VolumePhase,
+    key_of,
+)
+from fleet.scheduling.placement import Placements
+from fleet.storage import choices, conversions, snapshots
+from fleet.storage.volumes import ReplicatedVolume
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import OPERATES_VOLUMES
+from fleet.volumes import dependents, kept, operations, plans
+from fleet.volumes.operations import RUNNING_MAX, is_in_place, may_cancel
+from kernel._aliases import keep_old_names
+from kernel.errors import BadRequest, Failed, Missing
+
+from ....leader import inventory, storage_ledger
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...fleet_view import FleetView, view_of
+from ...verbs.volume import OperationArguments, OperationRow, StartMoveArguments, VolumeArguments
+from ..admission import admit
+from ..unit.explanations import in_short
+from .volumes import all_copies, commit_change, find_copy, running_on
+
+#: Attempts to store a change while others change the same keys.
+ATTEMPTS_MAX = 5
+#: The most units for which an answer explains why they have not started.
+_EXPLAINED_MAX = 3
+
+_PLANNERS: dict[str, Callable[[Placements, Container[str], str, str, str, Collection[str]], plans.Plan]] = {
+    "move": plans.move,
+    "restore": plans.restore,
+    "import": plans.fill,
+}
+
+
+async def move(call: Call, args: StartMoveArguments) -> OperationRow:
+    """Begin to move a volume, or find the same move under way; a move to its own machine cancels one."""
+    fleet, volume = call.fleet, args.volume
+    target = fleet.find_machine(args.machine)
+    if record := (await call.read(storage_ledger.read)).ledger.active(volume):
+        if record.kind == "shared":
+            raise BadRequest(f"{volume} is a shared volume, which is on no machine; move its units instead")
+        require_mounter(fleet, target)
+    source, copy = find_copy(fleet, volume, args.source)
+    if source == target:
+        if copy.target or any(one.kind == "move" for one in running_on(fleet, volume)):
+            return await cancel(call, VolumeArguments(volume, source))
+        return OperationRow("", volume, copy.machine)
+    if not fleet.is_alive(source):
+        how = f"'argosy volume restore {volume} --machine {fleet.machine_name(target)}' uses a backup"
+        raise Failed(f"{copy.machine} is lost, so {volume} cannot be read there; {how}")
+    return await begin_operation(call, draft_operation(call, "move", volume, source, target))
+
+
+async def draft_replicated(call: Call, volume: str, record: ReplicatedVolume, wanted: str) -> VolumeOperation:
+    """An operation in place on a replicated volume: at its home, or else on the machine ``wanted``, or on any."""
+    fleet = call.fleet
+    target = fleet.find_machine(wanted) if wanted else ""
+    home = next((machine for name, machine in all_copies(fleet) if name == volume), "")
+    if home and target not in ("", home):
+        how = f"leave out --machine, or 'argosy volume move {volume} {wanted}' first"
+        raise BadRequest(f"{volume} is mounted on {fleet.machine_name(home)}; {how}")
+    target = require_mounter(fleet, home or target)
+    if record.kind == "block" and not home:  # no unit was placed with it yet
+        guards = [commands.absent(key_of(VOLUMES, machine, volume)) for machine in storage_ledger.mounters(fleet.items)]
+        copy = VolumeCopy(fleet.machine_name(target), ())
+        await commit_change(call, volume, guards, [commands.put(key_of(VOLUMES, target, volume), copy.dump())])
+    draft = draft_operation(call, "restore", volume, target, target)
+    return replace(draft, stored=record.name, source_name=draft.target_name)
+
+
+def require_mounter(fleet: FleetMirror, machine: str = "") -> str:
+    """This machine, or without one any, if it can mount replicated volumes; raises :class:`Failed`."""
+    able = storage_ledger.mounters(fleet.items)
+    if machine and machine not in able:
+        why = (fleet.machines()[machine].cannot_mount or "upgrade it") if fleet.is_alive(machine) else "it is lost"
+        raise Failed(f"{fleet.machine_name(machine)} cannot mount replicated volumes: {why}")
+    if not able:
+        raise Failed("no machine can mount replicated volumes; see 'argosy storage status'")
+    return machine or next(iter(able))
+
+
+def draft_operation(
+    call: Call, kind: Literal["move", "restore", "import"], volume: str, source: str, target: str
+) -> VolumeOperation:
+    """An operation that is not planned yet; refuses it if one of the machines cannot take part."""
+    fleet, now = call.fleet, call.wall()
+    if not fleet.is_alive(target):
+        raise Failed(f"{fleet.machine_name(target)} is lost")
+    fleet.require(OPERATES_VOLUMES, *filter(fleet.is_alive, (source, target)))
+    known = all_copies(fleet).get((volume, source))
+    return VolumeOperation(
+        id=call.host.ports.rng.token()[:16],
+        kind=kind,
+        volume=volume,
+        volumes=(),
+        copied=(),
+        units=(),
+        source=source,
+        source_name=known.machine if known is not None else "",
+        target=target,
+        target_name=fleet.machine_name(target),
+        phase=VolumePhase.CHECKING,
+        began=now,
+        since=now,
+    )
+
+
+async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
+    """Plan an operation and store it, unless it conflicts with another."""
+    fleet = call.fleet
+    kind = claims.kind_of_volume_operation(draft)
+    for _ in range(ATTEMPTS_MAX):
+        last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
+        await fleet.catch_up(VOLUME_OPERATIONS, last.mod if last is not None else 0)
+        for other in running_on(fleet, draft.volume):
+            if _request(other) == _request(draft) and not other.canceled and draft.kind != "import":
+                return await _row(call, other)
+        if sum(not operations.is_waiting(one) for one in _running(fleet)) >= RUNNING_MAX:
+            admit(call, Request(kind, volumes=(draft.volume,)))
+            raise Failed(
+                f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
+            )
+        operation = await plan_operation(call, draft)
+        guard = commands.modified_at(LAST_VOLUME_OPERATION, last.mod if last is not None else 0)
+        record = commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump())
+        admission = admit(call, request_for(fleet, kind, operation.volume, operation))
+        steps = [record, commands.put(LAST_VOLUME_OPERATION, operation.id.encode()), *admission.steps]
+        if revision := await call.transaction([guard, *admission.guards], steps):
+            await fleet.catch_up(VOLUME_OPERATIONS, revision)
+            return await _row(call, operation)
+    raise Failed("other operations on volumes are beginning right now; try again")
+
+
+async def plan_operation(call: Call, draft: VolumeOperation) -> VolumeOperation:
+    """An operation with its volumes and units; it may be stored while ``LAST_VOLUME_OPERATION`` stays the same."""
+    async with view_of(call) as view:
+        return _planned(call, view, draft)
+
+
+def request_for(fleet: FleetMirror, kind: Kind, volume: str, planned: VolumeOperation | None = None) -> Request:
+    """Describe an operation on a volume for its admission.  It concerns every application that uses the volume."""
+    users = set(planned.units if planned else ())
+    for (name, _), copy in all_copies(fleet).items():
+        if name == volume:
+            users.update(copy.units)
+    owners = {owner_of(record) for unit in users if (record := fleet.unit(unit)) is not None}
+    if "." in volume:
+        owners.add(volume.partition(".")[0])
+    applications = tuple(sorted(name for name in owners if name and key_of(APPS, name) in fleet.items(APPS)))
+    return Request(kind, applications, (volume, *(planned.volumes if planned else ())))
+
+
+def _request(operation: VolumeOperation) -> tuple[str, ...]:
+    backup = operation.repository, operation.snapshot, operation.application
+    return operations.title(operation), operation.source, operation.target, *backup
+
+
+class _Wanted:
+    """The units that should be placed."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+
+    def __contains__(self, unit: object) -> bool:
+        record = self._fleet.unit(str(unit))
+        return record is not None and record.desired is not Desired.INACTIVE
+
+
+def _running(fleet: FleetMirror) -> list[VolumeOperation]:
+    """The unfinished operations.  One that waits for a lost machine gives way to a restore on another."""
+    running = (one for one in inventory.volume_operations(fleet.items) if not one.phase.is_over)
+    return [operation for operation in running if not claims.is_stranded(operation, fleet.is_alive(operation.target))]
+
+
+def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOperation:
+    fleet = call.fleet
+    stored = inventory.volume_operations(fleet.items)
+    kind = claims.kind_of_volume_operation(draft)
+    admit(call, Request(kind, volumes=(draft.volume,)))
+    if draft.target not in view.state.machines:
+        raise Failed(f"{draft.target_name} is lost")
+    if draft.kind == "restore" and view.state.volumes.kind(draft.volume) == "shared":
+        home = draft.target if draft.conversion else ""
+        plan = plans.of_shared(view.state, _Wanted(fleet), draft.volume, home, view.with_volumes)
+    else:
+        plan = _PLANNERS[draft.kind](
+            view.state, _Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
+        )
+    admit(call, Request(kind, volumes=plan.volumes))
+    for one in stored:
+        if not set(plan.volumes).isdisjoint(one.volumes) and _is_cleaning(fleet, one):
+            raise Failed(
+                f"files of the last {operations.title(one)} of {one.volume} are still being deleted; try again"
+            )
+    # Its position in the order of operations must not depend on this host's clock.
+    began = max([draft.began, *(one.began + 0.001 for one in stored)])
+    movable = {volume for unit in plan.units for volume in view.state.units[unit].movable_volumes}
+    is_restore = operations.title(draft) == "restore" and not draft.application
+    stale = _dependents(view, draft.volume, plan.units) if is_restore else []
+    notes = []
+    if left_out := stale[dependents.DEPENDENTS_MAX :]:
+        notes.append(f"restart {', '.join(left_out[:5])} and other dependents yourself: there are too many")
+    return replace(
+        draft,
+        dependents=tuple(stale[: dependents.DEPENDENTS_MAX]),
+        notes=(*draft.notes, *notes),
+        spares=draft.keeps or any(one.kept_until and one.kept_bytes and one.target == draft.target for one in stored),
+        volumes=plan.volumes,
+        copied=plan.copied,
+        units=plan.units,
+        placed=plan.placed,
+        private=plan.private,
+        began=began,
+        sets_aside=draft.source not in ("", draft.target) and movable.issuperset(plan.copied),
+    )
+
+
+def _is_cleaning(fleet: FleetMirror, operation: VolumeOperation) -> bool:
+    """Whether files are being deleted that are in the way.  What was staged for a replicated volume is not."""
+    has_filled = bool(operation.stored) and not operation.conversion and operation.phase is VolumePhase.DONE
+    return not has_filled and any(map(fleet.is_alive, operation.leftovers))
+
+
+def _dependents(view: FleetView, volume: str, units: tuple[str, ...]) -> list[str]:
+    """Many Compose files declare no dependency on their database; then all other services count."""
+    users = [view.state.units[unit] for unit in units]
+    others = [
+        spec for spec in view.state.units.values() if (spec.related or spec.application) and not spec.name.is_template
+    ]
+    found = dependents.of(users, others)
+    if not found and choices.holds_database(volume, users):
+        applications = {spec.application for spec in users} - {""}
+        found = [spec for spec in others if spec.application in applications and _may_be_client(spec)]
+    return sorted({spec.name.full for spec in found}.difference(units))
+
+
+def _may_be_client(spec: UnitSpec) -> bool:
+    return spec.type != "oneshot" and not any(choices.holds_database(volume, [spec]) for volume in spec.volumes)
+
+
+async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
+    """End a move or restore that has not begun to put new data in place; the units keep running with the old data."""
+    fleet = call.fleet
+    for _ in range(ATTEMPTS_MAX):
+        running = running_on(fleet, args.volume)
+        if not running:
+            return await _release(call, args)
+        key = key_of(VOLUME_OPERATIONS, running[-1].id)
+        item = await call.read(lambda store: store.live[key])  # noqa: B023 - it runs within this iteration
+        operation = VolumeOperation.load(item.value)
+        if not may_cancel(operation):
+            raise Failed(f"it is too late to cancel: {operations.summary(operation)}")
+        changed = replace(operation, canceled=True)
+        if await call.transaction([commands.modified_at(key, item.mod)], [commands.put(key, changed.dump())]):
+            return await _row(call, changed)
+    raise Failed(f"volume {args.volume} is being changed right now; try again")
+
+
+async def _release(call: Call, args: VolumeArguments) -> OperationRow:
+    """End a move that a client drives."""
+    held = [machine for (name, machine), copy in all_copies(call.fleet).items() if name == args.volume and copy.target]
+    machine, copy = find_copy(call.fleet, args.volume, args.machine or next(iter(held), ""))
+    if not copy.target:
+        raise Failed(f"volume {args.volume} is neither being moved nor restored")
+    key = key_of(VOLUMES, machine, args.volume)
+    guard = commands.modified_at(key, call.fleet.items(VOLUMES)[key].mod)
+    if not await call.transaction([guard], [commands.put(key, replace(copy, target="").dump())]):
+        raise Failed(f"volume {args.volume} is being changed right now; try again")
+    return OperationRow("", args.volume, copy.machine, units=copy.units)
+
+
+async def show(call: Call, args: OperationArguments) -> OperationRow:
+    """An operation, from a linearizable read."""
+    item = await call.read(lambda store: store.live.get(key_of(VOLUME_OPERATIONS, args.id)))
+    if item is None:
+        raise Missing(f"unknown operation {args.id}; 'argosy volume list' shows the volumes")
+    await call.fleet.catch_up(VOLUME_OPERATIONS, item.mod)
+    return await _row(call, VolumeOperation.load(item.value))
+
+
+async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
+    fleet = call.fleet
+    home = operation.target if operation.phase is VolumePhase.DONE else operation.source
+    units = operation.units if operation.phase.is_over and fleet.is_alive(home) else ()
+    units += operation.dependents if units and operation.phase is VolumePhase.DONE else ()
+    lost = {
+        unit: name
+        for (name, machine), copy in all_copies(fleet).items()
+        if not fleet.is_alive(machine)
+        for unit in copy.units
+    }
+    starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost])
+    waiting = [f"{unit} waits for {lost[unit]}, which is on a lost machine" for unit in units if unit in lost]
+    return OperationRow(
+        id=operation.id,
+        volume=operation.volume,
+        machine=fleet.machine_name(home) if operation.phase.is_over else operation.target_name,
+        phase=operation.phase,
+        summary=operations.summary(operation),
+        activity=operations.activity(operation),
+        volumes=operation.volumes,
+        units=operation.units,
+        snapshot=operation.snapshot_id,
+        done_bytes=min(operation.done_bytes, operation.total_bytes),
+        total_bytes=operation.total_bytes,
+        notes=(*operation.notes, *waiting[:_EXPLAINED_MAX]),
+        canceled=operation.canceled,
+        cleaning=_is_cleaning(fleet, operation),
+        starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
+        warnings=second_copies(fleet, operation) + _ended_copies(fleet, operation),
+        failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
+        is_waiting=operations.is_waiting(operation),
+        kept_as=snapshots.label_of(conversions.kept_as(operation)),
+        rate=operation.rate if operations.is_copying(operation) else 0,
+        seconds_left=operations.seconds_left(operation),
+        advanced=operation.advanced,
+        may_cancel=may_cancel(operation),
+        dependents=operation.dependents,
+        path=operation.copy_of if operations.copies_path(operation) else "",
+        is_replicated=operation.creates is not None,
+        release=operation.release,
+    )
+
+
+def _ended_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
+    """A warning if a local volume that is deleted on its machine keeps data from before a restore."""
+    if operation.phase.is_over or operations.title(operation) not in ("move", "replicate"):
+        return ()
+    stored = inventory.volume_operations(fleet.items)
+    return tuple(
+        f"{volume} loses {one.snapshot.label}, its data from before a restore; 'argosy volume cancel {volume}' keeps it"
+        for volume in operation.copied
+        for one in kept.of_volume(stored, volume)
+        if one.is_staged and one.machine == operation.source
+    )
+
+
+def second_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
+    """A warning if units may still be running on the lost machine whose data a restore replaces."""
+    if operation.kind != "restore" or is_in_place(operation) or fleet.is_alive(operation.source):
+        return ()
+    return cut_off_warnings(fleet, operation.source, operation.source_name, operation.units)
+
+
+def cut_off_warnings(fleet: FleetMirror, lost: str, machine: str, units: Collection[str]) -> tuple[str, ...]:
+    """A warning if some of these units keep running on the machine with the id ``lost`` and the name ``machine``."""
+    places = {unit: fleet.find(PlaceRecord, PLACES, f"{lost}/{unit}") for unit in units}
+    kept = [unit for unit, place in places.items() if place is not None and place.on_partition == "keep"]
+    if not kept:
+        return ()
+    return (
+        f"if {machine} is only cut off, {', '.join(kept[:_EXPLAINED_MAX])} still runs there, and what it writes will "
+        f"not be in the restored volume; switch {machine} off if you can. When it returns, that copy is stopped, and "
+        "its data is kept",
+    )
+
+
+def _not_running(fleet: FleetMirror, units: list[str]) -> tuple[list[str], list[str]]:
+    """The services that are to run and are not up yet, and those that have failed."""
+    starting, failing = [], []
+    for unit in units:
+        record, spec = fleet.unit(unit), fleet.stored_units().spec(unit)
+        if record is None or spec is None or spec.is_job or record.desired is not Desired.LAUNCHED:
+            continue
+        states = fleet.states_of(unit).values()
+        if any(state.active == "failed" for state in states):
+            failing.append(unit)
+        elif not any(state.is_well(record.run_id) for state in states):
+            starting.append(unit)
+    return starting, failing
+
+
+keep_old_names(globals())
