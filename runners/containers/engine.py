@@ -84,6 +84,10 @@ class ContainerState:
     exposed: tuple[int, ...] = ()  # TCP ports, in ascending order
     check_due: float = 0.0  # while its health is "starting": when the next check begins, in seconds since 1970
     volumes: tuple[str, ...] = ()  # the paths of those that it or its image declares
+    #: When the last health check ended, in seconds since 1970; zero while the health is "starting".
+    checked_at: float = 0.0
+    #: The seconds from the end of one health check to the start of the next.
+    check_interval_s: float = 0.0
 
     @property
     def address(self) -> str:
@@ -114,6 +118,9 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
     results = health.get("Log") or []
     output = str(results[-1].get("Output", "")).strip() if results else ""
     is_starting = health.get("Status") == "starting"
+    # The engine waits for one interval after the start, and after the end of each check.
+    waiting_since = _timestamp(results[-1].get("End", "") if results else state["StartedAt"])
+    interval_s = _check_interval_s(config)
     return ContainerState(
         found["Id"],
         found["Name"].lstrip("/"),
@@ -127,16 +134,21 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         output[:HEALTH_DETAIL_CHARS_MAX],
         str(config.get("StopSignal") or ""),
         _tcp_ports(config.get("ExposedPorts") or ()),
-        _check_due(results[-1].get("End", "") if results else state["StartedAt"], config) if is_starting else 0.0,
+        waiting_since + interval_s if is_starting and waiting_since else 0.0,
         tuple(sorted(config.get("Volumes") or ())),
+        checked_at=waiting_since if results and not is_starting else 0.0,
+        check_interval_s=interval_s,
     )
 
 
-def _check_due(last: str, config: dict[str, Any]) -> float:
-    """The engine waits for one interval after the start, and after the end of each check."""
+def _check_interval_s(config: dict[str, Any]) -> float:
     interval_ns = (config.get("Healthcheck") or {}).get("Interval")
+    return float(interval_ns) / 1e9 if interval_ns else HEALTH_INTERVAL_S
+
+
+def _timestamp(text: str) -> float:
     try:
-        return datetime.fromisoformat(last).timestamp() + (interval_ns / 1e9 if interval_ns else HEALTH_INTERVAL_S)
+        return datetime.fromisoformat(text).timestamp()
     except ValueError:
         return 0.0
 

@@ -16,10 +16,12 @@ from .record import REMOVED, RunningContainer
 
 #: The seconds between two polls of a container whose output is followed. The end of the output reveals an exit sooner.
 POLL_S = 10.0
-#: The maximum seconds between two polls of a container that has a health check, or whose output cannot be followed.
+#: The maximum seconds between two polls of a container whose health may change, or whose output cannot be followed.
 HEALTH_POLL_S = 1.0
 #: The minimum seconds between two polls while a new container's first health check is running.
 CHECK_POLL_S = 0.05
+#: The seconds within which most health checks end. It must not exceed ``HEALTH_POLL_S``.
+_USUAL_CHECK_S = 0.5
 #: The seconds to wait for the last output of a container that has exited.
 LOG_DRAIN_S_MAX = 5.0
 #: How often that wait is repeated while more output keeps arriving.
@@ -37,6 +39,20 @@ def health_pause(check_due: float, now: float) -> float:
     overdue_s = now - check_due
     delay_s = overdue_s / 4 if overdue_s > 0 else -overdue_s
     return min(HEALTH_POLL_S, CHECK_POLL_S + delay_s)
+
+
+def poll_pause(seen: ContainerState, now: float) -> float:
+    """Return the seconds until the next poll of a container whose output is followed.
+
+    After the first verdict, its health cannot change before the next check. Until then, the engine may check more often
+    than the interval says. A result from the future means that the clock was set back, so it predicts nothing.
+    """
+    if not seen.health:
+        return POLL_S
+    if not 0 < seen.checked_at <= now:
+        return health_pause(seen.check_due, now)
+    result_due = seen.checked_at + seen.check_interval_s + _USUAL_CHECK_S
+    return min(POLL_S, max(HEALTH_POLL_S, result_due - now))
 
 
 async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[bool] | None = None) -> None:
@@ -101,8 +117,8 @@ class ContainerWatch:
         while True:
             if following is None and self._tail.readable:
                 following = self._calls.stream(lambda: self._tail.read(follow=True))
-            needs_frequent_polls = seen.health or not self._tail.readable
-            pause_s = health_pause(seen.check_due, time.time()) if needs_frequent_polls else POLL_S
+            now = time.time()
+            pause_s = poll_pause(seen, now) if self._tail.readable else health_pause(seen.check_due, now)
             await self._wait(following, pause_s)
             if following is not None and following.done():
                 following.exception()  # Retrieving the error keeps asyncio from logging it.

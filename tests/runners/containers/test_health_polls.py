@@ -1,4 +1,4 @@
-"""When the engine is asked for the health of a new container."""
+"""When the engine is asked for the health of a container."""
 
 from __future__ import annotations
 
@@ -7,12 +7,16 @@ from typing import Any
 import pytest
 
 from runners.containers.engine import _parse_state
-from runners.containers.watch import HEALTH_POLL_S, health_pause
+from runners.containers.watch import HEALTH_POLL_S, POLL_S, health_pause, poll_pause
+
+
+def inspected(health, check):
+    state = {"Running": True, "StartedAt": "1970-01-01T00:01:40.500000001Z", "Pid": 1, "ExitCode": 0, "Health": health}
+    return _parse_state({"Id": "a", "Name": "/a", "State": state, "Config": {"Healthcheck": check}})
 
 
 def check_due(health: dict[str, Any], check: dict[str, Any]) -> float:
-    state = {"Running": True, "StartedAt": "1970-01-01T00:01:40.500000001Z", "Pid": 1, "ExitCode": 0, "Health": health}
-    return _parse_state({"Id": "a", "Name": "/a", "State": state, "Config": {"Healthcheck": check}}).check_due
+    return inspected(health, check).check_due
 
 
 def test_a_check_is_due_one_interval_after_the_start_or_the_last_check() -> None:
@@ -34,5 +38,27 @@ def test_the_result_is_seen_soon_and_with_few_polls(interval: float, takes: floa
     assert polls <= ended + 12
 
 
-def test_other_containers_are_polled_once_a_second() -> None:
+def checked_at_120(status, interval):
+    return inspected({"Status": status, "Log": [{"End": "1970-01-01T00:02:00Z"}]}, {"Interval": int(interval * 1e9)})
+
+
+@pytest.mark.parametrize("status", ["healthy", "unhealthy"])
+@pytest.mark.parametrize("interval", [0.3, 1.0, 10.0, 10.4, 30.0, 300.0])
+@pytest.mark.parametrize("takes", [0.01, 0.7, 20.0])
+def test_a_later_result_is_seen_within_a_second_without_polling_every_second(status, interval, takes):
+    seen = checked_at_120(status, interval)
+    ended = 120 + interval + takes
+    polls = [120.2]
+    while polls[-1] < ended:
+        polls.append(polls[-1] + poll_pause(seen, polls[-1]))
+    assert polls[-1] - ended <= HEALTH_POLL_S
+    assert len(polls) <= interval / POLL_S + takes + 3
+
+
+def test_the_interval_is_not_trusted_during_the_start_or_after_the_clock_was_set_back():
+    assert poll_pause(checked_at_120("starting", 30), 121) == HEALTH_POLL_S
+    assert poll_pause(checked_at_120("healthy", 30), 60) == HEALTH_POLL_S
+
+
+def test_a_container_whose_check_has_no_known_time_is_polled_once_a_second() -> None:
     assert health_pause(0.0, 1e9) == health_pause(2e9, 1e9) == HEALTH_POLL_S
