@@ -15,6 +15,9 @@ from transport.client import ClientTimeout, UnreachableError
 
 from .output.terminal import protect
 from .session import TIMED_OUT, UNREACHABLE, USAGE, ClientSession, ExpiredContext, die
+from .usage.durations import Duration
+from .usage.help import Group
+from .usage.rewriting import rewrite
 
 #: Where each command is: its module, and its name there.  Only the command that runs is loaded.
 COMMANDS: dict[str, tuple[str, str]] = {
@@ -54,15 +57,16 @@ COMMANDS: dict[str, tuple[str, str]] = {
 }
 #: The same, as the help lists them.
 SECTIONS = {
+    "Everyday commands": "app doctor console machine",
+    "Data and traffic": "volume storage secret image registry ingress certificate network service",
+    "Operate the cluster": "cluster top events notify access",
     "Try it on this machine": "up down local demo demo-update examples",
-    "Run services": "app unit service image volume secret ingress certificate registry kv",
-    "See what happens": "console doctor top events notify",
-    "Operate the cluster": "machine cluster network storage lock release os access actor",
+    "Unit files, the store and the system image": "unit kv lock actor release os",
     "Run a host": "start check-config version",
 }
 
 
-class RootGroup(click.Group):
+class RootGroup(Group):
     """The groups and commands of :data:`COMMANDS`, each loaded when it is asked for."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -77,13 +81,13 @@ class RootGroup(click.Group):
         found: click.Command = getattr(import_module(f".{module}", __package__), name)
         return found
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands by section."""
-        width = max(map(len, COMMANDS))
-        for title, names in SECTIONS.items():
-            with formatter.section(title):
-                commands = [(name.ljust(width), self.get_command(ctx, name)) for name in names.split()]
-                formatter.write_dl([(name, command.get_short_help_str(60)) for name, command in commands if command])
+    def sections(self, ctx: click.Context) -> dict[str, str]:
+        """Return :data:`SECTIONS`."""
+        return SECTIONS
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Accept familiar names, and global options after the command."""
+        return super().parse_args(ctx, rewrite(ctx, args))
 
 
 #: ``color``: what is printed into a file or pipe stays as it is, escape sequences included.
@@ -91,7 +95,10 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
 
 
 @click.group(
-    cls=RootGroup, context_settings=_SETTINGS, epilog="New here?  Start with 'argosy up --detach', then 'argosy top'."
+    cls=RootGroup,
+    context_settings=_SETTINGS,
+    epilog="New here? With servers, run 'argosy machine add', 'argosy app deploy' and 'argosy doctor'. "
+    "Without, run 'argosy up --detach' and 'argosy top'.",
 )
 @click.option(
     "--context",
@@ -109,9 +116,8 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
     "--timeout",
     default=60.0,
     show_default=True,
-    type=click.FloatRange(0.1, 86400),
-    metavar="SECONDS",
-    help="How long a command may take.",
+    type=Duration(0.1, 86400),
+    help="How long a command may take. Every duration takes units, as in 90s or 5m; a bare number means seconds.",
 )
 @click.version_option(VERSION, prog_name="argosy")
 @click.pass_context

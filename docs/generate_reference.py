@@ -129,7 +129,7 @@ def describe(context: click.Context) -> Iterator[str]:
 def commands() -> Iterator[str]:
     """Every command of ``argosy``, in the order of its help, and the flags of ``etcd``."""
     root = click.Context(cli, info_name="argosy")
-    yield "`argosy COMMAND --help` prints the same text. These options stand before the command:"
+    yield "`argosy COMMAND --help` prints the same text. These options may stand before or after the command:"
     yield from option_table(option_records(root))
     variables = [f"`{option.envvar}` sets `{option.opts[0]}`" for option in cli.params if option.envvar]
     yield f"{'; '.join(variables)}. All commands have the same [exit statuses](hosts.md#exit-statuses)."

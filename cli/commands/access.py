@@ -19,6 +19,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..output.terminal import visible_line
 from ..session import FAILED, USAGE, ClientSession, die, print_json
+from ..usage.help import Group
 from . import complete
 from .options import answers, as_json_option, lists, pass_session
 
@@ -34,7 +35,7 @@ _COLUMNS: show.Columns = [
 ]
 
 
-@click.group()
+@click.group(cls=Group)
 def access() -> None:
     """Manage access to the cluster, and read the audit log."""
 

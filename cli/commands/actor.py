@@ -11,6 +11,7 @@ from actors.operator.verbs import actor as actor_verbs
 
 from ..output.show import Answer, Table
 from ..session import USAGE, ClientSession, die, print_json
+from ..usage.help import Group
 from .options import lists, pass_session
 
 _COLUMNS = [
@@ -23,7 +24,7 @@ _COLUMNS = [
 ]
 
 
-@click.group()
+@click.group(cls=Group)
 def actor() -> None:
     """Inspect and debug the actors inside host processes."""
 

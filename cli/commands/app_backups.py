@@ -31,6 +31,7 @@ from ..following import Advice, Follower, Pulse
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
+from ..usage.durations import Duration
 from . import complete
 from .backup_options import cluster_cell, confirm_takeover, keep_option, policy_options
 from .options import answers, lists, no_block_option, no_keep_option, old_routes_option, pass_session, tests_option
@@ -73,8 +74,8 @@ def _flag(row: Mapping[str, object]) -> str:
 @policy_options
 @click.option(
     "--max-pause",
-    type=click.FloatRange(0, PAUSE_S_MAX),
-    help=f"The maximum time to pause services, in seconds; default: the previous setting, or {PAUSE_S:g}.",
+    type=Duration(0, PAUSE_S_MAX),
+    help=f"The maximum time to pause services; default: the previous setting, or {PAUSE_S:g}s.",
 )
 @click.option(
     "--verify",

@@ -18,6 +18,7 @@ from kernel._aliases import keep_old_names
 
 from ..output.show import Answer
 from ..session import USAGE, ClientSession, die
+from ..usage.help import Group
 from . import complete
 from .options import answers, pass_session
 
@@ -71,7 +72,7 @@ def _send(
     return session.fetch(app_verbs.MAINTENANCE.query_of(MaintenanceArguments(name, is_on, html, seconds)))
 
 
-@click.group("maintenance")
+@click.group("maintenance", cls=Group)
 def app_maintenance() -> None:
     """Answer an application's visitors with a maintenance page."""
 

@@ -20,6 +20,8 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..units.exec import attend, ending_cleanly, terminal_size
+from ..usage.durations import Duration
+from ..usage.rewriting import value_counts, values_after
 from . import complete
 from .options import answers, no_block_option, pass_session
 
@@ -33,15 +35,11 @@ class _WithCommand(click.Command):
     """Takes options until the first word after APP and SERVICE: from there on they are the command's."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        options = (one for one in self.params if isinstance(one, click.Option) and not one.is_flag)
-        with_value = {name for option in options for name in option.opts}
+        counts = value_counts(self)
         at = names = 0
         while at < len(args) and (word := args[at]) != "--":
-            if word.startswith("--"):
-                at += word in with_value
-            elif word.startswith("-"):
-                first = next((n for n, letter in enumerate(word) if f"-{letter}" in with_value), 0)
-                at += 0 < first == len(word) - 1
+            if word.startswith("-"):
+                at += values_after(word, counts)
             elif (names := names + 1) > 2:
                 return super().parse_args(ctx, [*args[:at], "--", *args[at:]])
             at += 1
@@ -185,7 +183,11 @@ def app_run(
 @_application
 @_services
 @click.option(
-    "--timeout", "-t", "grace", type=click.IntRange(0, 86_400), help="Seconds to wait before killing containers."
+    "--timeout",
+    "-t",
+    "grace",
+    type=Duration(0, 86_400, is_whole=True),
+    help="How long to wait before killing containers.",
 )
 @no_block_option
 @answers

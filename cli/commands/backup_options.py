@@ -15,6 +15,7 @@ from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP_ALL, PolicyChan
 
 from ..machine_versions import require
 from ..session import FAILED, ClientSession, die, warn
+from ..usage.durations import Duration
 
 _COUNT_MAX, _DUMP_S_MAX = 1_000_000, 30 * 86400
 
@@ -57,7 +58,7 @@ _OPTIONS = [
     click.option("--yes", is_flag=True, help="Do not ask before --take-over deletes backups."),
     click.option(
         "--check-days",
-        type=click.IntRange(0, 3650),
+        type=Duration(0, 3650, is_whole=True, unit="days"),
         metavar="DAYS",
         help="Check all data in the repository over this many days; 0 disables it. Default: the previous setting, "
         f"or {CHECK_DAYS}.",

@@ -15,6 +15,7 @@ from actors.operator.verbs import certificate as certificate_verbs
 
 from ..output.show import Answer, Columns, Table, age, cell, day, stamp
 from ..session import USAGE, ClientSession, die
+from ..usage.help import Group
 from .options import answers, lists, pass_session
 
 #: The largest file of certificates and keys.
@@ -33,7 +34,7 @@ _COLUMNS: Columns = [
 ]
 
 
-@click.group()
+@click.group(cls=Group)
 def certificate() -> None:
     """Manage TLS certificates for the ingress.
 

@@ -15,6 +15,7 @@ from fleet.unitfile import syntax
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import USAGE, ClientSession, die
+from ..usage.durations import Duration
 from . import complete
 from .lazy import LazyGroup
 from .machine import machine_remove
@@ -246,7 +247,7 @@ def cluster_format(session: ClientSession, choice: str | None) -> Answer:
 
 @cluster.command("history")
 @click.option("--revisions", type=click.IntRange(1_000, 1_000_000), help="Keep at most this many revisions.")
-@click.option("--age", type=click.IntRange(60), help="Compact revisions that are older than this many seconds.")
+@click.option("--age", type=Duration(60, is_whole=True), help="Compact revisions that are older than this.")
 @answers
 @pass_session
 def cluster_history(session: ClientSession, revisions: int | None, age: int | None) -> Answer:

@@ -15,6 +15,7 @@ from fleet.sizes import format_size
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, ClientSession, die
+from ..usage.help import Group
 from . import complete
 from .options import answers, as_json_option, lists, pass_session
 
@@ -31,7 +32,7 @@ _COLUMNS: show.Columns = [
 ]
 
 
-@click.group()
+@click.group(cls=Group)
 def image() -> None:
     """Store container images in the cluster, without a registry."""
 

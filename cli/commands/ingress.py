@@ -13,6 +13,8 @@ from fleet.steering.records import COMMAND_S, Provider
 from ..doctor import entrances
 from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..usage.durations import Duration
+from ..usage.help import Group
 from . import complete
 from .acme_options import acme_options, read_authority, terms_of
 from .ingress_machines import SELECTOR, label_machines, unlabel_machines
@@ -38,7 +40,7 @@ _REQUEST_COLUMNS: Columns = [
 ]
 
 
-@click.group()
+@click.group(cls=Group)
 def ingress() -> None:
     """Route HTTP and HTTPS requests to services.
 
@@ -101,9 +103,8 @@ for _command in (ingress_confirm, ingress_dns, ingress_test):
 )
 @click.option(
     "--stop-notice",
-    metavar="SECONDS",
-    type=int,
-    help="Seconds for which /.well-known/argosy/ready fails before a planned stop, so that load balancers can react; "
+    type=Duration(is_whole=True),
+    help="How long /.well-known/argosy/ready fails before a planned stop, so that load balancers can react; "
     "initially 30.",
 )
 @click.option(
@@ -140,8 +141,7 @@ for _command in (ingress_confirm, ingress_dns, ingress_test):
 )
 @click.option(
     "--floating-timeout",
-    metavar="SECONDS",
-    type=int,
+    type=Duration(is_whole=True),
     help=f"The time limit of --floating-command with --floating-provider command; initially {COMMAND_S}.",
 )
 @answers

@@ -19,6 +19,8 @@ from fleet.troubles.report import some
 
 from ..output.show import Answer, Columns, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..usage.durations import Duration
+from ..usage.help import Group
 from .options import answers, pass_session
 
 #: The most bytes of a file with credentials.
@@ -52,7 +54,7 @@ def _ask_to_continue(yes: bool) -> None:
         die("nothing was changed", FAILED)
 
 
-@click.group("dns")
+@click.group("dns", cls=Group)
 def ingress_dns() -> None:
     """Keep DNS records pointed at the healthy ingress machines.
 
@@ -71,7 +73,9 @@ def ingress_dns() -> None:
     metavar="FILE",
     help="The provider's options, as lines such as auth_token=...; - for standard input. Needed the first time.",
 )
-@click.option("--ttl", default=dns.TTL_S, show_default=True, metavar="SECONDS", help="The TTL of new records.")
+@click.option(
+    "--ttl", default=dns.TTL_S, show_default=True, type=Duration(is_whole=True), help="The TTL of new records."
+)
 @click.option("--trust-provider", is_flag=True, help="Change records even if the provider may alter others with them.")
 @click.option("--dry-run", is_flag=True, help="Only show the change.")
 @_yes_option

@@ -13,6 +13,8 @@ from actors.operator.verbs import kv as kv_verbs
 
 from ..output.show import Answer, Table
 from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die
+from ..usage.durations import Duration
+from ..usage.help import Group
 from .options import answers, as_json_option, lists, pass_session
 
 prefix_option = click.option("--prefix", is_flag=True, help="Match every key that starts with KEY.")
@@ -20,7 +22,7 @@ revision_option = click.option("--revision", default=0, help="Start watching at 
 _COLUMNS = [("KEY", "key"), ("VALUE", "value"), ("REVISION", "mod_revision")]
 
 
-@click.group()
+@click.group(cls=Group)
 def kv() -> None:
     """Read, write and watch keys in the key-value store."""
 
@@ -56,7 +58,7 @@ def _http_get(session: ClientSession, key: str) -> str:
 @kv.command("put")
 @click.argument("key")
 @click.argument("value")
-@click.option("--ttl", type=click.FloatRange(0.1, 1e9), help="Seconds after which the key is deleted.")
+@click.option("--ttl", type=Duration(0.1, 1e9), help="Delete the key after this time.")
 @answers
 @pass_session
 def kv_put(session: ClientSession, key: str, value: str, ttl: float | None) -> Answer:
@@ -141,7 +143,9 @@ def kv_watch_exec(
 @click.option("--check", default="", help="A command that validates the new file; {} is replaced with the file's path.")
 @click.option("--exec", "execute", default="", help="A command to run after each change, at most every 0.4 s.")
 @click.option("--once", is_flag=True, help="Write the file once and exit.")
-@click.option("--splay", default=0.0, help="Seconds to wait for more changes before the file is written.")
+@click.option(
+    "--splay", default=0.0, type=Duration(), help="How long to wait for more changes before the file is written."
+)
 @pass_session
 def kv_render(
     session: ClientSession, template: str, out: str, check: str, execute: str, once: bool, splay: float

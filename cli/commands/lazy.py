@@ -7,8 +7,10 @@ from typing import Any
 
 import click
 
+from ..usage.help import Group
 
-class LazyGroup(click.Group):
+
+class LazyGroup(Group):
     """Calls ``load`` for more commands when all are listed, or when a name is not among those that it has."""
 
     def __init__(self, *args: Any, load: Callable[[], Iterable[click.Command]], **kwargs: Any) -> None:

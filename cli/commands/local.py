@@ -8,6 +8,7 @@ import click
 
 from ..provision import local_cluster
 from ..session import USAGE, ClientSession, die
+from ..usage.help import Group
 from . import complete
 from .options import directory
 
@@ -74,7 +75,7 @@ def _locally(action: Any) -> None:
         die(str(error), USAGE)
 
 
-@click.group()
+@click.group(cls=Group)
 def local() -> None:
     """Simulate machine failures in a local cluster."""
 

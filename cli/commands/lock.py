@@ -13,6 +13,8 @@ from actors.operator.verbs import lock as lock_verbs
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, ClientSession, die
+from ..usage.durations import Duration
+from ..usage.help import Group
 from . import complete
 from .options import answers, group_option, lists, pass_session
 
@@ -36,7 +38,7 @@ _HISTORY_COLUMNS: show.Columns = [
 ]
 
 
-@click.group()
+@click.group(cls=Group)
 def lock() -> None:
     """Manage the reboot lock, which limits concurrent reboots."""
 
@@ -67,7 +69,7 @@ def _group_lines(row: dict[str, Any]) -> list[str]:
 @machine_argument
 @group_option
 @click.option("--reason", default="", help="A reason to show while the lock is held.")
-@click.option("--wait", default=0.0, help="Seconds to wait in the queue.")
+@click.option("--wait", default=0.0, type=Duration(), help="How long to wait in the queue.")
 @answers
 @pass_session
 def lock_acquire(session: ClientSession, machine: str, group: str, reason: str, wait: float) -> Answer:
@@ -88,7 +90,7 @@ def lock_acquire(session: ClientSession, machine: str, group: str, reason: str, 
 @lock.command("wait")
 @machine_argument
 @group_option
-@click.option("--wait", default=60.0, show_default=True, help="The maximum number of seconds to wait.")
+@click.option("--wait", default=60.0, show_default=True, type=Duration(), help="The maximum time to wait.")
 @pass_session
 def lock_wait(session: ClientSession, machine: str, group: str, wait: float) -> None:
     """Wait until the lock is free, or until MACHINE has released it.

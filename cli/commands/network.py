@@ -13,6 +13,7 @@ from fleet.network.records import UDP_PORT, Mode
 
 from ..output.show import Answer, Columns, Table, cell
 from ..session import FAILED, ClientSession
+from ..usage.help import Group
 from . import complete
 from .options import answers, lists, no_block_option, pass_session
 
@@ -30,7 +31,7 @@ CHECK_COLUMNS: Columns = [("STEP", "step"), ("OK", "ok"), ("FAILED", "failed"), 
 FINDINGS_SHOWN = 20
 
 
-@click.group()
+@click.group(cls=Group)
 def network() -> None:
     """Manage the private network between containers."""
 

@@ -20,6 +20,7 @@ from transport.errors import RemoteError
 
 from ..output.show import Answer, Columns, Table, age, cell
 from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..usage.help import Group
 from .options import answers, lists, pass_session
 
 #: Seconds that a command may take if it waits for a server, or for the keys of the secrets.
@@ -36,7 +37,7 @@ _COLUMNS: Columns = [
 ]
 
 
-@click.group()
+@click.group(cls=Group)
 def notify() -> None:
     """Send alerts by email, chat or webhook.
 

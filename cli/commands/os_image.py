@@ -23,6 +23,7 @@ from runners.slots import verity
 
 from ..output.show import Answer
 from ..session import FAILED, USAGE, die
+from ..usage.help import Group
 from .options import answers
 
 _system_size_option = click.option(
@@ -31,7 +32,7 @@ _system_size_option = click.option(
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
-@click.group("os")
+@click.group("os", cls=Group)
 def os_group() -> None:
     """Build and install a bootable operating system image."""
 

@@ -20,6 +20,7 @@ from fleet.severity import severity, up_and_wanted
 
 from ..output import screen, show
 from ..session import ClientSession, print_json
+from ..usage.durations import Duration
 from .cluster import quorum
 from .options import as_json_option, pass_session
 
@@ -49,9 +50,7 @@ class Overview:
 
 
 @click.command("top")
-@click.option(
-    "--interval", default=1.0, show_default=True, type=click.FloatRange(0.2, 3600), help="Seconds between updates."
-)
+@click.option("--interval", default=1.0, show_default=True, type=Duration(0.2, 3600), help="The time between updates.")
 @click.option("--once", is_flag=True, help="Print once and exit; this is the default in a pipe.")
 @click.option("--sort", type=click.Choice(list(_ORDERS)), help="Sort units by this column, highest first.")
 @as_json_option

@@ -16,10 +16,11 @@ from kernel.atomic_file import AtomicFile
 from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, ClientSession, die
+from ..usage.help import Group
 from .options import answers, pass_session
 
 
-@click.group("snapshot")
+@click.group("snapshot", cls=Group)
 def snapshot() -> None:
     """Back up the store, and restore it as a new cluster."""
 

@@ -23,6 +23,7 @@ from runners.slots import artefact
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die
+from ..usage.help import Group
 from . import complete
 from .options import answers, lists, pass_session
 
@@ -48,7 +49,7 @@ _MACHINE_COLUMNS: show.Columns = [
 ]
 
 
-@click.group("release")
+@click.group("release", cls=Group)
 def release_group() -> None:
     """Build, sign, publish and roll out system images."""
 
@@ -216,7 +217,10 @@ def _send_missing(session: ClientSession, built: artefact.Artefact) -> int:
 @lists
 @pass_session
 def list_(session: ClientSession, channel: str) -> Answer:
-    """List the releases of a channel, the newest first."""
+    """List the system images of a channel, the newest first.
+
+    For the releases of an application, use `argosy app releases`.
+    """
     rows = session.call(release_verbs.LIST(channel=channel))
     return Answer(rows, Table(rows, _RELEASE_COLUMNS))
 

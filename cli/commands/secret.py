@@ -14,13 +14,14 @@ from kernel.host_port import host_of, is_loopback
 
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..usage.help import Group
 from .options import answers, lists, pass_session
 
 #: Seconds that re-encrypting all secrets may take.
 ROTATION_S = 130.0
 
 
-@click.group()
+@click.group(cls=Group)
 def secret() -> None:
     """Manage secrets, such as passwords and keys.
 
@@ -104,7 +105,7 @@ def secret_recover(session: ClientSession, file: Path) -> None:
     session.call(secret_verbs.RECOVER(keys=file.read_text(errors="replace")))
 
 
-@click.group()
+@click.group(cls=Group)
 def registry() -> None:
     """Manage logins to container registries."""
 

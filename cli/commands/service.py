@@ -8,13 +8,14 @@ from actors.operator.verbs import service as service_verbs
 
 from ..output.show import Answer, Table
 from ..session import ClientSession
+from ..usage.help import Group
 from .options import lists, pass_session
 
 #: Instances that a row of the table names; --json has all.
 SHOWN_MAX = 4
 
 
-@click.group()
+@click.group(cls=Group)
 def service() -> None:
     """Show the services that units can reach by DNS name.
 

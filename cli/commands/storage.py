@@ -12,6 +12,7 @@ from fleet.unitfile import syntax
 
 from ..output.show import Answer, Table
 from ..session import USAGE, ClientSession, die
+from ..usage.help import Group
 from . import complete
 from .options import answers, lists, pass_session
 
@@ -21,7 +22,7 @@ KEY_BYTES_MAX = 4096
 _COLUMNS = [(name.upper(), name) for name in ("machine", "state", "disk", "size", "used", "monitor")]
 
 
-@click.group()
+@click.group(cls=Group)
 def storage() -> None:
     """Manage replicated storage for volumes.
 

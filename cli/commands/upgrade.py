@@ -24,6 +24,7 @@ from ..provision.ssh_install import AddError, Remote
 from ..provision.trial import START_S, Trial
 from ..provision.upgrade import UNATTENDED, Member, Upgrade
 from ..session import FAILED, USAGE, ClientSession, default_context, die, warn
+from ..usage.durations import Duration
 from .options import answers, pass_session
 from .recovery import save_snapshot
 
@@ -47,10 +48,9 @@ _report = partial(click.echo, err=True)
 )
 @click.option(
     "--start-timeout",
-    type=click.IntRange(1, 3600),
+    type=Duration(1, 3600, is_whole=True),
     default=START_S,
     show_default=True,
-    metavar="SECONDS",
     help="How long an upgraded host may take to renew its lease. Exclusive units stop after 42 s without one.",
 )
 @click.option(

@@ -34,6 +34,8 @@ from ..apps.loading import older_machines
 from ..output import volume_progress
 from ..output.show import Answer, Columns, Table
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
+from ..usage.durations import Duration
+from ..usage.help import Group
 from . import complete
 from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
 from .options import answers, lists, no_block_option, no_keep_option, pass_session
@@ -70,7 +72,7 @@ _source_option = click.option(
 )
 
 
-@click.group()
+@click.group(cls=Group)
 def volume() -> None:
     """List, move, back up and restore volumes."""
 
@@ -289,10 +291,9 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 @policy_options
 @click.option(
     "--max-pause",
-    type=click.FloatRange(0, PAUSE_S_MAX),
+    type=Duration(0, PAUSE_S_MAX),
     default=PAUSE_S,
     show_default=True,
-    metavar="SECONDS",
     help="The maximum time to pause the volume's units; if it is too short, the backup may be inconsistent.",
 )
 @pass_session

@@ -14,9 +14,12 @@ from host.config import parse_metadata
 from kernel.host_port import host_of, is_loopback
 
 from ..session import FAILED, USAGE, ClientSession, die
+from ..usage.durations import Duration
 
 role_option = click.option("--role", default="voter", type=click.Choice(["voter", "agent"]), show_default=True)
-ttl_option = click.option("--ttl", default=3600, show_default=True, help="Seconds during which the token is valid.")
+ttl_option = click.option(
+    "--ttl", default=3600, show_default=True, type=Duration(is_whole=True), help="How long the token is valid."
+)
 metadata_option = click.option(
     "--metadata", multiple=True, help="KEY=VALUE, a label that units choose machines by; repeatable."
 )
