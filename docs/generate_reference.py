@@ -276,8 +276,8 @@ def metrics() -> Iterator[str]:
 def problems() -> Iterator[str]:
     """Every kind of problem, with its check and the delay of its alarm."""
     yield (
-        "[`doctor`](../guides/doctor.md) and the console show a problem at once. After its delay, it sends\n"
-        "[a notification](../guides/notifications.md) and counts in the gauge `argosy_problems`."
+        "[`doctor`](../guides/troubleshooting.md) and the console show a problem at once. After its delay, it sends\n"
+        "[a notification](../guides/alerts.md) and counts in the gauge `argosy_problems`."
     )
     rows = [(f"`{kind}`", f"`{row.check}`", f"{row.delay_s:g} s", row.when) for kind, row in KINDS.items()]
     yield table(("kind", "check", "delay", "reported when"), rows)
@@ -363,7 +363,7 @@ def limits() -> Iterator[str]:
         "An agent leaves a full voter if another has room."
     )
     yield table(header, rows(limit for limit, _ in watches.OF_VOTERS))
-    yield "`doctor` also warns of [a nearly full store, disk or storage](../guides/doctor.md#kinds-of-problems)."
+    yield "`doctor` also warns of [a nearly full store, disk or storage](problems.md)."
     yield "## Other limits"
     refused = "the command is refused"
     others = [

@@ -61,7 +61,7 @@ def test_every_link_has_a_target() -> None:
 
 
 def test_every_page_that_code_or_configuration_names_exists() -> None:
-    search = ["git", "grep", "-IoE", r"docs/[a-zA-Z0-9/_-]+\.md(#[a-z0-9-]+)?", "--", ":!*.md"]
+    search = ["git", "grep", "-IoE", r"docs/[a-zA-Z0-9/_-]+\.md(#[a-z0-9-]+)?", "--", ":!bench/results"]
     mentions = subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
     broken = []
     for mention in mentions:

@@ -1,4 +1,4 @@
-# Prometheus and Grafana with Argosy's alert rules and dashboards; see docs/guides/monitoring.md.
+# Prometheus and Grafana with Argosy's alert rules and dashboards; see docs/guides/alerts.md.
 # First run 'argosy cluster metrics on'.  No port is published: use 'argosy app forward'.
 name: monitoring
 

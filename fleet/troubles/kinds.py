@@ -89,7 +89,7 @@ KINDS = {
         Check.DISKS,
         ("nearly full volume", "nearly full volumes"),
         "A replicated volume is 90% full. Also for a day after [data kept by a "
-        "restore](../guides/volumes.md#undoing-a-restore) was deleted to free space.",
+        "restore](../guides/restoring.md#undoing-a-restore) was deleted to free space.",
     ),
     Kind.RELEASE_FAILED: Row(
         Check.UNITS,
@@ -133,7 +133,7 @@ KINDS = {
     Kind.VOLUME_LEFT: Row(
         Check.UNITS,
         ("data left behind in", "volumes left behind"),
-        "A unit has failed over without the data in [its image's volume](../guides/volumes.md#volumes-of-images). "
+        "A unit has failed over without the data in [its image's volume](volumes.md#volumes-of-images). "
         "It clears when you use or forget the old copy.",
     ),
     Kind.BACKUP_FAILED: Row(
@@ -165,7 +165,7 @@ KINDS = {
     Kind.HEARTBEAT: Row(
         Check.NOTIFICATIONS,
         ("missing heartbeat of", "missing heartbeats"),
-        "[The heartbeat](../guides/notifications.md#when-the-whole-cluster-is-down) fails or is withheld.",
+        "[The heartbeat](../guides/alerts.md#when-the-whole-cluster-is-down) fails or is withheld.",
         delay_s=LASTING_S,
     ),
 }

@@ -56,13 +56,13 @@ ELSEWHERE = {
 }
 #: Pages that assume a local cluster.
 WITH_CLUSTER = {
-    "certificates.md",
     "ci.md",
     "compatibility.md",
     "deploying-units.md",
+    "domains.md",
     "locks.md",
-    "monitoring.md",
     "scheduling.md",
+    "troubleshooting.md",
 }
 #: Pages that go on with the cluster of install.md, in this order.
 RUNBOOKS = [ROOT / "docs" / "guides" / name for name in ("machines.md", "recovery.md")]
@@ -70,8 +70,8 @@ RUNBOOKS = [ROOT / "docs" / "guides" / name for name in ("machines.md", "recover
 TOUR = ROOT / "docs" / "start" / "tour.md"
 #: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
 TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
-#: It needs Ceph: tests/real/storage runs its commands, and tests/real/mounts/test_rescue.py the script.
-STORAGE = ROOT / "docs" / "guides" / "replicated-storage.md"
+#: It needs Ceph: tests/real/mounts/test_rescue.py runs its script.
+STORAGE = ROOT / "docs" / "reference" / "storage.md"
 #: Starts an engine at Docker's usual socket, with a stand-in for the image that the tutorial would download.
 ENGINE = """
 import os, signal

@@ -22,7 +22,7 @@ def test_volumes_that_were_never_unmounted_are_rescued(ceph, machine, tmp_path) 
             os.fchown(file.fileno(), 999, 999)
             file.write(volume.name.encode())
             os.fsync(file.fileno())
-    script = (ROOT / "docs/guides/replicated-storage.md").read_text().rpartition("```sh\n")[2].partition("```")[0]
+    script = (ROOT / "docs/reference/storage.md").read_text().rpartition("```sh\n")[2].partition("```")[0]
     environment = os.environ | {"CEPH_CONF": str(ceph.config)}
     try:
         subprocess.run(["sh", "-c", script], cwd=tmp_path, env=environment, check=True, timeout=120)

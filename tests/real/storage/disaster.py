@@ -22,7 +22,7 @@ from .album import argosy, write_archive
 from .site import remove_disks, storage_site
 
 FLOATING_ADDRESS = "10.77.0.100"
-_GUIDE = Path(__file__).parents[3] / "docs/guides/rebuilding.md"
+_GUIDES = [Path(__file__).parents[3] / name for name in ("docs/guides/backups.md", "docs/guides/recovery.md")]
 #: The repository in the guide's commands.
 _EXAMPLE_REPOSITORY = "/mnt/backups"
 
@@ -90,7 +90,8 @@ class Production:
 
     def follow_guide(self, site: Site, command: str, option: str = "") -> str:
         """Run the guide's first such command that has this option."""
-        lines = re.findall(r"^\$ argosy (?:--context \S+ )?([^>#\n]*)", _GUIDE.read_text().replace("\\\n", ""), re.M)
+        text = "".join(guide.read_text() for guide in _GUIDES)
+        lines = re.findall(r"^\$ argosy (?:--context \S+ )?([^>#\n]*)", text.replace("\\\n", ""), re.M)
         words = shlex.split(next(line for line in lines if line.startswith(command) and option in line))
         own = {name: str(self.safe / name) for name in ("recovery.key", "password")}
         own |= {_EXAMPLE_REPOSITORY: str(self.repository), "daily": "2099-01-01"}

@@ -27,17 +27,15 @@ from .shop import exit_with
 THIS_FILE = str(Path(__file__).relative_to(ROOT))
 #: Each guide continues where the previous one has ended.
 GUIDES = (
-    "everyday",
-    "failed-release",
-    "events",
-    "restore-database",
-    "volumes",
-    "images",
-    "doctor",
-    "production",
-    "secrets",
-    "files",
-    "replicated-storage",
+    "docs/guides/everyday.md",
+    "docs/guides/failed-release.md",
+    "docs/guides/troubleshooting.md",
+    "docs/guides/restoring.md",
+    "docs/reference/images.md",
+    "docs/guides/production.md",
+    "docs/guides/secrets.md",
+    "docs/reference/files.md",
+    "docs/guides/volumes.md",
 )
 
 
@@ -114,10 +112,10 @@ def own_commands(page: Path) -> list[Command]:
 @pytest.mark.thorough
 def test_the_guides_work_with_the_shop(shell: Shell) -> None:
     for guide in GUIDES:
-        for command in own_commands(ROOT / "docs/guides" / f"{guide}.md"):
+        for command in own_commands(ROOT / guide):
             run(shell, command)
     assert shell.ask("app.status", {"name": "shop"})["state"] == "running"
 
 
 def test_every_page_that_names_this_file_is_run() -> None:
-    assert {page.stem for page in PAGES if own_commands(page)} == set(GUIDES)
+    assert {str(page.relative_to(ROOT)) for page in PAGES if own_commands(page)} == set(GUIDES)

@@ -132,8 +132,9 @@ def test_the_readmes_file_gets_its_route_without_an_edit(shop):
 def test_the_commands_of_the_guide_work_as_written(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
-    page = ROOT / "docs/guides/reaching.md"
-    output = "".join(shop.yard.ok(*shlex.split(command.text)[1:], cwd=shop.folder) for command in commands(page))
+    page = ROOT / "docs/guides/domains.md"
+    own = [command for command in commands(page) if command.tested_by == "tests/sim/apps/test_reaching.py"]
+    output = "".join(shop.yard.ok(*shlex.split(command.text)[1:], cwd=shop.folder) for command in own)
     shown = page.read_text().partition("```console")[2].partition("```")[0].splitlines()
     assert [line for line in shown if line not in output and not line.startswith(("$", "..."))] == []
 
