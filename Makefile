@@ -47,7 +47,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Compiled modules are kept, whatever the environment says: a host would compile itself at every start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo demo-update check test test-fast test-slow test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
+.PHONY: demo demo-update check test test-fast test-slow test-all test-compiled test-os fuzz soak bench wheel deb compiled \
 	test-area test-debian13 test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
@@ -223,9 +223,6 @@ soak: debian-test compiled
 bench: compiled debian-test
 	@deploy/debian-packages wrk nghttp2-client caddy dnsmasq-base dnsperf iperf3 openssl strace
 	cd $(COMPILED) && .venv/bin/python -m bench $(BENCH)
-
-bench-fleet: compiled
-	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m bench.fleet --keep
 
 # Write the newest versions that pyproject.toml allows into constraints.txt and deploy/debian/sources.lock.
 lock:

@@ -61,6 +61,7 @@ from bench import (
     watches,
 )
 
+from .cores import rows as cores
 from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .storage import (
@@ -173,11 +174,15 @@ WORKS: dict[str, Work] = {
     "compose-growth": compose_rows.growth,
     "compose-fleet": compose_rows.fleet,
     "ingresses": ingresses.updates,
+    "cores-update": cores.updating,
+    "cores-list": cores.listing,
+    "cores-compose": cores.compose,
+    "cores-plain": cores.plain,
 }
 #: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
 #: Seconds after which the whole command gives up, whatever hangs.
-_LIMIT_S = {True: 1500, False: 18000}
+_LIMIT_S = {True: 1500, False: 25200}
 #: Seconds more for each hollow fleet that is asked for.
 _HOLLOW_S = 3600
 
@@ -200,7 +205,7 @@ def _arguments() -> argparse.Namespace:
         "--compose",
         type=compose.parse_size,
         metavar="MACHINESxCONTAINERSxAPPLICATIONS",
-        help="the size of the row 'compose-fleet'",
+        help="the size of the rows 'compose-fleet', 'cores-list' and 'cores-compose'",
     )
     parser.add_argument("--seeds", type=faults.seeds, metavar="FIRST:END", help="a part of the row 'faults': 0:100")
     parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
@@ -253,8 +258,10 @@ def main() -> int:
     signal.signal(signal.SIGTERM, _ended)
     effort = QUICK if arguments.quick else FULL
     effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
-    effort = replace(effort, updated_fleet=arguments.hollow[0]) if arguments.hollow else effort
-    effort = replace(effort, compose_fleet=arguments.compose or effort.compose_fleet)
+    if arguments.hollow:
+        effort = replace(effort, updated_fleet=arguments.hollow[0], cores_plain=arguments.hollow[0])
+    if arguments.compose:
+        effort = replace(effort, compose_fleet=arguments.compose, cores_compose=arguments.compose)
     signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
+from actors.machine import Machine
 from actors.unit.messages import Assign, Gone, Placement
 from fleet.records import StateRecord
 from runners.sim.ledger import ProcessLedger
-
-from .pacing import PacedMachine
 
 #: Seconds until a claim that failed is repeated.
 RETRY_S = 1.0
@@ -31,7 +30,7 @@ class _Unit:
             self._machine.end(self._name)
 
 
-class BareMachine(PacedMachine):
+class BareMachine(Machine):
     """A machine whose units have no supervisors, and start at once."""
 
     books: ClassVar[ProcessLedger]

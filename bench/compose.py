@@ -15,19 +15,16 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import NamedTuple
 
 from fleet.network.attachments import ADDRESSES_MAX
 
-from .compose_child import FIRST_INGRESS
-from .compose_fleet import Application, ComposeFleet
+from .compose_fleet import ComposeFleet
 from .hollow import IDLE_S, LOOK_S, LOST_SHARE
+from .hollow_apps import FIRST_INGRESS, Application, Size
 from .hollow_child import renewal_s
 from .hollow_fleet import PATIENCE_S, UNIT, VOTERS, Use
 from .waiting import until
 
-#: The most machines that run an ingress; in a smaller fleet every tenth does.
-_INGRESSES_MAX = 10
 #: The fewest and the most plain units that are started for comparison.
 _PLAIN_MIN = 1_000
 _PLAIN_MAX = 10_000
@@ -44,19 +41,6 @@ _GROWTH_MACHINES = 12
 _FIRST_LOST = range(1, 2)
 #: The losses, in their order.
 LOSSES = ("machine", "voter", "tenth")
-
-
-class Size(NamedTuple):
-    """The size of a fleet."""
-
-    machines: int
-    containers: int
-    applications: int
-
-    @property
-    def ingresses(self) -> int:
-        """The number of machines that run an ingress."""
-        return max(1, min(_INGRESSES_MAX, self.machines // 10))
 
 
 @dataclass(slots=True)
@@ -92,7 +76,6 @@ class Result:
     """What one size gave.  None: that step was not completed."""
 
     size: Size
-    slower: float = 1.0
     plain: Cost | None = None
     container: Cost | None = None
     started_s: float | None = None  # until all applications were deployed, and had their routes and names
@@ -188,10 +171,8 @@ class _Run:
 
     def _containers(self) -> None:
         fleet, size = self._fleet, self._result.size
-        each, rest = divmod(size.containers, size.applications)
-        applications = {f"app{n}": Application(each + 1 if n < rest else each) for n in range(size.applications)}
         begun = time.monotonic()
-        cost = self._cost(size.containers, lambda: fleet.deploy(applications, self._leader, self._patience_s))
+        cost = self._cost(size.containers, lambda: fleet.deploy(size.divided(), self._leader, self._patience_s))
         self._result.container = cost
         fleet.await_traffic(self._patience_s)
         seconds = time.monotonic() - begun
@@ -278,7 +259,7 @@ class _Run:
         self._deploy_extra()
         fleet.await_traffic(self._patience_s)
         seconds = time.monotonic() - begun
-        time.sleep(3 * renewal_s(fleet.hollow) * fleet.slower)  # a lease that is no longer renewed ends meanwhile
+        time.sleep(3 * renewal_s(fleet.hollow))  # a lease that is no longer renewed ends meanwhile
         fleet.await_health(self._patience_s)
         fleet.start_voter(victim)
         self._idle[victim], self._idle[self._leader] = self._idle[self._leader], self._idle[victim]
@@ -307,12 +288,11 @@ def measure(
     folder: Path,
     say: Callable[[str], None],
     patience_s: float = PATIENCE_S,
-    slower: float = 1.0,
     losses: tuple[str, ...] = LOSSES,
 ) -> Result:
     """Deploy the applications, and then cause the losses.  A step that fails leaves a note and the earlier figures."""
-    result = Result(size, slower)
-    fleet = ComposeFleet(folder, size.machines, size.ingresses, slower, say)
+    result = Result(size)
+    fleet = ComposeFleet(folder, size.machines, size.ingresses, say)
     run = _Run(fleet, result, patience_s)
     try:
         with _noting_failure(result, say):
@@ -331,7 +311,7 @@ def measure(
 def measure_growth(counts: Iterable[int], folder: Path, say: Callable[[str], None]) -> list[float]:
     """Return the leader's milliseconds for one more deployment, among each number of applications."""
     size = Size(_GROWTH_MACHINES, 0, 0)
-    fleet = ComposeFleet(folder, size.machines, size.ingresses, 1.0, say)
+    fleet = ComposeFleet(folder, size.machines, size.ingresses, say)
     try:
         return _Run(fleet, Result(size), PATIENCE_S).growth(counts)
     finally:
@@ -366,7 +346,6 @@ def main() -> int:
     parser.add_argument("--size", type=parse_size, default="10x1000x5", help="MACHINESxCONTAINERSxAPPLICATIONS")
     parser.add_argument("--lose", nargs="*", choices=LOSSES, default=LOSSES, help="the losses; default: all")
     parser.add_argument("--patience", type=float, default=PATIENCE_S, help="seconds for each step")
-    parser.add_argument("--slower", type=float, default=1.0, help="let the hosts' clocks run so many times slower")
     parser.add_argument("--keep", action="store_true", help="keep the folder with logs and journals")
     options = parser.parse_args()
     folder, begun = Path(tempfile.mkdtemp(prefix="argosy-compose-")), time.monotonic()
@@ -376,7 +355,7 @@ def main() -> int:
 
     try:
         losses = tuple(loss for loss in LOSSES if loss in options.lose)
-        result = measure(options.size, folder, say, options.patience, options.slower, losses)
+        result = measure(options.size, folder, say, options.patience, losses)
     finally:
         if options.keep:
             say(f"logs are in {folder}")

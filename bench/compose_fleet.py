@@ -2,56 +2,27 @@
 
 from __future__ import annotations
 
-import json
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 
 import msgspec
 
-from cli.apps.folder import units_of
-from fleet.compose.source import Source
-from fleet.compose.translation import translate
-
-from .compose_child import BACKEND, EDGE, INGRESSES_VARIABLE, SURVEY, Survey, survey_file
+from .compose_child import INGRESSES_VARIABLE, LOST_FILE, SURVEY, Survey, survey_file
+from .hollow_apps import EDGE, Application, deploy_arguments
 from .hollow_fleet import OPERATORS, START_S, HollowFleet
 from .waiting import until
 
 #: Seconds between two looks at the journals, which cost the voters nothing.
 _LOOK_S = 0.1
+#: Seconds between two surveys of routes and names.
+_SURVEY_S = 0.25
 #: Seconds that a voter has for one command.
 _COMMAND_S = 120.0
 #: No further deployment begins while those in progress have so many containers.  The machines share two processors, and
 #: would otherwise spend them on reloading their rules for a trickle of starts.
-_STARTING_MAX = 500
-
-
-class Application(NamedTuple):
-    """A web service with a route, and one backend.  Both have a health check."""
-
-    containers: int
-    release: int = 1
-
-
-def deploy_arguments(name: str, application: Application) -> dict[str, object]:
-    """What ``argosy app deploy`` sends for an application."""
-    common = {
-        "restart": "always",
-        "healthcheck": {"test": ["CMD", "true"], "interval": "5s"},
-        "networks": {"default": None},
-    }
-    web = {
-        "image": "registry.test/web:1",
-        "environment": {"RELEASE": str(application.release)},
-        "deploy": {"replicas": application.containers - 1},
-        "x-argosy": {"route": f"{name}.example.test,port=80"},
-    }
-    services = {"web": common | web, BACKEND: common | {"image": "registry.test/db:1"}}
-    config = {"name": name, "services": services, "networks": {"default": {"name": f"{name}_default"}}}
-    units = units_of(translate(Source("compose.yaml", f"/srv/{name}", json.dumps(config).encode(), None), name))
-    return {"name": name, "files": msgspec.to_builtins(units.files), "replicas": units.replicas}
+STARTING_MAX = 500
 
 
 class ComposeFleet(HollowFleet):
@@ -59,8 +30,8 @@ class ComposeFleet(HollowFleet):
 
     child = "bench.compose_child"
 
-    def __init__(self, folder: Path, hollow: int, ingresses: int, slower: float, say: Callable[[str], None]) -> None:
-        super().__init__(folder, hollow, slower, say)
+    def __init__(self, folder: Path, hollow: int, ingresses: int, say: Callable[[str], None]) -> None:
+        super().__init__(folder, hollow, 1.0, say)
         self.variables[INGRESSES_VARIABLE] = str(ingresses)
         self.applications: dict[str, Application] = {}
 
@@ -91,7 +62,7 @@ class ComposeFleet(HollowFleet):
             running[:] = [name for name in running if not has_ended(name)]
             self.progress(f"{len(applications) - len(waiting) - len(running):,} applications are deployed")
             starting = sum(applications[name].containers for name in running)
-            if waiting and len(running) < OPERATORS and starting < _STARTING_MAX:
+            if waiting and len(running) < OPERATORS and starting < STARTING_MAX:
                 running.append(name := waiting.popleft())
                 arguments = deploy_arguments(name, applications[name])
                 command = partial(self.ask, "app.deploy", voter, _COMMAND_S, **arguments)
@@ -117,9 +88,10 @@ class ComposeFleet(HollowFleet):
                 raise ValueError(state)  # it becomes the message if the time runs out
             return True
 
-        until("routes and names", is_complete, patience_s, 1.0)
+        until("routes and names", is_complete, patience_s, _SURVEY_S)
 
     def _surveys(self) -> list[Survey]:
+        (self.folder / LOST_FILE).write_text(" ".join(self.lost))
         files = [survey_file(self.journal_of(part)) for part in range(len(self.shares))]
         for file, (_, process) in zip(files, self.shares, strict=True):
             file.unlink(missing_ok=True)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from . import compose, turns
 from .compose import Result
+from .cores.rows import predictions
 from .hollow_rows import NOT_REACHED
 from .lab import Lab
 from .table import Row
@@ -24,12 +25,13 @@ _FAILOVER_S = 10.0
 def fleet(lab: Lab) -> list[Row]:
     """Compose applications on hollow machines: what a container costs, and the loss of machines and of a voter."""
     with tempfile.TemporaryDirectory(dir=lab.folder, ignore_cleanup_errors=True) as folder:
-        return rows(compose.measure(compose.Size(*lab.effort.compose_fleet), Path(folder), lab.say))
+        result = compose.measure(compose.Size(*lab.effort.compose_fleet), Path(folder), lab.say)
+    return rows(result) + ([] if result.has_failed else predictions(lab, result))
 
 
 def growth(lab: Lab) -> list[Row]:
     """One more deployment among many applications, and among few."""
-    many = max(lab.effort.compose_fleet[2], 2 * _FEW_APPLICATIONS)
+    many = max(lab.effort.cores_compose[2], 2 * _FEW_APPLICATIONS)
     with tempfile.TemporaryDirectory(dir=lab.folder, ignore_cleanup_errors=True) as folder:
         few_ms, many_ms = compose.measure_growth((_FEW_APPLICATIONS, many), Path(folder), lab.say)
     work = f"the leader's CPU time for one more deployment among {many} applications; the peer has {_FEW_APPLICATIONS}"

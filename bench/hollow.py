@@ -23,7 +23,7 @@ from pathlib import Path
 from brain.retention import OWN_KEPT_MS
 
 from .hollow_child import machine_id
-from .hollow_fleet import PATIENCE_S, START_S, UNIT, VOTERS, HollowFleet, Use, slower_for
+from .hollow_fleet import PATIENCE_S, START_S, UNIT, VOTERS, HollowFleet, Use
 from .lab import percentile
 from .waiting import OverdueError, until
 
@@ -33,9 +33,9 @@ BUSY_SHARE = 0.9
 SUPERVISED_MAX = 100_000
 #: Seconds during which an idle fleet is watched, and between two polls of what runs.
 IDLE_S, LOOK_S = 10.0, 0.1
-#: Seconds of the hosts' clocks during which a fleet at rest is watched: a whole period of everything that they repeat.
+#: Seconds during which a fleet at rest is watched: a whole period of everything that they repeat.
 REST_S = 60.0
-#: Seconds of the hosts' clocks between two looks at the size of the store.
+#: Seconds between two looks at the size of the store.
 SIZE_S = 10.0
 #: Units from which the store has enough history to compact, which it does some time after the units have started.
 COMPACTED_FROM = 35_000
@@ -54,7 +54,6 @@ class Result:
 
     machines: int
     units: int
-    slower: float = 1.0
     running: int = 0
     joined_s: float = 0.0
     per_s: float = 0.0
@@ -98,20 +97,14 @@ class Result:
 
 
 def measure(
-    machines: int,
-    units: int,
-    folder: Path,
-    say: Callable[[str], None],
-    patience_s: float,
-    slower: float = 1.0,
-    is_bare: bool = False,
+    machines: int, units: int, folder: Path, say: Callable[[str], None], patience_s: float, is_bare: bool = False
 ) -> Result:
     """Start ``units`` on ``machines`` hollow machines, watch the idle fleet, lose a tenth of it, pause its leader.
 
     A step that fails or is interrupted leaves a note, and the figures of the steps before it.
     """
-    result = Result(machines, units, slower=slower, is_bare=is_bare or units > SUPERVISED_MAX)
-    fleet = HollowFleet(folder, machines, slower, say)
+    result = Result(machines, units, is_bare=is_bare or units > SUPERVISED_MAX)
+    fleet = HollowFleet(folder, machines, 1.0, say)
     try:
         with _step("the start", fleet, result):
             _run(fleet, result, patience_s)
@@ -265,11 +258,11 @@ def _rest(fleet: HollowFleet, result: Result, leader: int, empty: Use, patience_
     The figures are those of the first period in which no snapshot was written, and the store did not shrink.
     """
     begun, is_large = time.monotonic(), result.units >= COMPACTED_FROM
-    pause_s = SIZE_S * fleet.slower if is_large else IDLE_S
+    pause_s = SIZE_S if is_large else IDLE_S
     calm = deque([fleet.use()], maxlen=round(REST_S / SIZE_S) + 1 if is_large else 2)
     size = fleet.metric(leader, "argosy_store_bytes")
     # A calm period that begins earlier could end before the last history is compacted.
-    earliest = begun + (OWN_KEPT_MS / 1000 - REST_S / 2) * fleet.slower if is_large else begun
+    earliest = begun + (OWN_KEPT_MS / 1000 - REST_S / 2) if is_large else begun
     with fleet.profile():
         while len(calm) != calm.maxlen:
             if time.monotonic() - begun > patience_s:
@@ -356,7 +349,6 @@ def _pause_leader(fleet: HollowFleet, result: Result, leader: int) -> None:
 COLUMNS = (
     ("machines", "machines", "{:,}"),
     ("units", "units", "{:,}"),
-    ("slower", "clocks slower by", "{:g}"),
     ("running", "run", "{:,}"),
     ("joined_s", "joined s", "{:.1f}"),
     ("per_s", "units/s", "{:.0f}"),
@@ -414,11 +406,6 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.hollow", description=__doc__)
     parser.add_argument("--size", action="append", type=size, help="MACHINESxUNITS, repeatable; default: 100x1000")
     parser.add_argument("--patience", type=float, default=PATIENCE_S, help="seconds for each step of a size")
-    parser.add_argument(
-        "--slower",
-        type=float,
-        help="let the clocks of all hosts run so many times slower; default: as this machine's processors need it",
-    )
     parser.add_argument("--bare", action="store_true", help="machines have no supervisors, as in the largest fleets")
     parser.add_argument("--keep", action="store_true", help="keep the folder with logs and journals")
     options = parser.parse_args()
@@ -431,8 +418,7 @@ def main() -> int:
             print(f"{time.monotonic() - begun:6.0f} s  {line}", file=sys.stderr, flush=True)
 
         try:
-            slower = options.slower or slower_for(machines)
-            result = measure(machines, units, folder, say, options.patience, slower, options.bare)
+            result = measure(machines, units, folder, say, options.patience, options.bare)
         finally:
             if options.keep:
                 say(f"logs are in {folder}")

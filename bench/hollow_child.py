@@ -20,7 +20,7 @@ import socket
 import ssl
 import sys
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -45,9 +45,6 @@ from cli.output.host_log import log_to_stderr
 from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.leases import KEEP_ALIVE_S, LARGE_FLEET, LEASE_S, RESTING_SHARE
 from fleet.figures.board import interval_s
-from fleet.figures.port import Measurement, Target
-from fleet.figures.series import Grid, Part, Subject
-from fleet.figures.values import Disk, MachineFigures, UnitFigures
 from fleet.records import ALIVE, name_in
 from host.config import load
 from host.membership import Membership
@@ -65,6 +62,7 @@ from transport.tcp import BACKLOG_MAX, TcpNet
 
 from . import sampling
 from .bare_units import BareMachine
+from .hollow_ports import HollowMeter
 from .pacing import PacedMachine, Pacer
 
 #: Names the files for profiles of each process, which SIGUSR1 begins and SIGUSR2 ends.
@@ -82,8 +80,6 @@ ELECTED, EXPIRED = "elected", "expired"
 RELEASED, RELEASE_FAILED = "released", "release-failed"
 #: Seconds between two writes of the journal.
 _FLUSH_S = 0.05
-_MACHINE_FIGURES = MachineFigures(0.0, 1.5, 8.0, 2**32, 2**35, 1.2, (Disk("/", ("data", "root"), 2**40, 2**39, 0.5),))
-_UNIT_FIGURES = UnitFigures(0.01, 2**24, None, 1000.0, 1000.0)
 
 
 def machine_id(number: int) -> str:
@@ -214,21 +210,6 @@ class Observer(StoreClient):
             self._journal.note(outcome, f"{name_in(APPS, key)}:{release.number}")
 
 
-class HollowMeter:
-    """Invents the figures of a machine and of its units, so that voters get reports of the real size."""
-
-    def __init__(self, units: Callable[[], Collection[str]]) -> None:
-        self._units = units
-
-    def measure(self, _: Sequence[Target], done: Callable[[Measurement | None, BaseException | None], None]) -> None:
-        """Take a sample."""
-        done(Measurement(_MACHINE_FIGURES, dict.fromkeys(self._units(), _UNIT_FIGURES), {}), None)
-
-    def read(self, subject: Subject, grid: Grid, done: Callable[[Part | None, BaseException | None], None]) -> None:
-        """It keeps no series."""
-        done(None, OSError("a hollow machine keeps no usage data"))
-
-
 def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: ProcessLedger) -> tuple[SimMachine, Workloads]:
     """What simulates the workloads of one machine."""
     machine = SimMachine(books.world, name, lambda _: None)
@@ -268,6 +249,10 @@ def voter(home: Path, journal: str, kind: type[Machines]) -> int:
 # -- machines ----------------------------------------------------------------------------------------
 
 
+class _PacedBareMachine(BareMachine, PacedMachine):
+    """A machine without supervisors that takes its placements in turn."""
+
+
 class Machines:
     """The machines of this process: each has its own certificate, links and actors."""
 
@@ -288,7 +273,7 @@ class Machines:
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
         self._listeners: dict[int, socket.socket] = {}
         PacedMachine.pacer, BareMachine.books = Pacer(self._loop, self._dispatcher), self._books
-        actors.host_actors.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
+        actors.host_actors.Machine = _PacedBareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
         # A real machine also wakes between its messages, at no cost to the voters.
         actors.local.lease.KEEP_ALIVE_S = renewal_s(FLEET)
         actors.agent.agent.PROBE_S = actors.agent.agent.VOTERS_S  # its kernel still probes once a second

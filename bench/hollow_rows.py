@@ -32,15 +32,14 @@ def fleets(lab: Lab) -> list[Row]:
 
 
 def rows(result: Result) -> list[Row]:
-    """One row for each goal; each note says what was simulated or slowed down."""
+    """One row for each goal; each note says what was simulated."""
     found = [row(result) for row in (_new_leader, _loss, _failover, _rate, _size, _idle)]
     found += turns.counted("the voters", result.long_turns)
     simulated = "simulated: machines are agents in a few processes, with invented figures, whose units run nothing"
     simulated += " and have no supervisors" if result.is_bare else ""
-    clocks = [f"the hosts' clocks ran {result.slower:g} times slower, times are real"] if result.slower > 1 else []
     for row in found:
         row.work = f"{result.units:,} units on {result.machines:,} machines: {row.work}"
-        row.note = "; ".join(filter(None, [row.note, simulated, *clocks]))
+        row.note = "; ".join(filter(None, [row.note, simulated]))
     if any(" failed: " in note for note in result.notes):
         found.append(Row(f"{result.units:,} units on {result.machines:,} machines: a step", "failed"))
     found[0].data = asdict(result)
@@ -125,6 +124,4 @@ def _idle(result: Result) -> Row:
         f"{result.early_percent:.1f} %, while {result.early_snapshots} voters wrote snapshots"
     )
     figure = f"{percent:.1f} % of a core"
-    if result.slower > 1:
-        figure += f"; with real clocks at most {percent * result.slower:.0f} %"
-    return Row(work, figure, goal=goal, met=percent * result.slower <= IDLE_PERCENT, note=note)
+    return Row(work, figure, goal=goal, met=percent <= IDLE_PERCENT, note=note)

@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from .compose_child import FIRST_INGRESS
-from .compose_fleet import Application, ComposeFleet
+from .compose_fleet import ComposeFleet
+from .hollow_apps import FIRST_INGRESS, Application
 from .hollow_fleet import PATIENCE_S
 from .lab import Lab
 from .table import Row
@@ -37,7 +37,7 @@ def updates(lab: Lab) -> list[Row]:
 
 def _entries(ingresses: int, parent: Path | None, say: Callable[[str], None]) -> int:
     with tempfile.TemporaryDirectory(dir=parent, ignore_cleanup_errors=True) as folder:
-        fleet = ComposeFleet(Path(folder), FIRST_INGRESS + ingresses, ingresses, 1.0, say)
+        fleet = ComposeFleet(Path(folder), FIRST_INGRESS + ingresses, ingresses, say)
         try:
             fleet.start()
             fleet.start_machines(PATIENCE_S, is_bare=False)

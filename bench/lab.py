@@ -19,7 +19,14 @@ from .peers import EtcdCluster
 
 T = TypeVar("T")
 #: Debian packages of the programs that rows need.
-PACKAGES = {"etcd": "etcd-server", "h2load": "nghttp2-client", "perf": "linux-perf", "dnsmasq": "dnsmasq-base"}
+PACKAGES = {
+    "etcd": "etcd-server",
+    "h2load": "nghttp2-client",
+    "perf": "linux-perf",
+    "dnsmasq": "dnsmasq-base",
+    "nft": "nftables",
+    "ip": "iproute2",
+}
 
 
 class MissingError(Exception):
@@ -68,13 +75,16 @@ class Effort:
     leader_kills: int = 50  # under plain writes
     absences_s: tuple[float, ...] = (60.0, 60.0)  # of one voter: as the leader, and then as a follower
     updated_fleet: tuple[int, int] = (1_000, 100_000)  # machines and units
-    compose_fleet: tuple[int, int, int] = (1_000, 100_000, 500)  # machines, containers and applications
+    compose_fleet: tuple[int, int, int] = (100, 10_000, 50)  # machines, containers and applications
+    cores_compose: tuple[int, int, int] = (1_000, 100_000, 500)  # the same in virtual time
+    cores_plain: tuple[int, int] = (5_000, 1_000_000)  # machines and units in virtual time
+    replicas: int = 200  # of a service that is updated in virtual time
     ingresses: int = 300  # machines that all run one
     faults: range = range(100)  # the seeds of faults under replicated storage
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
-_FLEETS, _FLEET = ((5_000, 1_000_000),), ((100, 1_000),)
+_FLEETS, _FLEET = ((1_000, 200_000),), ((100, 1_000),)
 FULL = Effort(
     5, 8.0, 5, 5, 100, 20.0, 200_000, 20_000, 2_000, 5, 20, 5, 6.0, 5.0, 1_000_000, 3, 300, 30, _FLEETS, _TRAFFIC, 3,
     churn=1_000_000,
@@ -83,7 +93,7 @@ QUICK = Effort(
     5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, _FLEET, _LITTLE_TRAFFIC, 1,
     churn=8_000, replacements=5, backups=3,
     leader_kills=5, absences_s=(15.0,), updated_fleet=(100, 10_000), faults=range(4),
-    compose_fleet=(10, 300, 5),
+    compose_fleet=(10, 300, 5), cores_compose=(100, 1_000, 5), cores_plain=(100, 10_000), replicas=100,
     ingresses=30,
 )  # fmt: skip
 

@@ -12,8 +12,8 @@ from msgspec import structs
 from actors.leader import inventory
 from actors.operator.troubles import limits
 from actors.replica.messages import Propose
-from bench.compose_child import ReportingRunner
-from bench.compose_fleet import Application, deploy_arguments
+from bench.hollow_apps import Application, deploy_arguments
+from bench.hollow_ports import ReportingRunner
 from brain import commands
 from fleet.images.records import TAGS, TagRecord
 from fleet.records import MACHINES, SECRETS, MachineRecord

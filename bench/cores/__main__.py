@@ -1,0 +1,92 @@
+"""Runs a scenario on a fleet in virtual time, and prints a line of JSON after each step.
+
+Figures that end in _ms or _kb, and the counts, are for each unit, without the load of the idle fleet.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import logging
+import os
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import msgspec
+
+from runners.machine import garbage_collector
+
+from ..hollow_apps import Size
+from ..sampling import Sampler
+from .charges import Charges
+from .fleet import Fleet, Layout, peak_gib
+from .scenarios import SCENARIOS, Figures
+
+
+def _arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench.cores", description=__doc__)
+    parser.add_argument("scenario", choices=SCENARIOS)
+    parser.add_argument("machines", type=int)
+    parser.add_argument("units", type=int, help="containers, or plain units")
+    parser.add_argument("applications", type=int, nargs="?", default=1)
+    parser.add_argument("--light", type=int, default=0, help="the number of light agents")
+    parser.add_argument("--starting", type=int, default=2_000, help="containers whose deployments may be in progress")
+    parser.add_argument("--shared", action="store_true", help="let all hosts share two cores")
+    parser.add_argument("--charges", help="the charges as JSON; by default they are measured")
+    parser.add_argument("--profile", metavar="PATH", help="write the folded stacks of each step to PATH.STEP")
+    options = parser.parse_args()
+    if options.machines < 5 or not 0 <= options.light <= options.machines:
+        parser.error("use at least 5 machines, and no more light agents than machines")
+    if not 1 <= options.applications <= options.units // 2 or options.starting < 1:
+        parser.error("use at least 2 units for each application, and let at least 1 be starting")
+    return options
+
+
+def _charges(given: str | None) -> Charges:
+    if given is not None:
+        return msgspec.json.decode(given, type=Charges)
+    from . import calibration  # It may not fit an earlier release, on which the scenarios also run.
+
+    return calibration.measure()
+
+
+def _role(fleet: Fleet) -> str:
+    """Return who is using the CPU, as the root of a profile's stack."""
+    loop = fleet.timeline.running
+    for voter in fleet.voters:
+        if voter.loop is loop:
+            return "leader" if voter.replica.leads else "follower"
+    return "simulation" if loop is None else "agent"
+
+
+def _report(step: str, figures: Figures) -> None:
+    figures = {**figures, "cpu_s": time.process_time(), "peak_gib": peak_gib()}
+    print(json.dumps({step: {name: round(value, 3) for name, value in figures.items()}}), flush=True)
+
+
+def main() -> None:
+    """Run the command."""
+    options = _arguments()
+    logging.basicConfig(level=logging.WARNING)
+    size = Size(options.machines, options.units, options.applications)
+    ingresses = 0 if options.scenario == "plain" else size.ingresses
+    layout = Layout(size.machines, options.light, ingresses, options.shared)
+    garbage_collector.tune()
+    with tempfile.TemporaryDirectory(prefix="argosy-cores-") as folder:
+        fleet = Fleet(layout, _charges(options.charges), Path(folder), lambda line: print(line, file=sys.stderr))
+        fleet.start()
+        sampler = Sampler(lambda: _role(fleet))
+        if options.profile:
+            sampler.begin()
+        for step, figures in SCENARIOS[options.scenario](fleet, size, options.starting):
+            _report(step, figures)
+            if options.profile:
+                sampler.end(Path(f"{options.profile}.{step}"))
+                sampler.begin()
+    os._exit(0)  # Freeing the objects of a large fleet would take minutes.
+
+
+if __name__ == "__main__":
+    main()
