@@ -8,6 +8,7 @@ check each packet, so the machine of the younger container always has the facts,
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
@@ -17,6 +18,8 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Operation
+from brain.store import Item
+from fleet.cluster.leases import FleetSize
 from fleet.network import attachments, isolation
 from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments, names_in_member_key
 from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
@@ -40,6 +43,8 @@ ATTACH_S_MAX = 3.0
 RETRY_S, SWEEP_S = 0.5, 30.0
 #: Records in one transaction.
 WRITES_MAX = 64
+#: Seconds for which a stopped unit of a large fleet keeps its address, so that its replacement changes no record.
+LINGER_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +59,16 @@ class Detach:
     """Tell: the container of a unit has stopped."""
 
     unit: str
+
+
+@dataclass(frozen=True, slots=True)
+class Memberships:
+    """Published on this host: the member records of the networks that have been read.
+
+    The records of a network are the same object until they change.
+    """
+
+    by_network: Mapping[str, Mapping[bytes, Item]]
 
 
 class _Record(NamedTuple):
@@ -80,13 +95,20 @@ class Attachments(StoreClient):
         #: the networks that the kernel's rules, which an earlier incarnation has loaded, know better than this one
         self._unread = set(bridge.saved.networks)
         self._saved: SavedAttachments | None = None if self._attached or self._unread else bridge.saved
-        self._script = ""  # as the kernel has it
+        self._table: isolation.IsolationTable | None = None  # None while the kernel's rules are unknown
         self._admitted: dict[str, Attachment] = {}  # the containers that it accounts for
         self._waiting: dict[Promise, Attachment] = {}  # the requests for containers that are not admitted yet
         self._errors: dict[str, str] = {}  # by step
         self._running: dict[str, bool] = {}  # the steps in progress, and whether each must be repeated
         self._virtual = VirtualAddresses({})
         self._sweep: Timer | None = None
+        self._is_large = False
+        self._lingering: dict[str, Timer] = {}  # by unit
+        self._released = list(bridge.saved.released)
+        self._memberships = Memberships({})
+        self._stale: set[str] = set()  # the networks whose records have changed since they were published
+        self._local: dict[str, list[str]] = {}  # the addresses of this machine's containers, by network
+        self._recorded: dict[str, Attachment] | None = None  # see _is_recorded; None if it must be computed again
 
     def on_start(self) -> None:
         """Continue with the containers that were saved."""
@@ -95,6 +117,7 @@ class Attachments(StoreClient):
         self._changed()
         self.system.subscribe(NetworkState, self.actor_ref, replay=True)
         self.system.subscribe(VirtualAddresses, self.actor_ref, replay=True)
+        self.system.subscribe(FleetSize, self.actor_ref, replay=True)
         self.system.subscribe(TableLost, self.actor_ref)
 
     # -- messages ---------------------------------------------------------------------------------
@@ -111,10 +134,16 @@ class Attachments(StoreClient):
         self._virtual = message
         self._begin("rules")
 
+    @handles(FleetSize)
+    def _on_fleet_size(self, size: FleetSize) -> None:
+        self._is_large = size.is_large
+
     @handles(TableLost)
     def _on_table_lost(self, message: TableLost) -> None:
         if message.table == isolation.TABLE:
-            self._script, self._admitted, self._unread = "", {}, set()
+            self._table = None
+            self._admitted = {}
+            self._unread = set()
             self._begin("rules")
         elif message.table == isolation.PORTS_TABLE:
             self._begin("ports")
@@ -124,6 +153,8 @@ class Attachments(StoreClient):
         if not self._state.is_ready:
             raise NetworkError(self._state.reason)
         attachment = replace(message.wanted, address=self._address_for(message.wanted))
+        if timer := self._lingering.pop(attachment.unit, None):
+            timer.cancel()
         if self._attached.get(attachment.unit) != attachment:
             self._attached[attachment.unit] = attachment
             self._changed()
@@ -148,16 +179,23 @@ class Attachments(StoreClient):
             admission.fail(NetworkError(reason))
 
     def _address_for(self, wanted: Attachment) -> str:
-        """A unit keeps its address for as long as it stays in the same networks."""
+        """A unit keeps its address for as long as it stays in the same networks and application."""
         known, subnet = self._attached.get(wanted.unit), self._state.subnet
         if (
             known is not None
             and known.networks == wanted.networks
+            and known.owner == wanted.owner
             and IPv4Address(known.address) in IPv4Network(subnet)
         ):
             return known.address
         taken = {attachment.address for attachment in self._attached.values()}
-        self._last_address = attachments.next_address(subnet, bool(wanted.networks), taken, self._last_address)
+        self._last_address = attachments.longest_unused(
+            subnet, bool(wanted.networks), taken, self._last_address, self._released
+        )
+        if self._last_address in self._released:
+            self._released.remove(self._last_address)
+        if known is not None:
+            self._released.append(known.address)
         return self._last_address
 
     def _is_saved(self, attachment: Attachment) -> bool:
@@ -165,9 +203,19 @@ class Attachments(StoreClient):
 
     @handles(Detach)
     def _on_detach(self, message: Detach) -> None:
-        if self._attached.pop(message.unit, None) is not None:
-            self._admitted.pop(message.unit, None)
-            self._encoded.pop(message.unit, None)
+        unit = message.unit
+        if not self._is_large or unit not in self._admitted:
+            self._release(unit)
+        elif unit not in self._lingering:
+            self._lingering[unit] = self.after(LINGER_S, partial(self._release, unit))
+
+    def _release(self, unit: str) -> None:
+        if timer := self._lingering.pop(unit, None):
+            timer.cancel()
+        if (attachment := self._attached.pop(unit, None)) is not None:
+            self._released.append(attachment.address)
+            self._admitted.pop(unit, None)
+            self._encoded.pop(unit, None)
             self._changed()
 
     def _forget_departed(self) -> None:
@@ -183,20 +231,24 @@ class Attachments(StoreClient):
 
     def _changed(self) -> None:
         self.system.publish(Attached(tuple(self._attached.values())))
-        for name in sorted(self._networks() - self._followed.keys()):
+        self._recorded = None
+        self._local = {}
+        for attachment in self._attached.values():
+            for network in attachment.networks:
+                self._local.setdefault(network.name, []).append(attachment.address)
+        for name in sorted(self._local.keys() - self._followed.keys()):
             self._follow(name)
         self._plan_sweep()
         self._begin("records")
         self._begin("rules")
 
-    def _networks(self) -> set[str]:
-        return {network.name for attachment in self._attached.values() for network in attachment.networks}
-
     def _follow(self, name: str) -> None:
-        self._followed[name] = NetworkMembers(self, name, self._machine, self._on_members)
+        self._followed[name] = NetworkMembers(self, name, self._machine, partial(self._on_members, name))
 
-    def _on_members(self, concerns_own: bool) -> None:
+    def _on_members(self, network: str, concerns_own: bool) -> None:
+        self._stale.add(network)
         if concerns_own:
+            self._recorded = None
             self._begin("records")
         self._begin("rules")
 
@@ -237,7 +289,9 @@ class Attachments(StoreClient):
 
     async def _write_records(self) -> None:
         """The disk comes first: it tells the next host process where the store may have records."""
-        saved = SavedAttachments(tuple(self._attached.values()), tuple(sorted(self._followed)), self._last_address)
+        saved = SavedAttachments(
+            tuple(self._attached.values()), tuple(sorted(self._followed)), self._last_address, tuple(self._released)
+        )
         if saved != self._saved:
             await self.outcome(partial(self._bridge.save, saved))
             self._saved = saved
@@ -250,9 +304,11 @@ class Attachments(StoreClient):
                 await self.sleep(RETRY_S)
             self._running["records"] = True
             return
-        for name in sorted(self._followed.keys() - self._networks()):
+        for name in sorted(self._followed.keys() - self._local.keys()):
             if self._is_read(name) and name not in {n.name for one in saved.containers for n in one.networks}:
                 self.drop_mirror(self._followed.pop(name).mirror)
+                self._stale.add(name)
+                self._publish_members()
                 self._running["records"] = True
 
     def _writes(self, saved: SavedAttachments) -> list[Operation]:
@@ -285,7 +341,22 @@ class Attachments(StoreClient):
                 self._encoded[attachment.unit] = (attachment, records)
         return records
 
+    def _publish_members(self) -> None:
+        """Share the records with the actor of names, so that the machine follows each network only once."""
+        if not self._stale:
+            return
+        by_network = dict(self._memberships.by_network)
+        for name in sorted(self._stale):
+            if name in self._followed:
+                by_network[name] = dict(self._followed[name].mirror.items)
+            else:
+                by_network.pop(name, None)
+        self._stale.clear()
+        self._memberships = Memberships(by_network)
+        self.system.publish(self._memberships)
+
     async def _load_rules(self) -> None:
+        self._publish_members()
         state = self._state
         self._unread = {name for name in self._unread if name in self._followed and not self._is_read(name)}
         if state.config is None or not state.is_ready:
@@ -294,20 +365,26 @@ class Attachments(StoreClient):
             return
         self._unread = set()  # rules without the members on other machines are safer than none
         attached = list(self._attached.values())
-        local: dict[str, list[str]] = {}
-        for attachment in attached:
-            for network in attachment.networks:
-                local.setdefault(network.name, []).append(attachment.address)
-        members = {name: self._followed[name].addresses(state.subnet, local[name]) for name in sorted(local)}
+        members = {name: self._followed[name].addresses(state.subnet, local) for name, local in self._local.items()}
         if sealed := [attachment for attachment in attached if attachment.is_sealed]:
             self._bridge.allow_peers({attachment.address: self._peers(attachment, members) for attachment in sealed})
         internal = [attachment.address for attachment in attached if attachment.is_internal]
-        script = isolation.rules(state.config, state.bridge_address, members.values(), internal)
-        admitted = {attachment.unit: attachment for attachment in attached if self._is_recorded(attachment)}
-        if script != self._script:
-            self._script = ""
-            await self.outcome(partial(self._network.nft, isolation.TABLE, script))
-            self._script = script
+        if self._recorded is None:
+            self._recorded = {attachment.unit: attachment for attachment in attached if self._is_recorded(attachment)}
+        admitted = dict(self._recorded)
+        table = self._table
+        if table is None or (table.config, table.bridge) != (state.config, state.bridge_address):
+            table = self._table = isolation.IsolationTable(state.config, state.bridge_address)
+        is_whole = table.is_new
+        if script := table.script(members, internal):
+            try:
+                await self.outcome(partial(self._network.nft, isolation.TABLE, script))
+            except NetworkError:
+                self._table = None
+                if is_whole:
+                    raise
+                self._begin("rules")  # Something else may have changed the table, so all of it is loaded at once.
+                return
         self._admitted = admitted
         self._answer_admitted()
 

@@ -6,11 +6,13 @@ A machine that has lost its lease may never send another packet.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from fleet.network.differences import difference
 from fleet.network.names_port import Flows, Names
-from fleet.network.names_table import Service
+from fleet.network.names_table import Instance, Service
 from fleet.records import ALIVE, key_of
 from kernel.actor import Timer
 
@@ -18,6 +20,8 @@ from ..store_client import Mirror, StoreClient
 
 #: Seconds after an instance has left for which the loss of its machine still resets its connections.
 WATCH_S = 120.0
+#: Seconds for which a large fleet expects a withdrawn instance back at its address, before its lease is watched.
+RETURN_S = 15.0
 
 
 @dataclass(slots=True)
@@ -34,25 +38,47 @@ class Departures:
 
     def __init__(self, owner: StoreClient, names: Names) -> None:
         self.resets = 0
+        #: Whether the fleet is large, so that a replacement must not make all clients read a lease.
+        self.is_large = False
         self._owner = owner
         self._names = names
         self._by_machine: dict[str, _Departed] = {}
+        self._expected: dict[tuple[str, Flows], Timer] = {}  # by machine and connections
 
     def note(self, changed: list[tuple[Service, Service | None]]) -> None:
         """Take (before, after) of services, once the kernel sends no new connections to the instances that left."""
         datagrams: set[Flows] = set()
         machines: set[str] = set()
         for before, after in changed:
-            staying = {(one.address, one.ports) for one in after.instances} if after is not None else set()
-            for instance in before.instances:
-                if before.address and (instance.address, instance.ports) not in staying:
+            if not before.address:
+                continue
+            instances = after.instances if after is not None else ()
+            removed, added = difference(before.instances, instances)
+            for instance in added:
+                flows = Flows("tcp", before.address, instance.address)
+                if timer := self._expected.pop((instance.machine, flows), None):
+                    timer.cancel()
+            for instance in _absent_from(instances, _absent_from(added, removed)):
+                flows = Flows("tcp", before.address, instance.address)
+                if self.is_large and instance.is_withdrawn:
+                    self._expect(instance.machine, flows)
+                else:
                     machines.add(instance.machine)
-                    self._watch(instance.machine).flows.add(Flows("tcp", before.address, instance.address))
-                    if instance.has_own_address or any(port.protocol == "udp" for port in instance.ports):
-                        datagrams.add(Flows("udp", before.address, instance.address))  # nothing else would end them
+                    self._watch(instance.machine).flows.add(flows)
+                if instance.has_own_address or any(port.protocol == "udp" for port in instance.ports):
+                    datagrams.add(Flows("udp", before.address, instance.address))  # nothing else would end them
         self._disconnect(datagrams)
         for machine in sorted(machines):
             self._check(machine)
+
+    def _expect(self, machine: str, flows: Flows) -> None:
+        if (machine, flows) not in self._expected:
+            self._expected[machine, flows] = self._owner.after(RETURN_S, partial(self._on_overdue, machine, flows))
+
+    def _on_overdue(self, machine: str, flows: Flows) -> None:
+        del self._expected[machine, flows]
+        self._watch(machine).flows.add(flows)
+        self._check(machine)
 
     def _watch(self, machine: str) -> _Departed:
         if machine not in self._by_machine:
@@ -81,3 +107,12 @@ class Departures:
         self.resets += count or 0
         problem = f"connections to lost instances are not reset: {error}" if error else ""
         self._owner.system.problems.report("conntrack", problem)
+
+
+def _absent_from(instances: Sequence[Instance], candidates: list[Instance]) -> list[Instance]:
+    """Return the candidates whose address and ports none of the instances has."""
+    if not candidates:
+        return []
+    addresses = {one.address for one in candidates}
+    present = {(one.address, one.ports) for one in instances if one.address in addresses}
+    return [one for one in candidates if (one.address, one.ports) not in present]

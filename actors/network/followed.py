@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache
 from ipaddress import IPv4Network
 from itertools import islice
 from typing import NamedTuple
 
 from brain.store import Item
+from fleet.network.alias_index import AliasIndex, Member
 from fleet.network.attachments import application_of, names_in_member_key
 from fleet.network.instances import instance_of, needs_bridge
 from fleet.network.names_table import Instance, NetworkNames, Service
@@ -51,13 +53,15 @@ class _Followed:
         """The mirror of a prefix, which ends with a slash, or of a single key."""
         if key not in self._mirrors:
             self._mirrors[key] = self._owner.mirror(
-                key,
-                lambda items: self._on_change(),
-                lambda key, item, before: self._on_change(),
-                is_single=not key.endswith(b"/"),
-                may_start_stale=self._is_new,
+                key, self._on_reset, self._on_record, is_single=not key.endswith(b"/"), may_start_stale=self._is_new
             )
         return self._mirrors[key]
+
+    def _on_reset(self, items: dict[bytes, Item]) -> None:
+        self._on_change()
+
+    def _on_record(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        self._on_change()
 
     def _keep_only(self, keys: set[bytes]) -> None:
         for key in sorted(self._mirrors.keys() - keys):
@@ -115,6 +119,39 @@ class _Endpoint(NamedTuple):
     bridged_at: str
 
 
+class _Instances:
+    """The instances of a service in the order of their endpoints' keys, which single changes keep up to date."""
+
+    def __init__(self, address: str, container_range: str, endpoints: Mirror) -> None:
+        self._address = address
+        self._container_range = container_range
+        self._endpoints = endpoints
+        self._keys: list[bytes] = []
+        self._instances: list[Instance] = []
+
+    def take(self, key: bytes, item: Item | None) -> bool:
+        """Apply the change of a record.  Return False if the service must be computed as a whole instead."""
+        if not key.startswith(ENDPOINTS) or len(self._endpoints.items) > INSTANCES_MAX:
+            return False
+        at = bisect_left(self._keys, key)
+        if at < len(self._keys) and self._keys[at] == key:
+            del self._keys[at]
+            del self._instances[at]
+        if item is None:
+            return True
+        endpoint = _endpoint(item.value, self._container_range)
+        if endpoint.instance is not None:
+            self._keys.insert(at, key)
+            self._instances.insert(at, endpoint.instance)
+        return not endpoint.bridged_at
+
+    def service(self) -> Service | None:
+        """Return the entry for the table.  Raises :class:`NotRead`."""
+        if not self._endpoints.ready:
+            raise NotRead
+        return Service(self._address, tuple(self._instances)) if self._address or self._instances else None
+
+
 class FollowedService(_Followed):
     """The record and the endpoints of a service."""
 
@@ -122,6 +159,16 @@ class FollowedService(_Followed):
         super().__init__(owner, is_new, on_change)
         self._endpoints: dict[bytes, _Endpoint] = {}  # by their stored form
         self._container_range = ""  # for which they were decoded
+        self._instances: _Instances | None = None
+
+    def _on_reset(self, items: dict[bytes, Item]) -> None:
+        self._instances = None
+        self._on_change()
+
+    def _on_record(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        if self._instances is not None and not self._instances.take(key, item):
+            self._instances = None
+        self._on_change()
 
     def entry(self, name: str, config: NetworkConfig | None, every: EveryService | None) -> Service | None:
         """The service as the table must have it; None if it does not exist.  Raises :class:`NotRead`.
@@ -130,6 +177,10 @@ class FollowedService(_Followed):
         """
         if every is not None and not every.is_ready and not self._is_new:
             raise NotRead
+        containers = config.container_range if config is not None else ""
+        if self._instances is not None and every is None and containers == self._container_range:
+            return self._instances.service()
+        self._instances = None
         needed: set[bytes] = set()
 
         def values(*keys: bytes) -> list[list[bytes]]:
@@ -149,7 +200,6 @@ class FollowedService(_Followed):
                 return None
             record = ServiceRecord.load(stored[0])
         (endpoints,) = values(endpoints_prefix(record.service))
-        containers = config.container_range if config is not None else ""
         known = self._endpoints if containers == self._container_range else {}
         self._endpoints = {value: known.get(value) or _endpoint(value, containers) for value in endpoints}
         self._container_range = containers
@@ -157,6 +207,13 @@ class FollowedService(_Followed):
         subnets = zip(machines, values(*(key_of(SUBNETS, machine) for machine in machines)), strict=True)
         bridges = {machine: str(IPv4Network(SubnetRecord.load(one[0]).subnet)[1]) for machine, one in subnets if one}
         self._keep_only(needed)
+        if every is None and not machines:
+            mirror = self._mirror(endpoints_prefix(record.service))
+            kept = _Instances(record.address, containers, mirror)
+            if all(kept.take(key, item) for key, item in mirror.items.items()):
+                self._instances = kept
+                self._endpoints = {}
+                return kept.service()
         found = [
             _instance(value, containers, bridges.get(one.bridged_at, "")) if one.bridged_at else one.instance
             for value, one in self._endpoints.items()
@@ -179,20 +236,16 @@ def _instance(endpoint: bytes, container_range: str, bridge: str) -> Instance | 
     return instance_of(EndpointRecord.load(endpoint), containers, bridge)
 
 
-class _Member(NamedTuple):
-    """What a member record says, with the application to which its unit belongs."""
-
-    unit: str
-    application: str
-    record: MemberRecord
-    stored: bytes
+@lru_cache(_DECODED_MAX)
+def _member(key: bytes, value: bytes, revision: int) -> Member:
+    record = MemberRecord.load(value)
+    unit = names_in_member_key(key).unit
+    return Member(revision, key, unit, application_of(unit, record.aliases), record.address, record.aliases)
 
 
 @lru_cache(_DECODED_MAX)
-def _member(key: bytes, value: bytes) -> _Member:
-    record = MemberRecord.load(value)
-    unit = names_in_member_key(key).unit
-    return _Member(unit, application_of(unit, record.aliases), record, value)
+def _services_in(value: bytes) -> tuple[str, ...]:
+    return AliasRecord.load(value).names
 
 
 class FollowedNetwork(_Followed):
@@ -200,43 +253,28 @@ class FollowedNetwork(_Followed):
 
     def __init__(self, owner: StoreClient, is_new: bool, on_change: Callable[[], None]) -> None:
         super().__init__(owner, is_new, on_change)
-        self._members: dict[bytes, _Member] = {}  # by key
+        self._index = AliasIndex()
+        self._indexed: Mapping[bytes, Item] = {}
 
-    def entry(self, network: str) -> NetworkNames:
-        """The names as the table must have them; raises :class:`NotRead`."""
-        aliases, members = (self._mirror(key_of(prefix, network, "")) for prefix in (ALIASES, MEMBERS))
-        if not (aliases.ready and members.ready):
+    def entry(self, network: str, shared: Mapping[str, Mapping[bytes, Item]] | None = None) -> NetworkNames:
+        """The names as the table must have them; raises :class:`NotRead`.
+
+        With ``shared``, the member records that another actor has read for each network, it does not follow those.
+        """
+        aliases = self._mirror(key_of(ALIASES, network, ""))
+        members = shared.get(network) if shared is not None else self._own_copy(network)
+        if not aliases.ready or members is None:
             raise NotRead
-        services = {
-            name_in(aliases.prefix, key): AliasRecord.load(item.value).names for key, item in aliases.items.items()
-        }
-        # a member has no lease: of the records of a unit that has left a lost machine, the newest counts
-        oldest_first = sorted(members.items.items(), key=lambda pair: pair[1].mod)
-        newest: dict[tuple[str, str], str] = {}  # by alias and unit; a global unit may have an alias for each machine
-        owners: dict[str, str] = {}  # by unit
-        known = self._members
-        self._members = {}
-        for key, item in oldest_first:
-            member = known.get(key)
-            if member is None or member.stored != item.value:
-                member = _member(key, item.value)
-            self._members[key] = member
-            unit, application, record, _ = member
-            owners[unit] = application
-            for alias in record.aliases:
-                newest[alias, unit] = record.address
-        names = NetworkNames(services, {}, {})
-        for (alias, unit), address in newest.items():
-            owner = owners[unit]
-            is_service = alias in services
-            if not is_service:
-                names.addresses[alias] = (*names.addresses.get(alias, ()), address)
-            if owner and not (is_service and _has_own_service(services[alias], owner)):
-                own = names.by_application.setdefault(owner, {})
-                own[alias] = (*own.get(alias, ()), address)
-        return names
+        for key, item in members.items() ^ self._indexed.items():
+            member = _member(key, item.value, item.mod)
+            if members.get(key) is item:
+                self._index.add(member)
+            else:
+                self._index.remove(member)
+        self._indexed = members
+        services = {name_in(aliases.prefix, key): _services_in(item.value) for key, item in aliases.items.items()}
+        return self._index.names(services)
 
-
-@lru_cache(_DECODED_MAX)
-def _has_own_service(services: tuple[str, ...], application: str) -> bool:
-    return any(service.endswith(f".{application}") for service in services)
+    def _own_copy(self, network: str) -> Mapping[bytes, Item] | None:
+        mirror = self._mirror(key_of(MEMBERS, network, ""))
+        return dict(mirror.items) if mirror.ready else None

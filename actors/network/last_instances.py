@@ -27,9 +27,10 @@ class LastInstances:
 
     def complete(self, name: str, before: Service | None, stored: Service | None) -> Service | None:
         """The entry for the table, from the one that it has and the one that follows from the store."""
-        last = [one for one in before.instances if not one.is_withdrawn] if before is not None else []
+        is_empty = stored is not None and not stored.instances
+        last = before.serving if before is not None and is_empty else []
         kept = self._kept.get(name)
-        if stored is None or stored.instances or not last or (kept is not None and kept.is_over):
+        if stored is None or not last or (kept is not None and kept.is_over):
             if kept is not None:
                 self._kept.pop(name).close()
             return stored

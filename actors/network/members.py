@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 
@@ -28,6 +29,7 @@ class NetworkMembers:
         self._own_prefix = key_of(MEMBERS, network, machine, "")
         self._on_change = on_change
         self._stored: dict[bytes, str] = {}  # the address in each record, by key
+        self._sorted: list[str] = []  # those of them that are valid
         self._addresses: tuple[str, ...] = ()
         self._computed_for: tuple[str, list[str]] | None = None
         self.mirror = owner.mirror(key_of(MEMBERS, network, ""), self._on_reset, self._on_record)
@@ -38,25 +40,30 @@ class NetworkMembers:
         The machine knows its own ``subnet`` better than the store does, so ``local`` replaces the records in it.
         """
         if self._computed_for != (subnet, local):
-            prefix = subnet.rpartition(".")[0] + "."
-            remote = {address for address in self._stored.values() if address and not address.startswith(prefix)}
-            self._addresses = tuple(sorted(remote.union(local)))
+            stem = subnet.rpartition(".")[0]
+            below = self._sorted[: bisect_left(self._sorted, f"{stem}.")]
+            above = self._sorted[bisect_left(self._sorted, f"{stem}/") :]  # In ASCII, the slash follows the dot.
+            self._addresses = tuple(dict.fromkeys(sorted(below + local + above)))
             self._computed_for = (subnet, local)
         return self._addresses
 
     def _on_reset(self, items: Mapping[bytes, Item]) -> None:
         self.own = {key: item.value for key, item in items.items() if key.startswith(self._own_prefix)}
         self._stored = {key: _address_in(item.value) for key, item in items.items()}
+        self._sorted = sorted(address for address in self._stored.values() if address)
         self._computed_for = None
         self._on_change(True)
 
     def _on_record(self, key: bytes, item: Item | None, before: Item | None) -> None:
         is_own = key.startswith(self._own_prefix)
+        if former := self._stored.pop(key, ""):
+            del self._sorted[bisect_left(self._sorted, former)]
         if item is None:
             self.own.pop(key, None)
-            self._stored.pop(key, None)
         else:
-            self._stored[key] = _address_in(item.value)
+            if address := _address_in(item.value):
+                self._stored[key] = address
+                insort(self._sorted, address)
             if is_own:
                 self.own[key] = item.value
         self._computed_for = None

@@ -3,15 +3,19 @@
 A machine follows a service from the first query for its name, or the first packet for its address, until the service
 is gone or the machine reboots: a program may keep an address forever.  An entry is replaced only by what the store
 says, so a host that has no quorum keeps the table that its predecessor saved.
+
+It also follows the services in its containers' networks in advance.  In a large fleet, where every change would then
+reach hundreds of machines, it does so only for their dependencies, and for sealed containers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 
 from brain.store import Item
+from fleet.cluster.leases import FleetSize
 from fleet.network.attachments import Attached
 from fleet.network.names_port import Demand
 from fleet.network.names_table import Change, Client, NetworkNames, Scope, Service
@@ -27,6 +31,7 @@ from ..agent.agent import Voters
 from ..ports import Ports
 from ..replica.messages import Range
 from ..store_client import Mirror, StoreClient
+from .attachments import Memberships
 from .departures import Departures
 from .followed import EveryService, FollowedNetwork, FollowedService, NotRead
 from .last_instances import LastInstances
@@ -74,11 +79,19 @@ class ServiceNames(StoreClient):
         self._is_due = self._is_applying = False
         self._updates = 0
         self._virtual = VirtualAddresses({})
+        self._is_large: bool | None = None  # None until the size of the fleet is known
+        self._sealed = self._sealed_networks()
+        self._dependencies: dict[str, set[str] | None] = {}  # by network; None stands for all its services
+        # The actor that admits containers already follows the members, on a machine that has it.
+        has_attachments = ports.network is not None and ports.bridge is not None and ports.containers is not None
+        self._members: Mapping[str, Mapping[bytes, Item]] | None = {} if has_attachments else None
 
     def on_start(self) -> None:
         """Continue with the saved table."""
         self.system.subscribe(NetworkState, self.actor_ref, replay=True)
         self.system.subscribe(Attached, self.actor_ref, replay=True)
+        self.system.subscribe(Memberships, self.actor_ref, replay=True)
+        self.system.subscribe(FleetSize, self.actor_ref, replay=True)
         self.system.subscribe(TableLost, self.actor_ref)
         self._publish_virtual_addresses()
         self._serve()
@@ -117,7 +130,30 @@ class ServiceNames(StoreClient):
             )
             for container in message.containers
         }
+        self._sealed = self._sealed_networks()
+        known = self._dependencies
+        self._dependencies = message.dependencies()
+        self._stale_networks.update(name for name, some in self._dependencies.items() if some != known.get(name, set()))
         self._follow_networks()
+
+    def _sealed_networks(self) -> list[str]:
+        return sorted({network for client in self._clients.values() if client.is_sealed for network in client.networks})
+
+    @handles(Memberships)
+    def _on_memberships(self, message: Memberships) -> None:
+        known = self._members or {}
+        self._members = message.by_network
+        self._stale_networks.update(name for name, records in self._members.items() if records is not known.get(name))
+        self._schedule()
+
+    @handles(FleetSize)
+    def _on_fleet_size(self, size: FleetSize) -> None:
+        self._is_large = self._departures.is_large = size.is_large
+        if size.is_large and self._all is not None:
+            self.drop_mirror(self._all)
+            self._all = None
+        if self._state.is_known:
+            self._follow_table()
 
     @handles(TableLost)
     def _on_table_lost(self, message: TableLost) -> None:
@@ -156,7 +192,7 @@ class ServiceNames(StoreClient):
             self._follow(name)
         self._follow_networks()
         self._stale_networks.update(self._networks)
-        if self._is_voter and self._state.config is not None and self._all is None:
+        if self._is_voter and self._is_large is False and self._state.config is not None and self._all is None:
             self._all = self.mirror(SERVICES, lambda items: self._follow_all(), self._on_record)
 
     def _on_record(self, key: bytes, item: Item | None, before: Item | None) -> None:
@@ -257,8 +293,7 @@ class ServiceNames(StoreClient):
         self._is_due = self._is_applying = False
 
     def _publish_virtual_addresses(self) -> None:
-        sealed = {network for client in self._clients.values() if client.is_sealed for network in client.networks}
-        virtual = VirtualAddresses({network: self._table.virtual_addresses(network) for network in sorted(sealed)})
+        virtual = VirtualAddresses({network: self._table.virtual_addresses(network) for network in self._sealed})
         if virtual != self._virtual:
             self._virtual = virtual
             self.system.publish(virtual)
@@ -286,13 +321,29 @@ class ServiceNames(StoreClient):
         self._stale_networks.clear()
         for network in stale:
             with suppress(NotRead):
-                names = self._networks[network].entry(network) if network in self._networks else None
+                names = self._networks[network].entry(network, self._members) if network in self._networks else None
                 if names != self._table.networks.get(network):
                     found[network] = names
-                for services in names.services.values() if names is not None else ():
-                    for name in sorted(set(services) - self._services.keys()):
-                        self._follow(name)
+                if names is not None:
+                    self._follow_ahead(network, names)
         return found
+
+    def _follow_ahead(self, network: str, names: NetworkNames) -> None:
+        """Follow the services of a network that must resolve without a quorum, though nobody has asked for them."""
+        dependencies = self._dependencies.get(network, set())
+        former = self._table.networks.get(network, names).services
+        for alias, services in names.services.items():
+            missing = [name for name in services if name not in self._services]
+            if missing and (
+                self._is_large is False
+                or dependencies is None
+                # The alias of a dependency that runs in a pod leads to the pod's service.
+                or any(name in services or name.partition(".")[0] == alias for name in dependencies)
+                # An alias in use must keep resolving when it comes to stand for other services.
+                or any(name in self._services for name in former.get(alias, ()) if former[alias] != services)
+            ):
+                for name in missing:
+                    self._follow(name)
 
     async def _translate(self, services: dict[str, Service | None]) -> None:
         translator = self._translator
@@ -304,7 +355,8 @@ class ServiceNames(StoreClient):
             self.after(RETRY_S, self._schedule)
 
     def _scope(self, added: dict[str, Service | None]) -> Scope:
-        config, is_complete = self._state.config, self._is_voter and self._table.scope.is_complete
+        config = self._state.config
+        is_complete = self._is_voter and not self._is_large and self._table.scope.is_complete
         if self._all is not None and self._all.ready:
             names = (name_in(SERVICES, key) for key in self._all.items)
             is_complete = self._is_small and all(name in self._table.services or added.get(name) for name in names)

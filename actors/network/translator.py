@@ -6,19 +6,24 @@ from collections import Counter
 from collections.abc import Mapping
 
 from fleet.network import translation
+from fleet.network.differences import Stamp
 from fleet.network.names_table import Service
 from fleet.network.port import MachineNetwork, NetworkError, NetworkState
 from kernel.turns import Turns
 
+_TABLE = f"ip {translation.TABLE}"
+
 
 class Translator:
-    """Changes only the chains that differ, unless the kernel's table is unknown."""
+    """Changes only the chains and elements that differ, unless the kernel's table is unknown."""
 
     def __init__(self, turns: Turns, network: MachineNetwork) -> None:
         #: whether the kernel has the table as it was after the last :meth:`apply`
         self.is_loaded = False
         self._turns = turns
         self._network = network
+        self._pools: dict[str, translation.Pool] = {}
+        self._stamp = Stamp(_TABLE)
         self._users: Counter[str] = Counter()  # of each address: two, for a moment, when it passes to another service
 
     async def apply(
@@ -28,15 +33,27 @@ class Translator:
         assert state.config is not None
         before = [table[name] for name in changes if name in table and table[name].address]
         after = [service for service in changes.values() if service is not None and service.address]
-        is_shared = any(self._users[service.address] > 1 for service in before)
-        self._users.subtract(service.address for service in before)
-        self._users.update(service.address for service in after)
-        if self.is_loaded and not is_shared and all(self._users[service.address] == 1 for service in after):
-            script = translation.changes({one.address: one for one in before}, {one.address: one for one in after})
-        else:
-            services = [service for service in {**table, **changes}.values() if service is not None]
-            self._users = Counter(service.address for service in services)
-            script = translation.whole_table(state.subnet, state.config.service_range, services)
+        is_shared = False
+        for service in before:
+            is_shared |= self._users[service.address] > 1
+            self._users[service.address] -= 1
+        for service in after:
+            self._users[service.address] += 1
+            is_shared |= self._users[service.address] != 1
+        if self.is_loaded and not is_shared:
+            old = {service.address: service for service in before}
+            script = translation.changes(old, {service.address: service for service in after}, self._pools)
+            # Only a change of a pool relies on what the table contains.
+            if await self._load(self._stamp.add_to(script) if self._pools else script) is None:
+                return None
+        services = [service for service in {**table, **changes}.values() if service is not None]
+        self._users = Counter(service.address for service in services)
+        self._pools = {}
+        self._stamp = Stamp(_TABLE)
+        script = translation.whole_table(state.subnet, state.config.service_range, services, self._pools)
+        return await self._load(self._stamp.add_to(script))
+
+    async def _load(self, script: str) -> NetworkError | None:
         self.is_loaded = True  # the table may be reported as lost meanwhile
         try:
             if script:

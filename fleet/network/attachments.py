@@ -7,8 +7,9 @@ the networks of its ``.network`` files, an odd one to a container that all other
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple, Protocol
 
@@ -47,6 +48,8 @@ class Attachment(Record, frozen=True):
     is_sealed: bool = False
     #: empty if it belongs to none; None if version 0.5.0 has attached it
     application: str | None = None
+    #: the DNS names of the services that it depends on; None if that is unknown, as for the containers of a pod
+    dependencies: tuple[str, ...] | None = None
 
     @property
     def owner(self) -> str:
@@ -69,6 +72,20 @@ class Attached:
 
     containers: tuple[Attachment, ...]
 
+    def dependencies(self) -> dict[str, set[str] | None]:
+        """Return the services that each network's containers need in advance.  None stands for all of them.
+
+        A seal lets no packet reach an address that it does not know, so it needs all.
+        """
+        found: dict[str, set[str] | None] = {}
+        for container in self.containers:
+            for network in container.networks:
+                if container.is_sealed or container.dependencies is None:
+                    found[network.name] = None
+                elif (names := found.setdefault(network.name, set())) is not None:
+                    names.update(container.dependencies)
+        return found
+
 
 class SavedAttachments(Record, frozen=True):
     """What the next host process must know."""
@@ -77,6 +94,8 @@ class SavedAttachments(Record, frozen=True):
     #: the networks in which the store may have members of this machine
     networks: tuple[str, ...] = ()
     last_address: str = ""
+    #: the free addresses that containers have had, in the order of their release
+    released: tuple[str, ...] = ()
 
 
 class Bridge(Protocol):
@@ -169,7 +188,19 @@ def wanted_by(spec: UnitSpec) -> Attachment:
     is_sealed = container.is_sealed
     is_internal = bool(joined) and all(network.is_internal for network in joined) and not container.networks
     dns = tuple(container.dns)
-    return Attachment(spec.name.full, "", joined, dns, is_internal or is_sealed, is_sealed, spec.application)
+    dependencies = None if container.is_pod else _dependencies(spec)
+    return Attachment(
+        spec.name.full, "", joined, dns, is_internal or is_sealed, is_sealed, spec.application, dependencies
+    )
+
+
+def _dependencies(spec: UnitSpec) -> tuple[str, ...]:
+    """Return the default names of the services of the units that a unit is related to."""
+    units = [unit for related in spec.related.values() for unit in related]
+    names = {unit.removesuffix(".service").partition("@")[0].lower() for unit in units}
+    if application := spec.application:
+        names = {f"{name.removeprefix(f'{application}-')}.{application}" for name in names}
+    return tuple(sorted(names))
 
 
 def is_confined(address: str) -> bool:
@@ -182,13 +213,32 @@ def next_address(subnet: str, confined: bool, taken: Collection[str], last: str)
 
     The first address of a subnet is the bridge's, and the last one the probe's.
     """
-    usable = [host for host in list(IPv4Network(subnet).hosts())[1:-1] if (int(host) % 2 == 0) is confined]
-    later = usable[bisect_right(usable, IPv4Address(last)) :] if last else []
-    free = next((str(host) for host in later + usable if str(host) not in taken), "")
+    usable = _usable(subnet, confined)
+    later = usable[bisect_right(usable, IPv4Address(last), key=IPv4Address) :] if last else ()
+    free = next((host for host in later + usable if host not in taken), "")
     if not free:
         kind = "with" if confined else "without"
         raise NetworkError(f"addresses_max: a machine has addresses for {len(usable)} containers {kind} .network files")
     return free
+
+
+def longest_unused(subnet: str, confined: bool, taken: Collection[str], last: str, released: Sequence[str]) -> str:
+    """Return an address that no container has had, or else the first suitable one of ``released``.
+
+    Machines that lag may still send an address the traffic of its last container.  Raises ``NetworkError``.
+    """
+    free = set(_usable(subnet, confined)).difference(taken)
+    if free and free.issubset(released):
+        return next(address for address in released if address in free)
+    return next_address(subnet, confined, {*taken, *released}, last)
+
+
+@lru_cache(2)
+def _usable(subnet: str, confined: bool) -> tuple[str, ...]:
+    network = IPv4Network(subnet)
+    base = int(network.network_address)
+    hosts = range(base + (2 if confined else 3), base + network.num_addresses - 2, 2)
+    return tuple(str(IPv4Address(host)) for host in hosts)
 
 
 def is_valid(record: MemberRecord) -> bool:

@@ -1,17 +1,19 @@
 """The nftables rules that keep the containers of different networks apart (docs/decisions/29-container-networks.md).
 
-Each table is replaced as a whole, in one transaction.  Nothing from a unit file is in them but addresses.  Pure.
+Each script is one transaction.  Nothing from a unit file is in them but addresses.  Pure.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from ipaddress import IPv4Address
 
 from ..records import Record
+from .differences import Stamp, difference, element_changes
 from .records import BRIDGE, NetworkConfig
 
 TABLE, PORTS_TABLE = "argosy-isolation", "argosy-ports"
+_TABLE = f"ip {TABLE}"
 #: Creates the table unless it exists.
 ADD_PORTS_TABLE = f"add table bridge {PORTS_TABLE}\n"
 
@@ -25,6 +27,11 @@ def _set(name: str, kind: str, elements: Iterable[str]) -> str:
     return f"set {name} {{ type {kind}; {f'elements = {{ {listed} }};' if listed else ''} }}\n"
 
 
+def _within(number: int) -> str:
+    """Return the rule that lets the members of one network reach each other."""
+    return f"ip saddr @network{number} ip daddr @network{number} accept\n"
+
+
 def rules(config: NetworkConfig, bridge: str, networks: Iterable[Collection[str]], internal: Collection[str]) -> str:
     """The script of :data:`TABLE`.
 
@@ -32,7 +39,7 @@ def rules(config: NetworkConfig, bridge: str, networks: Iterable[Collection[str]
     ``internal``: those of this machine's containers that reach nothing else.
     """
     sets = [_set(f"network{number}", "ipv4_addr", members) for number, members in enumerate(networks)]
-    shared = "".join(f"ip saddr @network{at} ip daddr @network{at} accept\n" for at in range(len(sets)))
+    shared = "".join(map(_within, range(len(sets))))
     ours = config.container_range
     from_confined, to_confined = (f"ip {side} {ours} ip {side} & 0.0.0.1 == 0.0.0.0" for side in ("saddr", "daddr"))
     chains = f"""
@@ -60,6 +67,64 @@ chain input {{
 }}
 """
     return _replaced("ip", TABLE, "".join(sets) + _set("internal", "ipv4_addr", internal) + chains)
+
+
+class IsolationTable:
+    """Writes the successive scripts of :data:`TABLE`: first the whole table, and then its differences.
+
+    Discard it when a script has failed, or the table is lost.
+    """
+
+    def __init__(self, config: NetworkConfig, bridge: str) -> None:
+        self.config = config
+        self.bridge = bridge
+        #: Whether the next script replaces the whole table.
+        self.is_new = True
+        self._networks: Mapping[str, Sequence[str]] = {}
+        self._internal: Sequence[str] = ()
+        self._numbers: dict[str, int] = {}  # of the sets, by network
+        self._next_number = 0
+        self._stamp = Stamp(_TABLE)
+
+    def script(self, networks: Mapping[str, Sequence[str]], internal: Sequence[str]) -> str:
+        """Return the script that leads to this state, which is empty if nothing differs.
+
+        The arguments are as for :func:`rules`, and no sequence repeats an address.  A network costs nothing if its
+        members are the same object as before.
+        """
+        if self.is_new:
+            self.is_new = False
+            self._numbers = {name: number for number, name in enumerate(networks)}
+            self._next_number = len(networks)
+            script = rules(self.config, self.bridge, networks.values(), internal)
+        else:
+            script = self._remove(self._networks.keys() - networks.keys())
+            for name, members in networks.items():
+                if members is not self._networks.get(name):
+                    script += self._change(name, members)
+            script += element_changes(f"{_TABLE} internal", *difference(self._internal, internal))
+        self._networks = dict(networks)
+        self._internal = internal
+        return self._stamp.add_to(script)
+
+    def _change(self, network: str, members: Sequence[str]) -> str:
+        script = ""
+        if network not in self._numbers:
+            self._numbers[network] = self._next_number
+            script += f"add set {_TABLE} network{self._next_number} {{ type ipv4_addr; }}\n"
+            script += f"insert rule {_TABLE} between_members {_within(self._next_number)}"
+            self._next_number += 1
+        removed, added = difference(self._networks.get(network, ()), members)
+        return script + element_changes(f"{_TABLE} network{self._numbers[network]}", removed, added)
+
+    def _remove(self, networks: Collection[str]) -> str:
+        """Return the commands that remove networks.  Deleting a rule needs its handle, so the chain is rewritten."""
+        if not networks:
+            return ""
+        lines = [f"flush chain {_TABLE} between_members\n"]
+        lines += [f"delete set {_TABLE} network{self._numbers.pop(name)}\n" for name in sorted(networks)]
+        remaining = [*map(_within, self._numbers.values()), "drop\n"]
+        return "".join(lines + [f"add rule {_TABLE} between_members {rule}" for rule in remaining])
 
 
 def mac_address(address: str) -> str:

@@ -135,13 +135,20 @@ def _reverse(table: Table, client: Client, address: str) -> Meaning:
     """The name of an address in the client's networks.  It resolves to that address again."""
     if not _is_private(table, address):
         return Foreign()
-    for name in sorted(_neighbours(table, client) & table.services.keys()):
+    neighbours = _neighbours(table, client)
+    for name in sorted(neighbours & table.services.keys()):
         service = table.services[name]
         if service.address == address:
             return Found(services=(name,), pointer=f"{name}{_SUFFIX}")
         if any(instance.has_own_address and instance.address == address for instance in service.instances):
             return Found(services=(name,), pointer=f"{_label(address)}.{name}{_SUFFIX}")
-    return Absent()
+    unread = neighbours - table.services.keys()
+    return Unknown(min(unread)) if unread and _may_be_neighbour(table, IPv4Address(address)) else Absent()
+
+
+def _may_be_neighbour(table: Table, address: IPv4Address) -> bool:
+    """Return whether a private address is virtual, or even like those of the members of networks."""
+    return int(address) % 2 == 0 or address not in IPv4Network(table.scope.ranges[0])
 
 
 def _owners(client: Client) -> tuple[str, ...]:

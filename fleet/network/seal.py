@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
+from .differences import element_changes
 from .ranges import SUBNET_PREFIX
 
 _TABLE = "inet argosy-seal"
@@ -77,8 +78,19 @@ table {_TABLE} {{
 
 def peer_rules(peers: Iterable[str]) -> str:
     """The script that replaces the addresses which a sealed namespace may reach."""
-    listed = ", ".join(sorted(str(IPv4Address(peer)) for peer in peers))
+    listed = ", ".join(_checked(peers))
     return f"flush set {_TABLE} peers\n" + (f"add element {_TABLE} peers {{ {listed} }}\n" if listed else "")
+
+
+def peer_changes(before: frozenset[str] | None, after: frozenset[str]) -> str:
+    """Return the script that changes the peers of a sealed namespace.  ``before`` is None if they are unknown."""
+    if before is None:
+        return peer_rules(after)
+    return element_changes(f"{_TABLE} peers", _checked(before - after), _checked(after - before))
+
+
+def _checked(peers: Iterable[str]) -> list[str]:
+    return sorted(str(IPv4Address(peer)) for peer in peers)
 
 
 def refusal_of(packet: bytes, address: str) -> Refusal | None:

@@ -8,7 +8,7 @@ import itertools
 import logging
 import os
 from collections.abc import Callable, Collection
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 from fleet.network.lookup import PROBE
@@ -24,7 +24,7 @@ from kernel.host_port import join_host_port
 
 from ..machine.interfaces import address_of_interface
 from ..resolver import protocol
-from ..resolver.protocol import OUTCOMES, TABLE_FILE, Address, Listener, Report, Saved, Settings
+from ..resolver.protocol import OUTCOMES, TABLE_FILE, Address, Listener, Report, Settings
 from . import connections
 from .packet_log import PacketLog
 from .programs import missing_programs
@@ -63,6 +63,8 @@ class HostNames(Names):
         self._problem = ""
         self._log: PacketLog | None = None
         self._saving: asyncio.TimerHandle | None = None
+        self._writing: Future[None] | None = None
+        self._encoder = protocol.TableEncoder()
         self._disk = ThreadPoolExecutor(1, "argosy-names")
         self._kernel = ThreadPoolExecutor(1, "argosy-conntrack")
         self._checks: set[asyncio.Task[None]] = set()
@@ -79,9 +81,12 @@ class HostNames(Names):
                 logger.warning("virtual addresses work only after a lookup of their names: nfnetlink_log: %s", error)
 
     def update(self, change: Change) -> None:
+        is_first_use = any(one is not None and name not in self.table.services for name, one in change.services.items())
         self.table.apply(change)
         self._keeper.send(change)
-        if self._saving is None:
+        if is_first_use and (self._writing is None or self._writing.done()):
+            self._save()  # A successor without a quorum can resolve only the names in the file.
+        elif self._saving is None:
             self._saving = asyncio.get_running_loop().call_later(SAVE_S, self._save)
 
     def disconnect(self, flows: Collection[Flows], done: Callable[[int | None, BaseException | None], None]) -> None:
@@ -119,7 +124,6 @@ class HostNames(Names):
         if self._log is not None:
             self._log.close()
         if self._saving is not None:
-            self._saving.cancel()
             self._save()
         self._disk.shutdown()
 
@@ -153,15 +157,17 @@ class HostNames(Names):
                 self._demand.on_problem(problem)
 
     def _save(self) -> None:
+        if self._saving is not None:
+            self._saving.cancel()
         self._saving = None
-        self._disk.submit(self._write, self.table.as_change())
+        self._writing = self._disk.submit(self._write, self.table.as_change())
 
     def _write(self, table: Change) -> None:
         try:
             make_folder(self._folder)
             with AtomicFile(self._folder / TABLE_FILE) as file:
                 os.fchmod(file.fileno(), 0o644)
-                file.write(Saved(protocol.boot_id(), table).dump())
+                file.write(self._encoder.encode(protocol.boot_id(), table))
         except OSError as error:
             logger.warning("the table of services could not be saved: %s", error)
 

@@ -80,7 +80,8 @@ class SealedNamespace:
 
     async def _load(self, rules: str = "") -> None:
         wanted = self._wanted
-        script = rules + (seal.peer_rules(wanted) if wanted is not None else "")
+        script = rules + (seal.peer_changes(self._loaded, wanted) if wanted is not None else "")
+        self._loaded = None  # After an error, all peers are replaced.
         await self._inside(partial(run_program, ("nft", "-f", "-"), script))
         self._loaded = wanted
 

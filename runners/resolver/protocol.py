@@ -7,6 +7,7 @@ The host sends a :class:`~fleet.network.names_table.Change` on each line, the wh
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 
 import msgspec
 
@@ -54,6 +55,29 @@ class Saved(Record, frozen=True):
 
     boot_id: str
     table: Change
+
+
+class TableEncoder:
+    """Writes successive versions of :class:`Saved`, and encodes only the entries that have changed."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, dict[str, tuple[Record, msgspec.Raw]]] = {}  # by field and name
+
+    def encode(self, boot: str, table: Change) -> bytes:
+        """Return the content of :data:`TABLE_FILE`."""
+        services = self._entries("services", table.services)
+        networks = self._entries("networks", table.networks)
+        fields = {**msgspec.structs.asdict(table), "services": services, "networks": networks}
+        return msgspec.json.encode({"boot_id": boot, "table": fields})
+
+    def _entries(self, field: str, entries: Mapping[str, Record | None]) -> dict[str, msgspec.Raw]:
+        known = self._known.get(field, {})
+        self._known[field] = {
+            name: known[name] if name in known and known[name][0] is entry else (entry, msgspec.Raw(entry.dump()))
+            for name, entry in entries.items()
+            if entry is not None
+        }
+        return {name: encoded for name, (_, encoded) in self._known[field].items()}
 
 
 def boot_id() -> str:

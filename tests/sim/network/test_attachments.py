@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
@@ -24,6 +23,7 @@ from fleet.records import ALIVE, EndpointRecord, NamedPort, key_of
 from kernel.sim import Faults, SimMachine, World
 from runners.sim.network import SimBridge
 
+from . import nft
 from .test_overlay import Networked
 
 
@@ -63,8 +63,7 @@ class WithContainers(Networked):
 
     def allows(self, machine: str, *addresses: str) -> bool:
         """Whether the rules of a machine have these addresses in one network."""
-        sets = re.findall(r"set network\d+ .*", self.scripts(machine)[-1])
-        return any({*addresses} <= {*re.findall(r"[\d.]{7,}", line)} for line in sets)
+        return any(network.issuperset(addresses) for network in nft.Table(self.scripts(machine)).networks())
 
 
 def member(machine: str, network: str) -> str:
