@@ -217,6 +217,8 @@ soak: debian-test compiled
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --keep --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 1 --progress --seeds $(SEED_RANGE)
+	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --large --seeds $(SEED_RANGE)
+	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --large --networks --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --stalls --seeds $(SEED_RANGE)
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m tests.sim.journeys --seeds $(SEED_RANGE)
 

@@ -18,17 +18,20 @@ from rich.progress import Progress
 from .fleet import FleetFailure, play
 from .half_dead import play as play_half_dead
 from .large import large_rules
+from .network.connected import play as play_networks
 from .progress import play as play_mixed
 from .run import PLAIN_EVERY, _seeds
 from .stalls import play as play_stalls
 
 
-def run_job(job: tuple[int, int, int, bool, bool, bool, bool, bool]) -> tuple[int, str]:
+def run_job(job: tuple[int, int, int, bool, bool, bool, bool, bool, bool]) -> tuple[int, str]:
     """Run one seed; returns it with its report, which is empty on success."""
-    seed, size, agents, keep, external, is_mixed, has_stalls, is_half_dead = job
+    seed, size, agents, keep, external, is_mixed, has_stalls, is_half_dead, has_networks = job
     try:
         if is_half_dead:
             play_half_dead(seed, size)
+        elif has_networks:
+            play_networks(seed, size, agents)
         elif has_stalls:
             play_stalls(seed, size)
         elif is_mixed:
@@ -50,6 +53,7 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--progress", action="store_true", help="releases amid faults, which must make progress")
     parser.add_argument("--stalls", action="store_true", help="stalls amid deaths, with three agents; no unit may end")
     parser.add_argument("--half-dead", action="store_true", help="half-dead machines amid stalls and deaths")
+    parser.add_argument("--networks", action="store_true", help="rules and names amid updates and faults")
     parser.add_argument("--large", action="store_true", help="apply the rules for large fleets; it needs agents")
     parser.add_argument("--seeds", type=_seeds, default=range(100), help="FIRST:END, END not run")
     parser.add_argument("--seed", type=int, help="run this one seed and print its whole report")
@@ -57,9 +61,11 @@ def main(argv: list[str]) -> int:
     options = parser.parse_args(argv)
     if options.large and not (options.agents or options.stalls):
         parser.error("--large needs --agents, because only agents make a fleet large")
+    if options.networks and not options.agents:
+        parser.error("--networks needs --agents, which run its containers")
     logging.disable(logging.CRITICAL)
     seeds = [options.seed] if options.seed is not None else list(options.seeds)
-    kind = options.keep, options.external, options.progress, options.stalls, options.half_dead
+    kind = options.keep, options.external, options.progress, options.stalls, options.half_dead, options.networks
     jobs = [(seed, options.size, options.agents, *kind) for seed in seeds]
     console = Console()
     failed: dict[int, str] = {}

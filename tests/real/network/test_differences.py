@@ -6,7 +6,7 @@ import asyncio
 import socket
 from collections import Counter
 from contextlib import closing, suppress
-from itertools import permutations
+from itertools import pairwise, permutations
 from unittest import mock
 
 import pytest
@@ -92,11 +92,12 @@ def shares(router: Router, services: dict[str, Service]) -> list[Counter]:
 
 
 WORDS = st.builds("{}{}".format, st.integers(0, 5), st.sampled_from([""] * 16 + ["w", "w", "p", "o"]))
-HISTORY = ["0 1", "0 1 2 3", "0 1w 2 3", "0 2 4 4 5", "4 5", "0o 1o 2o", "0o 1 2", "0p 1p 2p", "1p", "", "0 1 2"]
+INSTANCES = st.lists(WORDS, unique_by=lambda word: word[0]).map(" ".join)
+HISTORY = ["0 1", "0 1 2 3", "0 1w 2 3", "0 2 4 5", "4 5", "0o 1o 2o", "0o 1 2", "0p 1p 2p", "1p", "", "0 1 2"]
 
 
 @FEW
-@given(st.lists(st.dictionaries(st.sampled_from(VIRTUAL), st.lists(WORDS).map(" ".join)), min_size=4, max_size=8))
+@given(st.lists(st.dictionaries(st.sampled_from(VIRTUAL), INSTANCES), min_size=4, max_size=8))
 @example([*({VIRTUAL[0]: instances} for instances in HISTORY), {}])
 def test_connections_are_shared_as_after_a_full_reload(steps) -> None:
     states = [{address: service_of(address, instances) for address, instances in step.items()} for step in steps]
@@ -131,7 +132,7 @@ async def change_peers(steps: list[frozenset[str]], damage: str = "") -> None:
         await namespace.open(lambda: True, seal.rules("10.128.0.100", CONFIG.container_range, CONFIG.service_range))
         assert reachable() == steps[0]
         nft(damage)
-        for before, after in zip(steps[:-1], steps[1:], strict=True):
+        for before, after in pairwise(steps):
             namespace.allow(after)
             async with asyncio.timeout(PATIENCE_S):
                 while (found := reachable()) != after:
