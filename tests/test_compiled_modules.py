@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import ast
+import re
 import tomllib
 from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
 
 import pytest
 
@@ -58,3 +61,40 @@ def test_compiled_coroutines_do_not_wait_while_they_handle_an_error(name: str) -
     for node in ast.walk(ast.parse((ROOT / name[1:]).read_text())):
         if isinstance(node, ast.ExceptHandler):
             assert not any(isinstance(part, ast.Await | ast.Yield) for part in ast.walk(node)), node.lineno
+
+
+@cache
+def compiled_methods() -> set[str]:
+    """Return the methods of compiled classes as a test would write them for an instance, such as ``world.carry``."""
+    return {
+        f"{re.sub('(?<=.)(?=[A-Z])', '_', node.name).lower()}.{member.name}"
+        for name in compiled()
+        for node in ast.parse((ROOT / name[1:]).read_text()).body
+        if isinstance(node, ast.ClassDef) and "Protocol" not in map(ast.unparse, node.bases)
+        for member in node.body
+        if isinstance(member, ast.FunctionDef | ast.AsyncFunctionDef) and not member.decorator_list
+    }
+
+
+#: The two ways to replace an attribute: an assignment, and a patch.
+_REPLACEMENTS = (
+    re.compile(r"\b_?(\w+)\.(\w+) = "),
+    re.compile(r'(?:setattr|patch\.object)\([^,]*?\b_?(\w+),\s*"(\w+)"'),
+)
+
+
+def replaced_methods(source: str) -> set[str]:
+    """Return the compiled methods that a test replaces on an instance which is named after its class."""
+    return {".".join(match) for pattern in _REPLACEMENTS for match in pattern.findall(source)} & compiled_methods()
+
+
+def test_no_test_replaces_a_method_on_an_instance_of_a_compiled_class():
+    """It would pass before the merge, and raise AttributeError in `make test-compiled`. Use a subclass instead."""
+    paths = {*ROOT.glob("tests/**/*.py"), *ROOT.glob("bench/**/*.py")} - {Path(__file__)}
+    found = [f"{path}: {method}" for path in sorted(paths) for method in replaced_methods(path.read_text())]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize("source", ["self._world.carry = drop", 'monkeypatch.setattr(\n stage.world, "carry", drop)'])
+def test_a_replaced_method_is_noticed(source):
+    assert replaced_methods(source) == {"world.carry"}

@@ -8,6 +8,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from functools import cache
 from importlib import import_module
 from operator import attrgetter
 from pathlib import Path
@@ -60,6 +61,7 @@ def test_every_class_and_function_of_0_2_resolves(tmp_path: Path) -> None:
     assert sorted(missing) == []
 
 
+@cache  # Most names are the same in all releases.
 def broken(name: str, old: str) -> str:
     """How a name of :mod:`members` fails the programs that use it; empty if it does not."""
     module, _, path = name.partition(":")
@@ -87,9 +89,7 @@ def broken(name: str, old: str) -> str:
 
 
 @pytest.mark.parametrize(
-    "commit",
-    [PREVIOUS, *(pytest.param(commit, marks=pytest.mark.thorough) for commit in (FORMAT_0_5, FORMAT_0_4, FORMAT_0_3))],
-    ids=["previous", "0.5.0", "0.4.0", "0.3.0"],
+    "commit", [PREVIOUS, FORMAT_0_5, FORMAT_0_4, FORMAT_0_3], ids=["previous", "0.5.0", "0.4.0", "0.3.0"]
 )
 def test_every_member_and_parameter_of_a_release_is_kept(
     tmp_path: Path, commit: str, monkeypatch: pytest.MonkeyPatch
@@ -119,7 +119,6 @@ def test_a_lost_member_or_parameter_is_noticed(name: str, old: str) -> None:
     assert broken(name, old)
 
 
-@pytest.mark.thorough
 def test_every_member_and_parameter_of_0_2_is_kept_or_listed_with_a_reason(tmp_path: Path) -> None:
     command = [sys.executable, members.__file__, *PACKAGES]
     released = json.loads(subprocess.check_output(command, cwd=unpack_previous(tmp_path, FORMAT_0_2)))
