@@ -1,0 +1,117 @@
+"""The CPU time of an idle host and of a deploying client, beside the previous release."""
+
+from __future__ import annotations
+
+import json
+import os
+import resource
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from unittest.mock import patch
+
+from tests import docker_compose
+from tests.previous import install_previous, version_of
+from tests.real.network import images
+from tests.real.network.site import Site
+from tests.test_tidy import ROOT
+
+from .footprint import CONTAINERS, SETTLE_S
+from .lab import Lab, median
+from .table import Row
+from .traffic.sites import HOST, with_ingress
+from .usage import cpu_s
+
+#: The largest share of the previous release's CPU time that meets the goal.
+RATIO_MAX = 2 / 3
+#: Two intervals of a health check with the default settings.
+IDLE_S = 60.0
+#: How often each version deploys a changed variable.
+DEPLOYMENTS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class _Subject:
+    """Three voters with an ingress, and the source tree from which they and their client run."""
+
+    site: Site
+    source: Path
+
+    def deploy(self, name: str, services: dict[str, object]) -> float:
+        """Deploy a project, and return the CPU seconds of the client and the programs that it has run."""
+        folder = self.site.folder / name
+        folder.mkdir(exist_ok=True)
+        (folder / "compose.yaml").write_text(json.dumps({"services": services}))
+        with _programs_from(self.source):
+            before = _children_cpu_s()
+            self.site.ok("--timeout", "280", "app", "deploy", str(folder))
+            return _children_cpu_s() - before
+
+    def fill_a_follower(self) -> Path:
+        """Start containers with health checks on one follower, and return its host's directory in ``/proc``."""
+        leader = self.site.json("cluster", "status")["leader"]
+        number = next(number for number, machine in self.site.machines.items() if machine.name != leader)
+        placement = {"constraints": [f"node.hostname == {self.site[number].name}"]}
+        checked = {"healthcheck": {"test": "true"}, "deploy": {"replicas": CONTAINERS, "placement": placement}}
+        self.deploy("idle", {"web": _server() | checked})
+        return Path(f"/proc/{self.site.pid(number)}")
+
+    def change_a_variable(self, value: int) -> float:
+        """Deploy two services, of which one has changed, and return the client's CPU seconds."""
+        web = {"environment": {"EDITION": str(value)}, "x-argosy": {"route": HOST}}
+        return self.deploy("shop", {"web": _server() | web, "cache": _server()})
+
+
+def small_cluster(lab: Lab) -> list[Row]:
+    """Run a cluster of each version at the same time, so that both see the same load."""
+    previous = install_previous(lab.folder / "previous")
+    with _running(lab, ROOT) as ours, _running(lab, previous) as theirs:
+        subjects = (ours, theirs)
+        hosts = [subject.fill_a_follower() for subject in subjects]
+        time.sleep(SETTLE_S)
+        before = [cpu_s([host]) for host in hosts]
+        time.sleep(IDLE_S)
+        idle = [100 * (cpu_s([host]) - used) / IDLE_S for host, used in zip(hosts, before, strict=True)]
+        rounds = [[subject.change_a_variable(value) for subject in subjects] for value in range(DEPLOYMENTS + 1)]
+    updates = [median(list(times)) for times in zip(*rounds[1:], strict=True)]
+    peer = f"Argosy {version_of(previous)}"
+    return [
+        _row(f"an idle host with {CONTAINERS} containers that have health checks", idle, "% of a core", peer),
+        _row("the client's CPU time for deploying a changed variable", updates, "s", peer),
+    ]
+
+
+def _row(work: str, figures: list[float], unit: str, peer: str) -> Row:
+    ours, theirs = figures
+    return Row(
+        work,
+        f"{ours:.2f} {unit}",
+        f"{peer} {theirs:.2f} {unit}",
+        f"{ours / theirs:.2f}x",
+        f"<= {RATIO_MAX:.2f}x",
+        ours / theirs <= RATIO_MAX,
+    )
+
+
+def _server() -> dict[str, object]:
+    return {"image": images.MUSL, "command": "probe serve 80", "restart": "always"}
+
+
+def _children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+@contextmanager
+def _programs_from(source: Path) -> Iterator[None]:
+    search_path = f"{docker_compose.program().parent}:{os.environ['PATH']}"
+    with patch.dict(os.environ, PYTHONPATH=str(source), PATH=search_path):
+        yield
+
+
+@contextmanager
+def _running(lab: Lab, source: Path) -> Iterator[_Subject]:
+    with _programs_from(source), with_ingress(lab) as site:
+        yield _Subject(site, source)
