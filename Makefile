@@ -47,7 +47,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Compiled modules are kept, whatever the environment says: a host would compile itself at every start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo demo-update check test test-fast test-slow test-all test-compiled test-os fuzz soak bench wheel deb compiled \
+.PHONY: demo demo-update chaos check test test-fast test-slow test-all test-compiled test-os fuzz soak bench wheel deb compiled \
 	test-area test-debian13 test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
@@ -104,6 +104,10 @@ demo: $(INSTALLED) $(if $(APP),app-tools,debian-demo)
 
 demo-update: $(INSTALLED) debian-demo
 	$(BIN)/argosy demo-update --dir .argosy/demo-update $(if $(ONCE),--once)
+
+# Kill every kind of actor of a temporary local cluster; SEED=N repeats an order.
+chaos: $(INSTALLED_TEST) debian-demo
+	$(BIN)/python -m tests.chaos $(if $(SEED),--seed $(SEED))
 
 check: $(INSTALLED_TEST)
 	$(BIN)/ruff format --check .

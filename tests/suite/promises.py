@@ -31,6 +31,7 @@ CLAIMS = {
         "real/install/test_demo.py::test_machines_update_themselves_and_roll_back_a_broken_version"
     ),
     "shows a service that survives failures": _DEMO,
+    "kills every kind under load": "real/faults/test_actor_kill.py::test_make_chaos_kills_every_kind_of_actor",
     "argosy machine add --bootstrap": (
         "real/install/test_debian_package.py::test_three_commands_lead_from_fresh_machines_to_a_service"
     ),

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing
 from typing import Any
 
 import pytest
 
 from cli.demo import application
-from cli.demo.stage import Stage
 from cli.demo.traffic import Traffic, fetch
-from cli.session import ClientSession
 
+from ...chaos import Chaos, actors_of, kill, kinds_in_order, processes_of_units, serving
 from ...waiting import wait_until
 from ..cluster import Cluster
 
@@ -22,48 +20,14 @@ OWN_ACTORS = ("raft", "machine", "scheduler", "timers", "rollouts", "lock-manage
 @pytest.fixture(scope="module")
 def served(cluster: Cluster) -> Iterator[Traffic]:
     """Six API servers behind two load balancers, and a client that never stops asking."""
-    with closing(ClientSession(str(cluster.context), "", 60.0)) as session:
-        application.submit(Stage(session), session)
-        session.ask("kv.put", key="/config/db", value="db.example:5432")
-        client = Traffic(application.lb_ports(session))
-    client.start()
-    try:
-        wait_until("six servers behind each balancer", lambda: all(_has_all(port) for port in client.ports))
+    with serving(cluster) as client:
         yield client
-    finally:
-        client.stop()
-
-
-def _has_all(port: int) -> bool:
-    return len({fetch(port)["unit"] for _ in range(2 * len(application.APIS))}) == len(application.APIS)
-
-
-def _actors(cluster: Cluster) -> dict[str, dict[str, Any]]:
-    return {row["path"]: row for row in cluster.ask("actor.list")}
 
 
 def _begin(cluster: Cluster, client: Traffic) -> dict[str, Any]:
     """Discard earlier connection failures caused by reloads of a balancer; returns the current units."""
     client.last_error = ""
-    return _pids(cluster)
-
-
-def _pids(cluster: Cluster) -> dict[str, Any]:
-    return {row["unit"]: (row["machine"], row["pid_or_container"], row["restarts"]) for row in cluster.units()}
-
-
-def _kill(cluster: Cluster, path: str) -> None:
-    """Kill an actor through the command line, and wait until it has restarted."""
-    before = wait_until("the actor to be listed", lambda: _actors(cluster).get(path))
-    cluster.ask("actor.kill", path=path)
-    wait_until(
-        f"{path} to come back",
-        lambda: (
-            (row := _actors(cluster).get(path)) is not None
-            and row["restarts"] == before["restarts"] + 1
-            and row["state"] == "running"
-        ),
-    )
+    return processes_of_units(cluster)
 
 
 def _serves(cluster: Cluster, client: Traffic, pids: dict[str, Any]) -> None:
@@ -71,7 +35,7 @@ def _serves(cluster: Cluster, client: Traffic, pids: dict[str, Any]) -> None:
     good = client.good
     wait_until("more pages", lambda: client.good > good + 20)
     assert (client.failed, client.last_error) == (0, "")
-    assert _pids(cluster) == pids
+    assert processes_of_units(cluster) == pids
     rows = cluster.units()
     assert all((row["active"], row["health"]) == ("active", "passing") for row in rows), rows
     announced = {i["key"] for i in cluster.ask("kv.ls", key="/services/")["items"]}
@@ -94,7 +58,7 @@ def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, served: Traff
     pids = _begin(cluster, served)
     leader = cluster.leader()
     for machine in sorted(cluster.names(), key=lambda m: m == leader):
-        _kill(cluster, f"{machine}/{name}")
+        kill(cluster, f"{machine}/{name}")
     cluster.await_whole()
     _serves(cluster, served, pids)
     for number in range(1, 4):
@@ -112,7 +76,7 @@ def test_unit_actors_are_killed(cluster: Cluster, served: Traffic) -> None:
     """A unit's supervisor finds its running process again: same pid, same counter, still announced."""
     pids = _begin(cluster, served)
     for unit, (machine, _, _) in sorted(pids.items()):
-        _kill(cluster, f"{machine}/units/{unit}")
+        kill(cluster, f"{machine}/units/{unit}")
     _serves(cluster, served, pids)
 
 
@@ -120,7 +84,7 @@ def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, served: T
     """Clients notice nothing when every actor of the leader's host is killed at the same time."""
     pids = _begin(cluster, served)
     leader = cluster.leader()
-    before = _actors(cluster)
+    before = actors_of(cluster)
     mine = [path for path in before if path.startswith(f"{leader}/")]
     order = {name: rank for rank, name in enumerate(("units", *OWN_ACTORS))} | {"control": len(mine)}
     for path in sorted(mine, key=lambda path: (order.get(path.split("/")[1], len(order)), path)):
@@ -129,9 +93,35 @@ def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, served: T
     wait_until(
         "all of them to come back",
         lambda: (
-            set(mine) <= set(now := _actors(cluster))
+            set(mine) <= set(now := actors_of(cluster))
             and all(now[path]["restarts"] == before[path]["restarts"] + 1 for path in own)
         ),
     )
     cluster.await_whole()
     _serves(cluster, served, pids)
+
+
+def test_make_chaos_kills_every_kind_of_actor(cluster, served, capsys):
+    actors = actors_of(cluster)
+    kinds = kinds_in_order(actors, 1)
+    assert kinds == kinds_in_order(actors, 1) != kinds_in_order(actors, 2)
+    chaos = Chaos(cluster, served)
+    chaos.run(kinds)
+    assert not chaos.faults and not served.failed
+    table = capsys.readouterr().out.splitlines()[1:-1]
+    assert {line.split()[0] for line in table} == {row["class"] for row in actors.values()}
+
+
+@pytest.mark.thorough
+def test_make_chaos_notices_a_restarted_unit_and_a_lost_write(cluster, served):
+    class Destructive(Chaos):
+        def strike(self, kind, path, writer):
+            writer.await_more(1)
+            cluster.ok("kv", "del", min(writer.acknowledged.copy()))
+            cluster.ok("unit", "restart", "api@1")
+
+    chaos = Destructive(cluster, served)
+    chaos.run([("RaftPeer", ["m1/raft"])])
+    restarted, lost = chaos.faults
+    assert restarted == "api@1.service was restarted or moved"
+    assert lost.startswith("the acknowledged write of /chaos/")
