@@ -1,7 +1,8 @@
 """How much history is kept, and when it is compacted.  Pure: the leader proposes what these functions return.
 
 The store itself enforces its limits when it applies a command (``Keyspace.trim``), in every version alike.  All other
-rules are outside the state machine, and reach it as ordinary compactions; see docs/decisions/39-history.md.
+rules are outside the state machine, and reach it as ordinary compactions; see
+docs/decisions/store.md#the-leader-compacts-the-history.
 """
 
 from __future__ import annotations

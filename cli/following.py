@@ -1,4 +1,7 @@
-"""The one loop in which commands follow an operation that the cluster carries out (docs/decisions/103-following.md)."""
+"""The one loop in which commands follow an operation that the cluster carries out.
+
+See docs/decisions/command-line.md#one-loop-follows-long-operations.
+"""
 
 from __future__ import annotations
 

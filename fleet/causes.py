@@ -1,4 +1,4 @@
-"""The causes of failures (docs/decisions/104-causes.md).
+"""The causes of failures (docs/decisions/releases.md#a-failure-has-a-cause).
 
 A failure has a reason, which is a sentence for people, and a cause, by which programs decide.
 """

@@ -1,4 +1,4 @@
-"""The table of which operations may overlap (docs/decisions/102-admission.md).
+"""The table of which operations may overlap (docs/decisions/command-line.md#one-table-admits-operations).
 
 A new kind of operation needs a member of :class:`Kind` and a row in :data:`TABLE`.  If it refuses or is canceled by
 anything, it also needs a function in ``fleet/claims.py`` and a reader in ``actors/operator/commands/admission.py``.

@@ -1,7 +1,7 @@
 """The one verdict on what a machine that holds its lease can still do.  Without the lease, it can do nothing.
 
 Detectors decide when a fault has lasted long enough, and store their evidence.  This module alone interprets that
-evidence, and needs no clock.  See docs/decisions/141-one-verdict.md.
+evidence, and needs no clock.  See docs/decisions/failover.md#one-verdict-for-each-machine.
 """
 
 from __future__ import annotations

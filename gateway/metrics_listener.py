@@ -1,6 +1,6 @@
 """The listener of ``argosy cluster metrics``: metrics, health and Prometheus' service discovery, and never a key.
 
-See docs/decisions/139-metrics-listener.md.
+See docs/decisions/monitoring.md#metrics-have-their-own-listener.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from kernel.address import Address
 from .http.request import Request
 from .v2.convert import dumps
 
-#: Clients switch features on by it; see docs/decisions/40-etcd-version.md before you change it.
+#: Clients switch features on by it; see docs/decisions/etcd-api.md#the-reported-version before you change it.
 ETCD_VERSION = {"etcdserver": "3.5.33", "etcdcluster": "3.5.0"}
 CORS = {
     "Access-Control-Allow-Headers": "accept, content-type, authorization",

@@ -1,6 +1,6 @@
 """The host process's own enforcement of the fence, for when a shim, the container guard or the fence service fails.
 
-See docs/decisions/108-two-enforcers.md.
+See docs/decisions/failover.md#the-fence-has-two-enforcers.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ The host process writes two deadlines into the lease file whenever it renews the
 kill them.  Shims, the container guard and the fence service of systemd read that file, so they work while the host
 process is frozen or dead.  They run without ``site-packages``: this module needs only the standard library.  Their
 earlier versions outlive an upgrade, so the format of the file must not change.  None of them may wait for a disk
-between a deadline and its signal: see docs/decisions/83-fence-without-disk.md.
+between a deadline and its signal: see docs/decisions/failover.md#the-fence-waits-for-no-disk.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """The container guard's rule for containers that outlast the lease while their replicated volumes accept writes.
 
 Ceph keeps a second writer out, but a container that is cut off from it could still acknowledge what is only in the page
-cache.  So its traffic is refused until the storage answers again (docs/decisions/85-without-a-quorum.md).  The guard's
-own thread only reads clocks here: other threads touch the volumes and the firewall.  Standard library only.
+cache.  So its traffic is refused until the storage answers again
+(docs/decisions/failover.md#a-container-can-follow-its-storage).  The guard's own thread only reads clocks here: other
+threads touch the volumes and the firewall.  Standard library only.
 """
 
 from __future__ import annotations

@@ -96,11 +96,27 @@ def test_the_source_files_that_a_page_names_exist(name: str) -> None:
     assert named and not [path for path in named if not (ROOT / path).exists()]
 
 
-def test_the_index_of_decisions_lists_each_by_its_title() -> None:
+def test_the_index_of_decisions_lists_each_subject_by_its_title() -> None:
     folder = ROOT / "docs" / "decisions"
     listed = re.findall(r"^- \[(.*)\]\((.*)\)$", (folder / "README.md").read_text(), re.M)
-    titles = [(page.read_text().splitlines()[0].removeprefix("# "), page.name) for page in folder.glob("[0-9]*.md")]
+    titles = [(page.read_text().splitlines()[0].removeprefix("# "), page.name) for page in folder.glob("*.md")]
+    titles.remove(("Decisions", "README.md"))
     assert sorted(listed) == sorted(titles)
+
+
+def test_a_decision_is_cited_by_its_section() -> None:
+    by_number = r"[Dd]ecisions?[ /][0-9]+"
+    whole_page = r"decisions/[a-z-]+\.md([^#]|$)"
+    search = ["git", "grep", "-InE", "-e", by_number, "-e", whole_page, "--", ":!bench/results"]
+    found = subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert not found.stdout + found.stderr
+
+
+@pytest.mark.parametrize("page", sorted((ROOT / "docs" / "decisions").glob("*.md")), ids=lambda page: page.stem)
+def test_each_decision_has_its_own_anchor_on_the_page_of_a_subject(page: Path) -> None:
+    anchors = [anchor(heading) for heading in re.findall(r"^#+ (.*)$", without_blocks(page), re.M)]
+    assert len(anchors) == len(set(anchors))
+    assert not page.name[0].isdigit(), "make it a section of its subject's page"
 
 
 def quoted_messages(page: Path) -> Iterator[str]:

@@ -1,4 +1,7 @@
-"""No decision depends on the wording of one of Argosy's own messages (docs/decisions/104-causes.md)."""
+"""No decision depends on the wording of one of Argosy's own messages.
+
+See docs/decisions/releases.md#a-failure-has-a-cause.
+"""
 
 from __future__ import annotations
 

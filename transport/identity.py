@@ -106,7 +106,7 @@ class IdentityFolder:
         """Replace this host's certificate if it is not valid at this time; returns whether that was done.
 
         That needs no other host, because none would accept the connection.  The clock may have been ahead, or may be
-        behind now, so no time is lost for which the certificate was good: see docs/decisions/157-wrong-clocks.md.
+        behind now, so no time is lost for which the certificate was good: see docs/decisions/security.md#wrong-clocks.
         """
         now = self._clock()
         validity = ca.validity(self.certificate)

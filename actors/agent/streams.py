@@ -1,7 +1,7 @@
 """The voter's side of the streams, each of which carries the events of all watches of one agent.
 
 An agent has one request open, and the voter decides when to answer it.  Events count as delivered only when a later
-request confirms the answer, so a lost answer is repeated.  See docs/decisions/126-one-stream.md.
+request confirms the answer, so a lost answer is repeated.  See docs/decisions/large-fleets.md#an-agent-has-one-stream.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Keeps the last instances of a route while their machine is lost; see docs/decisions/93-last-instances.md."""
+"""Keeps the last instances of a route while their machine is lost.
+
+See docs/decisions/failover.md#the-last-instance-keeps-its-traffic.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Takes units off live machines on which they cannot work, because the container engine or the storage is out of reach.
 
-See docs/decisions/107-engine-and-storage.md.
+See docs/decisions/failover.md#a-machine-without-engine-or-storage.
 """
 
 from __future__ import annotations

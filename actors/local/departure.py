@@ -1,7 +1,7 @@
 """Stops the units of a machine that was removed from its cluster, and then ends the host process.
 
 A machine is also rejected by a cluster that was restored from an older snapshot.  So the units stop only if a voter
-shows the record of this machine's removal: see docs/decisions/109-removed-machines.md.
+shows the record of this machine's removal: see docs/decisions/hosts.md#a-removed-machine-stops-its-units.
 """
 
 from __future__ import annotations

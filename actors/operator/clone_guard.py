@@ -1,8 +1,9 @@
-"""Keeps clones sealed, whichever command or client writes to the store (docs/decisions/97-clones.md).
+"""Keeps clones sealed, whichever command or client writes to the store.
 
 ``Call.change`` passes every change through :func:`guard`, also those of administrators and hosts.  It refuses an
 unsealed unit in a clone, and a unit outside that uses anything of one.  It also adds what the change creates to the
 clone's record, in the same transaction.
+See docs/decisions/clones.md#a-clone-is-an-application.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""The hold on a rebuilt cluster whose original may still be running (docs/decisions/122-rebuild.md).
+"""The hold on a rebuilt cluster whose original may still be running.
 
 Such a cluster has none of the original's units, addresses or targets.  The commands that would give it some, as
 ``argosy cluster apply`` with production's file does, are refused here.
+See docs/decisions/backups.md#a-rebuild-copies-selected-records.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Authorizes the state that an operator's command would leave (docs/decisions/74-authorized-writes.md).
+"""Authorizes the state that an operator's command would leave.
 
 ``Call.change`` passes every change of the store by a caller who is no administrator through :func:`authorize`.  The
 decision rests on the records that are written, whichever command has made them.  A key without a rule is refused.
+See docs/decisions/security.md#writes-are-authorized-in-one-place.
 """
 
 from __future__ import annotations

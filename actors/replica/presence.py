@@ -1,6 +1,7 @@
 """Tells a slow machine from a dead one by asking its kernel.  A part of the Raft peer, on the leader.
 
-It never changes what a renewal has promised to the fence.  Why that is safe: docs/decisions/84-knocks.md.
+It never changes what a renewal has promised to the fence.  Why that is safe:
+docs/decisions/failover.md#the-leader-asks-a-silent-machines-kernel.
 """
 
 from __future__ import annotations

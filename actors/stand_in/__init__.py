@@ -1,1 +1,4 @@
-"""Keeps a busy host's lease and term, without its actors; see docs/decisions/45-stand-in.md."""
+"""Keeps a busy host's lease and term, without its actors.
+
+See docs/decisions/failover.md#a-thread-stands-in-for-a-busy-loop.
+"""

@@ -2,7 +2,7 @@
 
 External volumes and absolute paths are used where they are.  The volumes of a Compose project are copied on their
 machine, so that Compose can be started again.  Only storage that the live release lacks is looked for.  See
-docs/decisions/55-adoption.md.
+docs/decisions/volumes.md#composes-volumes-are-copied.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Maintenance windows: when they open and close, and what a release stops in one.  Pure.
 
-See docs/decisions/119-maintenance.md.
+See docs/decisions/releases.md#maintenance-windows.
 """
 
 from __future__ import annotations

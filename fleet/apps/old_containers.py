@@ -1,7 +1,7 @@
 """The containers of Docker Compose that an application replaces.  Pure.
 
 Docker starts some stopped containers again at a reboot.  They would take the application's ports, and accept writes
-into data that has been abandoned.  See docs/decisions/155-old-containers.md.
+into data that has been abandoned.  See docs/decisions/volumes.md#old-containers-lose-their-restart-policy.
 """
 
 from __future__ import annotations

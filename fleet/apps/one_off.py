@@ -1,4 +1,7 @@
-"""Derives the unit of ``app run`` from that of a service (docs/decisions/70-everyday-commands.md).  Pure."""
+"""Derives the unit of ``app run`` from that of a service.  Pure.
+
+See docs/decisions/releases.md#a-one-off-container-is-a-unit.
+"""
 
 from __future__ import annotations
 

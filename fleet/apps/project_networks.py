@@ -1,7 +1,7 @@
 """The networks that one Compose project takes from another, as in ``external: shop_default``.  Pure.
 
 Compose calls a project's network ``PROJECT_KEY``, and the cluster ``APP.KEY``.  That an application has joined the
-network of another is a stored choice (docs/decisions/118-as-under-compose.md).
+network of another is a stored choice (docs/decisions/compose.md#networks-work-as-under-compose).
 """
 
 from __future__ import annotations

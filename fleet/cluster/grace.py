@@ -1,4 +1,4 @@
-"""How long a stalled machine keeps its lease; see docs/decisions/106-grace-needs-evidence.md.  Pure."""
+"""How long a stalled machine keeps its lease; see docs/decisions/failover.md#evidence-ends-the-grace-period.  Pure."""
 
 from __future__ import annotations
 

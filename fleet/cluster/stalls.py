@@ -1,4 +1,7 @@
-"""What a machine's units mean for the end of its lease; see docs/decisions/84-knocks.md.  Pure."""
+"""What a machine's units mean for the end of its lease.  Pure.
+
+See docs/decisions/failover.md#the-leader-asks-a-silent-machines-kernel.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decides whether a file is read as Compose reads it, or as Swarm does (docs/decisions/75-kinds-of-compose-files.md).
+"""Decides whether a file is read as Compose reads it, or as Swarm does (docs/decisions/compose.md#compose-or-swarm).
 
 The two differ in what happens to a service without a restart policy, and in whether templates are replaced.  Pure.
 """

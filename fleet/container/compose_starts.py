@@ -1,7 +1,7 @@
 """Recognizes the services of Compose files, which are never stopped for starting slowly.
 
 Their unit files have no mark, and adding one would restart them. They are recognized by what every version of the
-translation has written instead; see docs/decisions/135-slow-is-not-dead.md.
+translation has written instead; see docs/decisions/failover.md#slow-is-not-dead.
 """
 
 from __future__ import annotations

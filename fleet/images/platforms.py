@@ -1,4 +1,7 @@
-"""What a cluster runs of an index: the images for its own platforms (docs/decisions/105-same-image.md).  Pure."""
+"""What a cluster runs of an index: the images for its own platforms.  Pure.
+
+See docs/decisions/clones.md#updates-compare-images-not-indexes.
+"""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 HAProxy reports a lost instance with 502 only to the first request of an HTTP/1 connection.  It tells any other client
 to try again.  So a request with side effects passes HAProxy twice, the second time on a connection of its own.  See
-docs/decisions/138-requests-run-once.md.
+docs/decisions/ingress.md#requests-with-side-effects-run-once.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The part of keepalived's check that keeps a machine which was cut off from taking an address that is in use.
 
 Such a machine hears no VRRP, so it cannot tell whether it is the last survivor.  It asks the network instead, until it
-has its lease again: see docs/decisions/108-two-enforcers.md.
+has its lease again: see docs/decisions/failover.md#the-fence-has-two-enforcers.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The nftables rules that keep the containers of different networks apart (docs/decisions/29-container-networks.md).
+"""The nftables rules that keep the containers of different networks apart.
 
 Each script is one transaction.  Nothing from a unit file is in them but addresses.  Pure.
+See docs/decisions/network.md#networks-are-sets-of-addresses.
 """
 
 from __future__ import annotations

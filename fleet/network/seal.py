@@ -1,4 +1,4 @@
-"""The firewall in the network namespace of a sealed container (docs/decisions/96-seal.md).  Pure."""
+"""The firewall in the network namespace of a sealed container (docs/decisions/clones.md#the-seal).  Pure."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The heartbeat: a URL that the cluster calls for as long as it could report a problem.
 
-See docs/decisions/150-heartbeat.md.
+See docs/decisions/monitoring.md#the-heartbeat.
 """
 
 from __future__ import annotations

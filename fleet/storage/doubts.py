@@ -1,7 +1,7 @@
 """Tells a machine that cannot reach the storage from a storage that serves nobody.
 
 A machine whose requests go unanswered has a *doubt*.  Other machines then act as *witnesses*: they write to the
-storage, and testify if that works.  See docs/decisions/107-engine-and-storage.md.  Pure.
+storage, and testify if that works.  See docs/decisions/failover.md#a-machine-without-engine-or-storage.  Pure.
 """
 
 from __future__ import annotations

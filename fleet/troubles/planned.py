@@ -1,6 +1,6 @@
 """Decides which troubles are the expected result of planned work, and so raise no alarm.
 
-See docs/decisions/149-trusted-alerts.md.
+See docs/decisions/monitoring.md#alerts-are-rare-and-complete.
 """
 
 from __future__ import annotations

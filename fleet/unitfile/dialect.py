@@ -1,10 +1,11 @@
-"""The dialects of unit files, and the marker by which a stored text names its own (docs/decisions/25-dialects.md).
+"""The dialects of unit files, and the marker by which a stored text names its own.
 
 Hosts parse stored units again, so a correction of the parser would change units that are running.  Whatever changes the
 meaning of a text that 0.2.0 accepted, or refuses one, therefore depends on the dialect.
 
 A difference must show in the spec, even if it has its effect only when the unit runs: a file whose two specs are equal
 is stored without the marker, and is read in the legacy dialect from then on.
+See docs/decisions/units.md#a-stored-file-names-its-dialect.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Instances with drop-ins of their own, in the stored text of their template (docs/decisions/26-instance-drop-ins.md).
+"""Instances with drop-ins of their own, in the stored text of their template.
 
 The section ``[X-Instance NAME]`` has the whole merged file of one instance, a JSON string for each line.
+See docs/decisions/units.md#drop-ins-are-stored-with-their-template.
 """
 
 from __future__ import annotations

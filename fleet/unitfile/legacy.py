@@ -1,6 +1,7 @@
 """How Argosy 0.2.0 read lines, words, variables and environment files, for the units that it stored.
 
-Nothing here may be corrected: the faults are what those units mean (docs/decisions/25-dialects.md).
+Nothing here may be corrected: the faults are what those units mean
+(docs/decisions/units.md#a-stored-file-names-its-dialect).
 """
 
 from __future__ import annotations

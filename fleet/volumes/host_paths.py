@@ -2,7 +2,7 @@
 
 The volume's name contains the application and the whole path: ``/opt/shop/data`` of ``shop`` becomes
 ``shop.path.opt.shop.data``.  So the existence of the volume is the record of that choice, which cannot get lost while
-the data is there.  See docs/decisions/113-host-paths.md.
+the data is there.  See docs/decisions/volumes.md#a-volumes-name-records-its-host-path.
 """
 
 from __future__ import annotations

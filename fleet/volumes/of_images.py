@@ -1,7 +1,8 @@
 """Names for the volumes that have none: those that an image declares, and those of Compose.  Pure.
 
 The engine deletes such a volume with its container, and a unit gets a new container at each start.  With a name it is
-a volume like any other, and ``MovableVolumes=`` lets it follow its unit.  See docs/decisions/54-image-volumes.md.
+a volume like any other, and ``MovableVolumes=`` lets it follow its unit.  See
+docs/decisions/volumes.md#the-volumes-of-images-get-names.
 """
 
 from __future__ import annotations

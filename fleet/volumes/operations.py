@@ -8,7 +8,8 @@
 New data is written to a staging directory or a clone, and old data is deleted only after ``done``, or kept.  Every
 phase before may end in ``failed``, which releases the volumes on the machine that had them, so that their units start
 there again.  Only a restore in place without a clone touches the old data, in ``switching``: it waits for a machine
-that is lost then, and reaches ``failed`` through ``undoing``.  See docs/decisions/20-volume-operations.md.
+that is lost then, and reaches ``failed`` through ``undoing``.  See
+docs/decisions/volumes.md#the-leader-moves-and-restores-volumes.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Which units with storage keep running without their machine's lease; see docs/decisions/85-without-a-quorum.md.
+"""Which units with storage keep running without their machine's lease.
 
 Only a stored file with the stamp of ``dialect.py`` does: a unit that an earlier version has deployed stays as it is.
+See docs/decisions/failover.md#a-container-can-follow-its-storage.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The stopped host from which a cluster is recovered (docs/decisions/151-recovery.md).
+"""The stopped host from which a cluster is recovered (docs/decisions/backups.md#a-recovered-cluster-has-a-new-id).
 
 The store is recovered before the storage, so that the lost machines are rejected by the time Ceph is changed.  A second
 run finds the first part done, and continues with the rest.

@@ -1,4 +1,4 @@
-"""Seals a unit's container before its first process starts (docs/decisions/96-seal.md).
+"""Seals a unit's container before its first process starts (docs/decisions/clones.md#the-seal).
 
 The engine creates a network namespace and starts a process in it in one step.  So a *holder*, a container that only
 sleeps, is started first.  Its namespace gets the firewall, and the unit's container then joins it.

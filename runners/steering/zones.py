@@ -1,4 +1,4 @@
-"""A DNS zone at any of Lexicon's providers.  See docs/decisions/143-exact-dns-changes.md."""
+"""A DNS zone at any of Lexicon's providers.  See docs/decisions/ingress.md#dns-updates-are-exact."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Which make target runs a test.  Together, the three targets run every test once.
 
-``.ci/run`` runs the first two before each merge; ``docs/decisions/58-merge-check.md`` has the reasons.
+``.ci/run`` runs the first two before each merge; ``docs/decisions/code.md#the-merge-check`` has the reasons.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Backups of whole applications, without I/O; see docs/decisions/53-application-backups.md."""
+"""Backups of whole applications, without I/O; see docs/decisions/backups.md#jobs-back-up-and-restore-applications."""

@@ -1,1 +1,1 @@
-"""Sealed, expiring copies of applications (docs/decisions/97-clones.md)."""
+"""Sealed, expiring copies of applications (docs/decisions/clones.md#a-clone-is-an-application)."""

@@ -1,6 +1,7 @@
-"""What the store remembers of clones that are gone, or were never made (docs/decisions/100-names-of-clones.md).  Pure.
+"""What the store remembers of clones that are gone, or were never made.  Pure.
 
 Times are in seconds since 1970.
+See docs/decisions/clones.md#a-clones-name-inherits-nothing.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Carries the present choices and protections into a release.  Pure.
 
-See docs/decisions/145-protections-stay.md.
+See docs/decisions/compose.md#going-back-keeps-the-protections.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Checks services that have no health check, by comparison with the live release (docs/decisions/117-comparison.md).
+"""Checks services that have no health check, by comparison with the live release.
 
 This module decides what can be compared, which images must be held back, and what counts as a difference.  Pure.
+See docs/decisions/clones.md#comparison-with-the-live-release.
 """
 
 from __future__ import annotations

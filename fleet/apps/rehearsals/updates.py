@@ -1,4 +1,4 @@
-"""Decides which new images an update takes, and when (docs/decisions/99-automatic-updates.md).  Pure."""
+"""Decides which new images an update takes, and when (docs/decisions/clones.md#unattended-updates).  Pure."""
 
 from __future__ import annotations
 

@@ -19,7 +19,10 @@ _PROBES = tuple(f"argosy-probe.{number}.".ljust(1500, "0") for number in range(3
 
 
 class Images:
-    """The images of one pool.  They have no exclusive lock: see docs/decisions/62-storage-clients.md."""
+    """The images of one pool.  They have no exclusive lock.
+
+    See docs/decisions/storage.md#the-next-machine-fences-the-last.
+    """
 
     def __init__(self, cluster: rados.Rados, pool: str) -> None:
         self._cluster = cluster

@@ -1,4 +1,4 @@
-"""What Argosy's own Ceph needs as it ages (docs/decisions/86-ceph-housekeeping.md).
+"""What Argosy's own Ceph needs as it ages (docs/decisions/storage.md#a-manager-runs-only-for-housekeeping).
 
 Any member may do it.  Each step begins with what the monitors say, and may be repeated or interrupted.
 """

@@ -1,6 +1,7 @@
-"""Turns the last member of the storage into a storage of its own (docs/decisions/152-last-copy.md).
+"""Turns the last member of the storage into a storage of its own.
 
 The methods block, and raise :class:`Failed`.  Every step can be repeated, so an interrupted recovery begins again.
+See docs/decisions/backups.md#the-last-copy-is-recovered-offline.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
 """Journeys: random sequences of real commands, judged by a model of what the user has asked for.
 
-See docs/decisions/144-journeys.md.
+See docs/decisions/code.md#random-journeys.
 """
