@@ -23,10 +23,9 @@ from fleet.notify.messages import one_line
 from fleet.records import key_of
 from kernel.errors import ArgosyError, Failed
 
-from ..operator.commands.app.apps import AppStatus
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
-from ..operator.verbs.app import ReleaseRow
+from ..operator.verbs.app import AppStatus, ReleaseRow
 from ..operator.verbs.app_rehearsal import UpdatePlan, deployment_of
 from . import updating
 from .comparing import Comparison

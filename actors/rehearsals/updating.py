@@ -26,10 +26,10 @@ from fleet.troubles.report import Problem, some
 from kernel.errors import ArgosyError, Failed, Missing
 
 from ..operator.commands.app.app_rehearsals import service_of
-from ..operator.commands.app.apps import AppRow
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs import image as image_verbs
+from ..operator.verbs.app import AppRow
 from ..operator.verbs.app_backup import Task
 from ..operator.verbs.app_rehearsal import Service
 from ..operator.verbs.image import Declared

@@ -24,14 +24,16 @@ incompatible_data_option = click.option(
 )
 
 
-def require_usable_data(session: ClientSession, release: DeployArguments, is_allowed: bool) -> None:
-    """Print the warnings, and exit if a database would lose its data, unless that ``is_allowed``."""
+def require_usable_data(session: ClientSession, release: DeployArguments, is_allowed: bool) -> list[str]:
+    """Print and return the warnings, and exit if a database would lose its data, unless that ``is_allowed``."""
     found = _check(session, release)
-    for text in found.warnings + (found.refusals if is_allowed else []):
+    warnings = found.warnings + (found.refusals if is_allowed else [])
+    for text in warnings:
         warn(show.cell(f"warning: {text}"))
     if found.refusals and not is_allowed:
         remedy = f"Keep the present version in the image's tag, or migrate the data; {_OPTION} deploys anyway"
         die(show.cell(f"{release.name} was not changed: {'; '.join(found.refusals)}. {remedy}"), FAILED)
+    return warnings
 
 
 def data_warnings(session: ClientSession, release: DeployArguments) -> list[str]:

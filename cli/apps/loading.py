@@ -1,7 +1,7 @@
 """Prepares a project on the client for ``app plan`` or ``app deploy``.
 
-:func:`load` reads the project and translates it into unit files. :func:`prepare` pins the versions of its images, files
-and secrets in those files, so that their text alone defines the release, and uploads what the cluster lacks.
+:func:`load` reads the project and translates it into unit files. :func:`prepare_release` pins the versions of its
+images, files and secrets, so that those files alone define the release, and uploads what the cluster lacks.
 """
 
 from __future__ import annotations
@@ -17,19 +17,22 @@ from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.choices import Changes, Kind
 from fleet.apps.deployed import FIRST_TRANSLATION, SECOND_TRANSLATION
+from fleet.apps.notes import digests_of
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
-from fleet.apps.records import Reading
+from fleet.apps.records import Provenance, Reading
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import GUARDS_DATA, STORES_CHOICES, VERSION, is_older
+from kernel._aliases import keep_old_names
 
-from ..files.imports import import_folders, imports_of
+from ..files.imports import fill_volumes, imports_of
 from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
 from ..machine_versions import machine_versions, machines_lacking, require
 from ..session import USAGE, ClientSession, die, warn
+from ..units.origins import commit_of
 from . import edits
 from .compose import Translator, compose_file, read_translator
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
@@ -210,7 +213,7 @@ def older_machines(session: ClientSession) -> list[str]:
     return machines_lacking(session, GUARDS_DATA)
 
 
-def prepare(
+def prepare_release(
     session: ClientSession,
     project: Project,
     units: Units,
@@ -219,7 +222,7 @@ def prepare(
     pull: bool,
     adopt: AdoptOptions = AdoptOptions(),
     pushes: bool = False,
-) -> tuple[DeployArguments, list[str]]:
+) -> tuple[DeployArguments, list[Note]]:
     """Pin the versions of a project's images, files and secrets, and return the release and notes for its plan.
 
     Existing data is copied, and secrets are set, only after a trial plan has passed the cluster's checks. Files and
@@ -228,6 +231,7 @@ def prepare(
     A ``dry_run`` stores nothing, except that it pushes the images if ``pushes`` is set. ``is_named`` says that the user
     has chosen the application's name.
     """
+    commit = None if dry_run else commit_of(Path(project.directory))  # The tree may change during a build.
     shipment = Shipment(project.name)
     sources: dict[str, str] = {}
     files = fix_images(
@@ -245,11 +249,13 @@ def prepare(
     if not is_first and not older_machines(session):
         files, data_notes = keep_volumes(session, files, project.name, sources)
     data_notes += [Note("", text, is_warning=True) for text in shipment.exposures(session)]
+    imports = imports_of(project, files)
+    # The notes about edits are left out of this, because they are news even if they read as before.
+    lasting = [*project.notes, *data_notes, *(Note("", "", topic=volume) for volume in imports)]
     synced = edits.by_volume(files, shipment.synced)
     data_notes += edits.notes(session, project.name, synced)
     data_notes += edits.written_notes(session, project.name, files)
     secret_values = {scoped(project.name, name): value for name, value in project.secrets.items()}
-    imports = imports_of(project, files)
     checkout = checkout_of(project)
     search = msgspec.structs.replace(search_of(project, imports, adopt), is_preview=dry_run)
 
@@ -267,44 +273,25 @@ def prepare(
             checkout,
             reading=project.reading,
             dropped_choices=project.dropped_choices,
+            provenance=Provenance(commit, digests_of(lasting)),
         )
 
     # Without secrets or data to copy, nothing has to wait for a trial plan.
     if not dry_run and not secret_values and not imports and not search.project and not search.paths:
-        return release(is_plan=False), _format_notes(data_notes)
+        return release(is_plan=False), data_notes
     planned = release(is_plan=True)
     data = DataPlan() if dry_run else msgspec.convert(session.call(app_verbs.PLAN.of(planned)), DataPlan)
     if adopt.project and not dry_run and not data.copies:
         warn("--adopt-project copies nothing: it fills only volumes that do not exist yet")
     copy_volumes(session, planned.files, data.copies)
-    imported = import_folders(session, planned.files, imports, dry_run, data.homes, synced)
+    imported = fill_volumes(session, planned.files, imports, dry_run, data.homes, synced)
     arguments = planned if dry_run else release(is_plan=False)
-    return arguments, _format_notes(data_notes) + [f"note: {note}" for note in imported]
+    return arguments, data_notes + imported
 
 
 def notes(project: Project) -> list[str]:
     """Return the notes and warnings of a project's translation, as lines for its plan."""
-    return _format_notes(project.notes)
+    return [note.line for note in project.notes]
 
 
-def merged_notes(project: Project) -> list[str]:
-    """Return the same lines as :func:`notes`, but with a single line for all services that have the same note.
-
-    Warnings are not merged.
-    """
-    subjects: dict[Note, list[str]] = {}
-    for note in project.notes:
-        shared = Note("", note.text) if note.subject and not note.is_warning else note
-        subjects.setdefault(shared, []).append(note.subject)
-    merged = []
-    for note, names in subjects.items():
-        subject = ", ".join(filter(None, dict.fromkeys(names)))
-        merged.append(Note(subject, note.text, note.is_warning))
-    return _format_notes(merged)
-
-
-def _format_notes(notes: list[Note]) -> list[str]:
-    """Format each note as a line such as ``warning: web: TEXT``."""
-    return [
-        ": ".join(filter(None, ("warning" if note.is_warning else "note", note.subject, note.text))) for note in notes
-    ]
+keep_old_names(globals())

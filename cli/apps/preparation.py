@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
-from fleet.apps.project import Project
+from fleet.apps.project import Note, Project
 
 from ..session import ClientSession
 from . import loading
@@ -18,18 +16,10 @@ from .options import DeployOptions, PlanOptions, ReleaseOptions
 from .target import Target
 
 
-class Prepared(NamedTuple):
-    """A project, the release that deploys it, and the lines about its images, files and imports."""
-
-    project: Project
-    release: DeployArguments
-    lines: list[str]
-
-
-def for_plan(session: ClientSession, options: PlanOptions) -> Prepared:
-    """Prepare a release without storing anything, except for the images with ``--push``."""
+def for_plan(session: ClientSession, options: PlanOptions) -> tuple[DeployArguments, list[Note]]:
+    """Return a release and its notes without storing anything, except for the images with ``--push``."""
     target, project, units = _load(session, options)
-    release, lines = loading.prepare(
+    release, notes = loading.prepare_release(
         session,
         project,
         units,
@@ -39,23 +29,23 @@ def for_plan(session: ClientSession, options: PlanOptions) -> Prepared:
         adopt=options.adoption(),
         pushes=options.push,
     )
-    return Prepared(project, replace(release, is_clone=target.is_clone), lines)
+    return replace(release, is_clone=target.is_clone), [*project.notes, *notes]
 
 
-def for_deployment(session: ClientSession, options: DeployOptions) -> Prepared:
-    """Prepare a release, and send the cluster the images, files, secrets and data that it needs."""
+def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[DeployArguments, list[Note]]:
+    """Return a release and its notes, and send the cluster the images, files, secrets and data that it needs."""
     target, project, units = _load(session, options, options.maintenance)
     if options.rehearse:
         from .rehearsals import require_live
 
         require_live(session, project.name)
-    release, lines = loading.prepare(
+    release, notes = loading.prepare_release(
         session, project, units, bool(target.name), dry_run=False, pull=options.pull, adopt=options.adoption()
     )
     release = replace(
         release, no_snapshot=options.no_snapshot, is_clone=target.is_clone, maintenance=options.maintenance
     )
-    return Prepared(project, release, lines)
+    return release, [*project.notes, *notes]
 
 
 def _load(session: ClientSession, options: ReleaseOptions, maintenance: bool = False) -> tuple[Target, Project, Units]:

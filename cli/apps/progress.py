@@ -1,7 +1,7 @@
 """Shows the progress of a release until it is live or rolled back.
 
-A terminal gets a table that is updated in place, and a pipe gets one line for each change. The client only watches: the
-release continues if it is interrupted.
+A terminal gets a table that is updated in place, and a pipe gets one line for each change. Brief output erases that
+table at the end, and has lines only for slow steps. The client only watches: the release continues without it.
 """
 
 from __future__ import annotations
@@ -32,6 +32,10 @@ from ..session import FAILED, UNREACHABLE, ClientSession, die, warn
 POLL_S = 2.0
 #: The seconds between two requests while the host cannot tell the application's state.
 RETRY_S = 0.5
+#: The seconds after which brief output mentions a step that is still under way.
+SLOW_S = 10.0
+#: The states of a service that a release is done with.
+_SETTLED = ("running", "completed", "idle", "undone")
 #: The seconds to wait for the log of the unit that has made a release fail.
 LOG_S = 10.0
 #: The least seconds after its stop signal at which a unit gets a warning for still running.
@@ -54,29 +58,58 @@ SERVICE_COLUMNS: show.Columns = [
 Status = dict[str, Any]
 
 
+class Followed(NamedTuple):
+    """A release that has ended or waits for its canaries, and the status of its application at that time."""
+
+    release: ReleaseRow
+    status: AppProgress
+
+    @property
+    def canaries(self) -> list[str]:
+        """The services whose canaries are waiting to be promoted."""
+        return _canaries(self.status)
+
+    def print_warnings(self) -> None:
+        """Print the warnings that have come up during the release."""
+        release = self.release
+        number = release.release
+        for job in release.interrupted:
+            warn(f"warning: release {number} has stopped a run of {job}, which did not end within its deadline")
+        for service in release.not_listening if release.state == "current" else ():
+            warn(
+                f"warning: {service} runs, but its routed port accepts no connections. Check the route's port=, and "
+                "that the program listens on all addresses; 'argosy ingress list' shows when it does"
+            )
+        if self.status.maintenance_advice:
+            warn(show.cell(self.status.maintenance_advice))
+        if release.warning:
+            warn(show.cell(f"warning: {release.warning}"))
+
+
+def follow_to_end(
+    session: ClientSession, name: str, number: int, is_quiet: bool, is_new_clone: bool = False, is_brief: bool = False
+) -> Followed:
+    """Show the progress of release ``number`` until it has ended, or waits for the promotion of its canaries.
+
+    The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
+    """
+    with _display(is_quiet, is_brief) as display:
+        follower = _ReleaseFollower(session, name, number, display, is_quiet, is_new_clone)
+        status = follower.follow()
+    return Followed(follower.release_in(status), status)
+
+
 def follow(
     session: ClientSession, name: str, number: int, is_quiet: bool, is_new_clone: bool = False
 ) -> dict[str, Any]:
-    """Show the progress of release ``number`` until it has ended, or waits for the promotion of its canaries.
+    """Follow a release to its end, and print its warnings.
 
-    Return the release's row of the status, with the waiting ``canaries``, the ``live`` release and the ``way_back``
-    added. The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
+    Return its row of the status, with the waiting ``canaries``, the ``live`` release and the ``way_back`` added.
     """
-    with _display(is_quiet) as display:
-        follower = _ReleaseFollower(session, name, number, display, is_quiet, is_new_clone)
-        status = follower.follow()
-    release = follower.release_in(status)
-    for job in release.interrupted:
-        warn(f"warning: release {number} has stopped a run of {job}, which did not end within its deadline")
-    for service in release.not_listening if release.state == "current" else ():
-        warn(
-            f"warning: {service} runs, but its routed port accepts no connections. Check the route's port=, and that "
-            "the program listens on all addresses; 'argosy ingress list' shows when it does"
-        )
-    if status.maintenance_advice:
-        warn(show.cell(status.maintenance_advice))
-    row: dict[str, Any] = msgspec.to_builtins(release)
-    return row | {"canaries": _canaries(status), "live": status.release, "way_back": status.way_back}
+    followed = follow_to_end(session, name, number, is_quiet, is_new_clone)
+    followed.print_warnings()
+    row: dict[str, Any] = msgspec.to_builtins(followed.release)
+    return row | {"canaries": followed.canaries, "live": followed.status.release, "way_back": followed.status.way_back}
 
 
 class _StatusFollower(Follower[AppProgress]):
@@ -93,7 +126,7 @@ class _StatusFollower(Follower[AppProgress]):
 
     def question(self) -> Query[AppProgress]:
         within = min(POLL_S, max(0.0, self.deadline - time.monotonic()))
-        return app_verbs.STATUS.query(self.name, since=self._token, within=within)
+        return Query(app_verbs.STATUS(self.name, since=self._token, within=within), AppProgress)
 
     def observe(self, status: AppProgress) -> Pulse:
         if status.state == "unknown":
@@ -151,8 +184,6 @@ class _ReleaseFollower(_StatusFollower):
         self._release = release
         if status.release != self._number:
             self._live = status.release
-        if release.warning and (before is None or release.warning != before.warning):
-            warn(show.cell(f"warning: {release.warning}"))
         if release.reason and (before is None or not before.reason) and not self._is_quiet:
             warn(show.cell(f"release {self._number} of {self.name} has failed: {release.reason}"))
             _show_log(self.session, self.name)
@@ -277,7 +308,7 @@ def _show_log(session: ClientSession, name: str) -> None:
 
 
 @contextmanager
-def _display(is_quiet: bool) -> Iterator[Callable[[list[dict[str, Any]]], None]]:
+def _display(is_quiet: bool, is_brief: bool = False) -> Iterator[Callable[[list[dict[str, Any]]], None]]:
     """Provide a function that shows the current rows of services: as a live table, as lines, or not at all."""
     if is_quiet:
         yield lambda rows: None
@@ -286,7 +317,7 @@ def _display(is_quiet: bool) -> Iterator[Callable[[list[dict[str, Any]]], None]]
 
         from ..output import screen
 
-        with Live(console=screen.console, auto_refresh=False) as live:
+        with Live(console=screen.console, auto_refresh=False, transient=is_brief) as live:
             yield lambda rows: live.update(screen.table(show.lines(rows, SERVICE_COLUMNS)), refresh=True)
     else:
         # For each unit, its last state and the lines that were printed since it entered that state.
@@ -303,4 +334,16 @@ def _display(is_quiet: bool) -> Iterator[Callable[[list[dict[str, Any]]], None]]
                     click.echo(line)
                     printed[row["unit"]] = row["state"], lines | {line}
 
-        yield print_news
+        # For each unit and state, when it was first seen.
+        entered: dict[tuple[str, str], float] = {}
+
+        def print_slow(rows: list[dict[str, Any]]) -> None:
+            now = time.monotonic()
+            busy = [row for row in rows if row["state"] not in _SETTLED]
+            slow = [row for row in busy if now - entered.setdefault((row["unit"], row["state"]), now) >= SLOW_S]
+            # One service stands for all, and those that wait for it add nothing.
+            is_at_work = any(row["state"] != "waiting" for row in busy)
+            news = [row for row in slow if row["state"] != "waiting" or not is_at_work]
+            print_news(sorted(news, key=lambda row: not row["detail"])[:1])
+
+        yield print_slow if is_brief else print_news

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
-from typing import Any
 
 import click
 import msgspec
@@ -12,6 +12,7 @@ from actors.operator.command import Command
 from actors.operator.verb import Query, is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_rehearsal as verbs
+from fleet.apps.notes import parse_note
 from fleet.apps.rehearsals.records import Outcome, Probe, Purpose, Rehearsals, Run, Schedule
 from fleet.images.names import shortened
 from fleet.troubles.rehearsals import about_proof
@@ -26,11 +27,14 @@ from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from .deployed import read_deployed
+from .plan_report import Detail, PlanReport
 
 #: Seconds for one answer, and between two attempts to reach a host.
 ANSWER_S, POLL_S = 10.0, 0.3
 #: Seconds in which the cluster must say what will stop a schedule.
 _OBSTACLES_S = 120.0
+#: The least seconds between two lines of brief output about the same step.
+_PROGRESS_S = 60.0
 #: The values of ``--test``: a service, and a command.
 Tests = tuple[tuple[str, str], ...]
 
@@ -75,37 +79,45 @@ def require_live(session: ClientSession, name: str) -> None:
         die(f"{name} has no live release, so there is nothing to clone; deploy it once without --rehearse", FAILED)
 
 
-def deploy(
+def rehearse(
     session: ClientSession,
     release: app_verbs.DeployArguments,
+    planned: PlanReport,
     tests: Tests,
     backs_up: bool,
     no_block: bool,
-    is_json: bool,
-) -> dict[str, Any]:
-    """Rehearse a release, and return its plan once it has begun in production; otherwise print the report and exit."""
-    name, fields = release.name, msgspec.structs.asdict(release)
-    plan: dict[str, Any] = session.call(
-        app_verbs.PLAN.of(msgspec.structs.replace(release, backed_up="later" if backs_up else ""))
-    )
-    if not plan["changes"]:
-        return plan
-    early = [note for note in plan.get("notes", ()) if note.startswith("warning:")]
-    for warning in early:  # such as that the data cannot be rolled back; there is still time to cancel
-        warn(warning)
-    if not is_json:
-        plan["notes"] = [note for note in plan.get("notes", ()) if note not in early]
+) -> None:
+    """Rehearse a release until it has begun in production, and add the run to ``planned``.  Otherwise, exit."""
+    name = release.name
+    is_json = planned.detail is Detail.JSON
+    for note in map(parse_note, planned.plan.notes):
+        if note.is_warning:  # It may say that the data cannot be rolled back, and there is still time to cancel.
+            warn(note.line)
+    fields = msgspec.structs.asdict(release)
     run = session.fetch(verbs.REHEARSE.query(**fields, tests=probes(tests), backs_up=backs_up)).runs[-1]
-    run = run if no_block else follow(session, name, run, until_release=True)
-    plan |= {"release": run.release, "rehearsal": as_json(run)}
+    try:
+        if not no_block:
+            run = follow(session, name, run, until_release=True, is_brief=planned.detail is Detail.BRIEF)
+        for line in () if is_json else report(name, run):
+            click.echo(line)
+    finally:
+        if not run.release:
+            planned.print_warnings()
+    planned.plan = msgspec.structs.replace(planned.plan, release=run.release)
+    planned.extra["rehearsal"] = as_json(run)
     if not run.release:
         stopped = answer(name, run)
-        stopped.data = plan | {"state": run.outcome or "rehearsing", "reason": run.reason}
+        stopped.parts = () if stopped.error else (conclusion(name, run),)
+        stopped.data = planned.as_json() | {"state": run.outcome or "rehearsing", "reason": run.reason}
         stopped.print(is_json)
         raise SystemExit(0)
-    for line in () if is_json else report(name, run):
-        click.echo(line)
-    return plan
+
+
+def plan_of(session: ClientSession, release: app_verbs.DeployArguments, backs_up: bool) -> app_verbs.AppPlan:
+    """Return the plan that a release will have after its rehearsal."""
+    return session.fetch(
+        app_verbs.PLAN.query_of(msgspec.structs.replace(release, backed_up="later" if backs_up else ""))
+    )
 
 
 def request(session: ClientSession, command: Command) -> Rehearsals:
@@ -113,11 +125,11 @@ def request(session: ClientSession, command: Command) -> Rehearsals:
     return msgspec.convert(session.call(command), Rehearsals)
 
 
-def follow(session: ClientSession, name: str, run: Run, until_release: bool = False) -> Run:
+def follow(session: ClientSession, name: str, run: Run, until_release: bool = False, is_brief: bool = False) -> Run:
     """Print the steps of a run until it has ended, or has begun its release."""
     if _is_followed_to_end(run, until_release):
         return run
-    return find_run(name, _RunFollower(session, name, run, until_release).follow(), run.number)
+    return find_run(name, _RunFollower(session, name, run, until_release, is_brief).follow(), run.number)
 
 
 def _is_followed_to_end(run: Run, until_release: bool) -> bool:
@@ -127,12 +139,15 @@ def _is_followed_to_end(run: Run, until_release: bool) -> bool:
 class _RunFollower(Follower[Rehearsals]):
     """Prints each step of a run, and the reason for each restart."""
 
-    def __init__(self, session: ClientSession, name: str, run: Run, until_release: bool) -> None:
+    def __init__(self, session: ClientSession, name: str, run: Run, until_release: bool, is_brief: bool) -> None:
         super().__init__(session)
         self.deadline = deadline_of(session)
         self._name = name
         self._run = run
         self._until_release = until_release
+        self._is_brief = is_brief
+        self._shown = run.step
+        self._shown_at = time.monotonic()
 
     def question(self) -> Query[Rehearsals]:
         return verbs.SHOW.query(self._name, self._run.step)
@@ -142,8 +157,13 @@ class _RunFollower(Follower[Rehearsals]):
         self._run = run
         for restart in run.restarts[len(before.restarts) :]:
             warn(show.cell(restart))
-        if run.step != before.step:
+        # A step reports its progress after a colon.
+        is_same_step = run.step.partition(": ")[0] == self._shown.partition(": ")[0]
+        is_too_soon = self._is_brief and is_same_step and time.monotonic() - self._shown_at < _PROGRESS_S
+        if run.step != self._shown and not is_too_soon:
             warn(show.cell(run.step))
+            self._shown = run.step
+            self._shown_at = time.monotonic()
         return Pulse.FINISHED if _is_followed_to_end(run, self._until_release) else Pulse.ACTIVE
 
     def advice(self) -> Advice:

@@ -20,6 +20,8 @@ from transport.errors import RemoteError
 from ..output import show
 from ..session import ClientSession
 
+#: The most lines about the sites after a release that changes no route.
+_BRIEF_LINES_MAX = 4
 #: Seconds for all lookups together, and for the question about the sites after a deployment.
 LOOKUP_S, ANSWER_S = 2.0, 10.0
 
@@ -102,3 +104,13 @@ def lines(sites: Sequence[Site]) -> list[str]:
         for text in (site.url, site.dns, site.detail, site.visitors)
         if text
     ]
+
+
+def brief_lines(name: str, sites: Sequence[Site]) -> list[str]:
+    """Return the same lines if they are few, and otherwise one site and a count.  Sites with problems come first."""
+    if len(lines(sites)) <= _BRIEF_LINES_MAX:
+        return lines(sites)
+    first, *others = sorted(sites, key=lambda site: (not site.dns, not site.detail))
+    troubled = sum(bool(site.dns or site.detail) for site in others)
+    problems = f", {troubled} with a problem" if troubled else ""
+    return [*lines([first]), f"and {len(others)} more{problems}; 'argosy app status {name}' shows all sites"]

@@ -7,23 +7,22 @@ from pathlib import Path
 from typing import Any
 
 import click
-from msgspec import to_builtins
+from msgspec import convert, to_builtins
 from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs.app import DataRollbackArguments
-from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT
+from actors.operator.verbs.app import AppPlan, DataRollbackArguments
+from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT, Commit
 
-from ..apps import sites
 from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
 from ..apps.options import ConvertOptions, DeployOptions, PlanOptions
-from ..apps.progress import SERVICE_COLUMNS, follow, left_down
+from ..apps.progress import follow_to_end, left_down
+from ..apps.status import APP_COLUMNS, read_status
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from ._app_options import adopt_options, as_struct, clone_option, project_options, pull_option
-from ._app_output import describe_relapse, follow_release, show_plan, survival_lines
 from .lazy import LazyGroup
 from .options import (
     answers,
@@ -36,20 +35,6 @@ from .options import (
     tests_option,
 )
 
-_APP_COLUMNS: show.Columns = [
-    ("APP", "app"),
-    ("RELEASE", lambda row: row["release"] or None),
-    ("STATE", "state"),
-    ("HEALTHY", lambda row: f"{row['healthy']}/{row['units']}"),
-    ("DETAIL", "detail"),
-]
-_SCHEDULE_COLUMNS: show.Columns = [
-    ("JOB", "unit"),
-    ("SCHEDULE", "schedule"),
-    ("LAST RUN", lambda row: row["last"] and show.stamp(row["last"])),
-    ("RESULT", "result"),
-    ("NEXT RUN", lambda row: row["next"] and show.stamp(row["next"])),
-]
 _ROUTE_COLUMNS: show.Columns = [
     ("ROUTE", "route"),
     ("SERVICE", "service"),
@@ -76,6 +61,10 @@ def _origin(release: dict[str, Any]) -> str:
     if release.get("undoes"):
         return f"rollback to {release['restores']}, with the data from before {release['undoes']}"
     return f"rollback to {release['restores']}" if release["restores"] else ""
+
+
+def _commit(release: dict[str, Any]) -> str:
+    return convert(release["commit"], Commit).label if release.get("commit") else ""
 
 
 def _rehearsed(release: dict[str, Any]) -> str:
@@ -153,21 +142,19 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
     """
-    from ..apps import loading, preparation
+    from ..apps import preparation
+    from ..apps.plan_report import Detail, PlanReport
 
     try:
-        project, release, imported = preparation.for_plan(session, options)
-        plan = session.call(app_verbs.PLAN.of(release))
-        plan["warnings"] += data_warnings(session, release)
+        release, notes = preparation.for_plan(session, options)
+        plan = session.fetch(app_verbs.PLAN.query_of(release))
+        plan.warnings.extend(data_warnings(session, release))
     except SystemExit as ended:  # Status 1 is reserved for a plan with changes, so errors exit with 2.
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
-    plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
-    if options.as_json:
-        print_json(plan)
-    else:
-        show_plan(plan)
-    if plan["changes"]:
-        raise SystemExit(FAILED)
+    report = PlanReport(plan, Detail.of_options(options.as_json, verbose=True), notes)
+    report.print_changes()
+    report.print_warnings()
+    Answer(report.as_json(), report.totals(), status=FAILED if plan.changes else 0).print(options.as_json)
 
 
 @app.command("deploy")
@@ -189,7 +176,7 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 )
 @tests_option
 @incompatible_data_option
-@click.option("--verbose", "-v", is_flag=True, help="In a terminal, also show the notes that you have already seen.")
+@click.option("--verbose", "-v", is_flag=True, help="Show all notes, the diffs of the unit files, and every step.")
 @no_block_option
 @as_json_option
 @pass_session
@@ -201,40 +188,37 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     command is interrupted. If a step fails, the whole release is rolled back, and the command exits with 1. In a
     terminal, PATH defaults to the Compose file in the current directory.
     """
-    from ..apps import loading, preparation
+    from ..apps import preparation
+    from ..apps.plan_report import Detail, PlanReport
+    from ._app_output import follow_release
 
     if options.tests and not options.rehearse:
         die("--test needs --rehearse", USAGE)
     session.waits_for_quorum = True
-    project, release, imported = preparation.for_deployment(session, options)
-    require_usable_data(session, release, options.allow_incompatible_data)
+    release, notes = preparation.for_deployment(session, options)
+    about_data = require_usable_data(session, release, options.allow_incompatible_data)
     if options.rehearse:
         from ..apps import rehearsals
 
-        plan = rehearsals.deploy(session, release, options.tests, options.backup, options.no_block, options.as_json)
+        plan = rehearsals.plan_of(session, release, options.backup)
     else:
-        if options.backup and (planned := session.call(app_verbs.PLAN.of(release)))["changes"]:
+        if options.backup and (planned := session.fetch(app_verbs.PLAN.query_of(release))).changes:
             from .app_backups import back_up_now
 
-            release = replace(release, backed_up=back_up_now(session, project.name, planned["release"]))
-        plan = session.call(app_verbs.DEPLOY.of(release))
-    notes = loading.notes(project) if options.as_json or show.is_for_person() else loading.merged_notes(project)
-    plan["notes"] = notes + imported + plan.get("notes", [])
-    if show.is_for_person() and not options.as_json:
-        from ..apps.seen_notes import without_seen
-
-        unseen_notes = without_seen(plan["notes"], session.context, plan["app"])
-        # A first release shows all notes, because the cache of seen ones may be from another cluster.
-        is_first = plan["release"] == 1 and plan["changes"]
-        if not options.verbose and not is_first:
-            plan["notes"] = unseen_notes
-    follow_release(session, plan, options.no_block, options.as_json)
-    if options.maintenance and plan["changes"] and not options.no_block:
+            release = replace(release, backed_up=back_up_now(session, release.name, planned.release))
+        plan = session.fetch(app_verbs.DEPLOY.query_of(release))
+    plan.warnings.extend(about_data)
+    report = PlanReport(plan, Detail.of_options(options.as_json, options.verbose), notes)
+    report.print_changes()
+    if options.rehearse and plan.changes:
+        rehearsals.rehearse(session, release, report, options.tests, options.backup, options.no_block)
+    follow_release(session, report, options.no_block)
+    if options.maintenance and plan.changes and not options.no_block:
         # This waits for the ingresses, so that a script's next request does not get the maintenance page.
-        for warning in session.fetch(app_verbs.MAINTENANCE.query(plan["app"])).warnings:
+        for warning in session.fetch(app_verbs.MAINTENANCE.query(plan.app)).warnings:
             warn(show.cell(f"warning: {warning}"))
     if not options.no_block:
-        problem = left_down(session, plan["app"], is_unchanged=not plan["changes"])
+        problem = left_down(session, plan.app, is_unchanged=not plan.changes)
         if problem:
             die(show.cell(problem), FAILED)
 
@@ -279,25 +263,38 @@ def app_rollback(
     With --data, which only administrators may use, the application is stopped, and its volumes return to their state
     before the bad release or the mistaken `argosy app restore`. The data that this replaces is kept for 7 days.
     """
+    from ..apps.plan_report import Detail, PlanReport
+    from ._app_output import describe_relapse, follow_release
+
     if data:
         from ..apps.rollbacks import begin_with_data
 
-        request = DataRollbackArguments(name, to, before, leave, no_keep, old_routes=old_routes)
-        follow_release(session, begin_with_data(session, request, yes), no_block, as_json)
-        return
-    if before or leave or no_keep:
+        begun = begin_with_data(
+            session, DataRollbackArguments(name, to, before, leave, no_keep, old_routes=old_routes), yes
+        )
+        report = PlanReport(convert(begun, AppPlan), Detail.of_options(as_json))
+        report.extra["data"] = begun["data"]
+    elif before or leave or no_keep:
         die("--before, --leave and --no-keep need --data", USAGE)
-    plan = session.call(app_verbs.ROLLBACK(name, to=to, old_routes=old_routes))
-    if plan["rows"]:
-        follow_release(session, plan, no_block, as_json)
+    else:
+        plan = session.fetch(app_verbs.ROLLBACK.query(name, to=to, old_routes=old_routes))
+        report = PlanReport(plan, Detail.of_options(as_json))
+    if report.plan.rows:
+        report.print_changes()
+        follow_release(session, report, no_block)
         return
     # A plan without rows means that a release in progress was canceled.
-    row = {} if no_block else follow(session, name, plan["release"], is_quiet=True)
-    result = plan | {"state": row.get("state", "rolling-back"), "reason": row.get("reason", "")}
-    outcome = "being rolled back" if no_block else "rolled back"
-    Answer(result, f"release {plan['release']} of {name} is {outcome}").print(as_json)
-    if row.get("relapse"):
-        die(show.cell(describe_relapse(row)), FAILED)
+    number = report.plan.release
+    if no_block:
+        result = report.as_json() | {"state": "rolling-back", "reason": ""}
+        Answer(result, f"release {number} of {name} is being rolled back").print(as_json)
+        return
+    followed = follow_to_end(session, name, number, is_quiet=True)
+    followed.print_warnings()
+    result = report.as_json() | {"state": followed.release.state, "reason": followed.release.reason}
+    Answer(result, f"release {number} of {name} is rolled back").print(as_json)
+    if followed.release.relapse:
+        die(show.cell(describe_relapse(followed)), FAILED)
 
 
 @app.command("list")
@@ -306,7 +303,7 @@ def app_rollback(
 def app_list(session: ClientSession) -> Answer:
     """List the applications."""
     rows = session.call(app_verbs.LIST())
-    return Answer(rows, Table(rows, _APP_COLUMNS))
+    return Answer(rows, Table(rows, APP_COLUMNS))
 
 
 @app.command("status")
@@ -315,21 +312,7 @@ def app_list(session: ClientSession) -> Answer:
 @pass_session
 def app_status(session: ClientSession, name: str) -> Answer:
     """Show an application, its services and their units."""
-    status = session.call(app_verbs.STATUS(name, sites=True))
-    site_list = sites.checked(session, status.get("sites", []))
-    sites.note_visitors(session, site_list)
-    status["sites"] = to_builtins(site_list)
-    parts: list[Table | str] = [Table([status], _APP_COLUMNS), "", Table(status["services"], SERVICE_COLUMNS), ""]
-    if site_list:
-        parts += [*sites.lines(site_list), ""]
-    if status.get("maintenance_advice"):  # Hosts before 0.6.0 do not send this key.
-        parts += [show.cell(status["maintenance_advice"]), ""]
-    if status.get("schedules"):
-        parts += [Table(status["schedules"], _SCHEDULE_COLUMNS), ""]
-    parts.append(Table(status["instances"], show.UNIT_USAGE_COLUMNS))
-    if status.get("survival"):
-        parts += ["", *survival_lines(status["survival"])]
-    return Answer(status, *parts)
+    return read_status(session, name)
 
 
 @app.command("routes")
@@ -367,7 +350,8 @@ def app_releases(session: ClientSession, name: str, keep: int | None = None) -> 
     if keep is not None:
         session.call(app_verbs.KEEP(name, keep))
     rows = session.call(app_verbs.RELEASES(name))
-    return Answer(rows, Table(rows, _RELEASE_COLUMNS))
+    commits = [("COMMIT", _commit)] if any(map(_commit, rows)) else []
+    return Answer(rows, Table(rows, [*_RELEASE_COLUMNS, *commits]))
 
 
 @app.command("restart")

@@ -16,7 +16,7 @@ from actors.blobs.kinds import VOLUME
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import volume as volume_verbs
-from fleet.apps.project import Project, scoped
+from fleet.apps.project import Note, Project, scoped
 from fleet.container import companions
 from fleet.files.sync import FIRST_MARKS
 from fleet.sizes import format_size
@@ -60,6 +60,18 @@ def import_folders(
     homes: Mapping[str, str] | None = None,
     synced: Mapping[str, SyncedFolder] | None = None,
 ) -> list[str]:
+    """Do what :func:`fill_volumes` does, and return the texts of its notes."""
+    return [note.text for note in fill_volumes(session, files, imports, dry_run, homes, synced)]
+
+
+def fill_volumes(
+    session: ClientSession,
+    files: list[UnitFile],
+    imports: Mapping[str, Path],
+    dry_run: bool,
+    homes: Mapping[str, str] | None = None,
+    synced: Mapping[str, SyncedFolder] | None = None,
+) -> list[Note]:
     """Fill each volume that no machine has with its folder; returns notes for the plan, and exits on an error.
 
     ``imports``: by the volumes' names in the cluster.  ``files``: the units that will use them.
@@ -75,10 +87,12 @@ def import_folders(
         if volume in known:
             place = known[volume]["machine"] or "the replicated storage"
             edits = ", and gets only your edits" if volume in synced else ""
-            notes.append(f"{folder} is not imported: the volume {volume} exists on {place}{edits}")
+            text = f"{folder} is not imported: the volume {volume} exists on {place}{edits}"
+            notes.append(Note("", text, topic=volume))
         elif (size := _measure(folder, volume, dry_run)) is not None:
             once = "" if volume in synced else ", once"
-            notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}{once}")
+            text = f"{folder} ({format_size(size)}) is imported into the new volume {volume}{once}"
+            notes.append(Note("", text, topic=volume))
             sizes[volume] = size
     if sizes and not dry_run:
         for volume, size in sizes.items():

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from fleet.apps.records import SUBJECT_CHARS_MAX, Commit
 from fleet.deploy.pruning import FOLDERS_MAX, LOCAL, PATH, PLACE_CHARS_MAX, REMOTE, digest
 from fleet.records import Origin
 
@@ -65,7 +66,7 @@ def repository_name(url: str) -> str:
 
 def _locate(folder: Path) -> _Source:
     """Where a folder is."""
-    top = _git(folder, "rev-parse", "--show-toplevel")
+    top = _git(folder, "rev-parse", "--show-toplevel") if _may_be_in_repository(folder) else ""
     if not top or not folder.is_relative_to(top):
         return _on_this_machine(folder)
     repository, inside = _identify(Path(top)), folder.relative_to(top)
@@ -118,9 +119,27 @@ def _remote_url(repository: Path) -> str:
     return _git(repository, "remote", "get-url", "--", remotes[0] if len(remotes) == 1 else "origin")
 
 
+def commit_of(folder: Path) -> Commit | None:
+    """Return the commit that is checked out, or None if it has no file in the folder."""
+    if not _may_be_in_repository(folder) or not _git(folder, "ls-tree", "--name-only", "HEAD"):
+        return None
+    head = _git(folder, "log", "-1", "--no-show-signature", "--encoding=UTF-8", "--format=%H %s")
+    if not head:
+        return None
+    commit, _, subject = os.fsencode(head).decode(errors="replace").partition(" ")
+    # A clean tree has only the line about its branch, so a failure of git does not pass for one.
+    status = _git(folder, "--no-optional-locks", "status", "--porcelain", "--branch", "--untracked-files=normal")
+    return Commit(commit, subject[:SUBJECT_CHARS_MAX], is_dirty=len(status.splitlines()) != 1)
+
+
+def _may_be_in_repository(folder: Path) -> bool:
+    """Return whether a folder or one above it has a ``.git``, which is cheaper to find out than running git."""
+    return any((parent / ".git").exists() for parent in (folder.resolve(), *folder.resolve().parents))
+
+
 def tracked_files(folder: Path) -> set[bytes] | None:
     """The paths below a folder that git tracks; None outside a repository."""
-    if not any((one / ".git").exists() for one in (folder.resolve(), *folder.resolve().parents)):
+    if not _may_be_in_repository(folder):
         return None
     return set(os.fsencode(_git(folder, "ls-files", "-z", "--recurse-submodules")).split(b"\0"))
 

@@ -60,6 +60,8 @@ class Adoption:
     retired: list[RetiredContainer] = field(default_factory=list)
     #: whether units have had one of its volumes before
     was_used: bool = False
+    #: the notes that hold for the live release
+    live_notes: list[str] = field(default_factory=list)
 
 
 class _Candidate(NamedTuple):

@@ -28,6 +28,15 @@ class Note(Struct, frozen=True):
     subject: str  # the service or file that it concerns; empty for the whole project
     text: str
     is_warning: bool = False
+    #: The fact of ``fleet/apps/notes.py`` that it assumes.  It is dropped if the final plan lacks that.
+    premise: str = ""
+    #: What identifies it from one release to the next, if its wording does not.
+    topic: str = ""
+
+    @property
+    def line(self) -> str:
+        """Its line in a plan, such as ``warning: web: TEXT``."""
+        return ": ".join(filter(None, ("warning" if self.is_warning else "note", self.subject, self.text)))
 
 
 class Import(Struct, frozen=True):

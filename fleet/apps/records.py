@@ -24,6 +24,10 @@ KEEP_MIN, KEEP_MAX = 2, 30
 APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 500, 2 * 1024 * 1024, 2_000
 #: How ``Release.failure`` ends if the rollback is incomplete.
 ROLLBACK_STOPPED = "was stopped, because the old version fails too; healthy instances stay until you deploy again"
+#: The most characters that are kept of a commit's subject.
+SUBJECT_CHARS_MAX = 100
+#: The room for the digests of a release's notes, which is enough for 200.  Further notes are shown every time.
+NOTE_DIGESTS_CHARS_MAX = 1800
 _SET_PREFIX = "app:"
 
 
@@ -113,6 +117,29 @@ class Reading(Record, frozen=True, omit_defaults=True):
     expands_templates: bool | None = None
 
 
+class Commit(Record, frozen=True):
+    """The Git commit that a project was read from.  It is what the client has reported, and proves nothing."""
+
+    hash: Annotated[str, Meta(pattern=r"^[0-9a-f]{40,64}\Z")]
+    subject: Annotated[str, Meta(max_length=SUBJECT_CHARS_MAX)] = ""
+    #: Whether the working tree had modified or untracked files.
+    is_dirty: bool = False
+
+    @property
+    def label(self) -> str:
+        """The abbreviated hash, marked as ``git describe --dirty`` does, and the subject."""
+        mark = "-dirty" if self.is_dirty else ""
+        return f"{self.hash[:8]}{mark} {self.subject}".rstrip()
+
+
+class Provenance(Record, frozen=True, omit_defaults=True):
+    """What the client knew about a release's files.  A release that is derived from another one inherits it."""
+
+    commit: Commit | None = None
+    #: The digests of its notes, separated by spaces; see ``fleet/apps/notes.py``.
+    notes: Annotated[str, Meta(max_length=NOTE_DIGESTS_CHARS_MAX)] = ""
+
+
 class PathConversion(Record, frozen=True):
     """The directory that a release copies into a volume, and the id of its machine."""
 
@@ -147,6 +174,16 @@ class Release(Record, frozen=True, omit_defaults=True):
     conversion: PathConversion | None = None
     #: the parts whose routed ports it waits for, or has given up waiting for; hosts before 0.7.0 drop them
     not_listening: tuple[str, ...] = ()
+    provenance: Provenance | None = None  # hosts before 0.7.0 drop it
+
+    @property
+    def commit(self) -> Commit | None:
+        """The commit that its files came from, if that is known."""
+        return self.provenance.commit if self.provenance is not None else None
+
+    def with_commit(self, sentence: str) -> str:
+        """Append the commit, if it is known, to a sentence about this release."""
+        return f"{sentence} (release {self.number} is commit {self.commit.label})" if self.commit else sentence
 
     @property
     def is_canceled(self) -> bool:
@@ -326,6 +363,11 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     def find_release(self, number: int) -> Release | None:
         """The entry of a release, if the history still has it."""
         return next((release for release in self.releases if release.number == number), None)
+
+    def provenance_of(self, number: int) -> Provenance | None:
+        """Return the provenance of a release, if the history still has it."""
+        release = self.find_release(number)
+        return release.provenance if release is not None else None
 
     def reading_of(self, number: int) -> Reading | None:
         """How the Compose file of a release was read, if that is known."""

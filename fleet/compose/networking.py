@@ -6,6 +6,7 @@ import ipaddress
 import re
 
 from ..apps.choices import Choice, Kind
+from ..apps.notes import PUBLISHES_PORTS
 from ..container.database_ports import BYPASS, exposed_database
 from ..container.networks import ALIAS
 from ..network.resolv_conf import DNS_PORT
@@ -156,7 +157,7 @@ def add_ports(unit: Unit) -> None:
         _explain_address(unit, port)
     text.add("expose", "ExposeHostPort", *service.expose)
     if runs:
-        text.note("ports", "are published on whichever machine runs the service")
+        text.note("ports", "are published on whichever machine runs the service", PUBLISHES_PORTS)
     if (unit.replicas or 0) > 1 and any(published for _, published, _ in runs):
         text.warn("ports", f"each of the {unit.replicas} replicas needs a machine of its own to publish these ports")
 
@@ -172,7 +173,9 @@ def _published(unit: Unit, port: Port) -> int:
     if match[1] in _INGRESS_PORTS and port.protocol == "tcp" and unit.replicas != 0:
         unit.text.warn("ports", f"{match[1]} cannot be published on a machine that runs the ingress")
     if int(match[1]) == DNS_PORT and port.host_ip in ("", "0.0.0.0"):  # noqa: S104
-        unit.text.note("ports", "53 is published on the addresses that the machine has when the service starts")
+        unit.text.note(
+            "ports", "53 is published on the addresses that the machine has when the service starts", PUBLISHES_PORTS
+        )
     return int(match[1])
 
 

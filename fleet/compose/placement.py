@@ -11,6 +11,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping
 
+from ..apps.notes import mounts_path
 from ..container.mounts import PATH_VOLUME
 from .context import Context, Unit, slug
 from .model import EXTENSION
@@ -101,10 +102,14 @@ def _place(context: Context, group: list[Unit], needs: Mapping[str, Needs]) -> N
                 unit.text.refuse("ports", "replicas that share storage run on one machine, and cannot share a port")
         for path in sorted(own.paths):
             if machines:
-                unit.text.note("volumes", f"{path} is a host path on {machines[0]}; nothing is copied there")
+                unit.text.note(
+                    "volumes", f"{path} is a host path on {machines[0]}; nothing is copied there", mounts_path(path)
+                )
             else:
                 unit.text.note(
-                    "volumes", f"{path} is a host path on one machine, and the service stays on that machine"
+                    "volumes",
+                    f"{path} is a host path on one machine, and the service stays on that machine",
+                    mounts_path(path),
                 )
 
 

@@ -21,10 +21,10 @@ class Report:
         self._notes = {Note("", warning, is_warning=True): None for warning in warnings}
         self._refusals: dict[str, None] = {}
 
-    def note(self, place: Place, text: str, is_warning: bool = False) -> None:
+    def note(self, place: Place, text: str, is_warning: bool = False, premise: str = "") -> None:
         """Explain a choice."""
         subject, keys = (place[1], place[2:]) if place[:1] == ("services",) else ("", place)
-        self._notes[Note(subject, f"{'.'.join(keys)}: {text}" if keys else text, is_warning)] = None
+        self._notes[Note(subject, f"{'.'.join(keys)}: {text}" if keys else text, is_warning, premise)] = None
 
     def warn(self, place: Place, text: str) -> None:
         """Explain a difference from Compose that may keep the application from working."""

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from ..apps import stored_routes
 from ..apps.choices import Choice, Kind
+from ..apps.notes import HAS_ROUTES
 from ..container.database_ports import exposed_database
 from ..ingress import routes
 from ..ingress.route_options import PROXY
@@ -124,7 +125,7 @@ class _Router:
         if route.name.startswith(routes.TLS) or port in self._targets_of(HTTPS):
             return self._pass_through(port)
         self._write(route.name, port, self._options)
-        unit.text.note(_ORIGIN, f"{route.name} leads to port {port}; later deployments keep this route")
+        unit.text.note(_ORIGIN, f"{route.name} leads to port {port}; later deployments keep this route", HAS_ROUTES)
         return self._publications(port)
 
     def _forward(self) -> list[Port]:
@@ -134,7 +135,7 @@ class _Router:
         self._refuse_widening(port)
         self._write(name, port, self._options)
         text = f"port {routes.tcp_port(name)} of every ingress machine leads to port {port}"
-        self._unit.text.note(_ORIGIN, f"{text}; later deployments keep this route")
+        self._unit.text.note(_ORIGIN, f"{text}; later deployments keep this route", HAS_ROUTES)
         self._explain_address()
         if routes.tcp_port(name) == DNS_PORT:
             self._unit.text.warn(_ORIGIN, f"{name} collides with Argosy's resolver; publish the port without a route")
@@ -153,7 +154,7 @@ class _Router:
             self._write(host, plain, [("tls", "none"), *options])
             text += f"; HTTP, including ACME challenges, goes to port {plain}"
             replaced += self._publications(plain)
-        unit.text.note(_ORIGIN, f"{text}; later deployments keep this route")
+        unit.text.note(_ORIGIN, f"{text}; later deployments keep this route", HAS_ROUTES)
         self._explain_address()
         if is_traefik(unit.service):
             remedy = f"'--adopt-routes --omit {unit.name}' lets the ingress replace it"

@@ -75,9 +75,9 @@ class UnitText:
             value = value.replace(template, specifiers)
         self.add_verbatim(origin, key, value)
 
-    def note(self, origin: str, text: str) -> None:
-        """Explain a choice about a key of the Compose file."""
-        self._report.note(self._place_of(origin), text)
+    def note(self, origin: str, text: str, premise: str = "") -> None:
+        """Explain a choice about a key of the Compose file.  ``premise`` is a fact that the cluster may change."""
+        self._report.note(self._place_of(origin), text, premise=premise)
 
     def warn(self, origin: str, text: str) -> None:
         """Warn about a key of the Compose file."""

@@ -17,6 +17,7 @@ def left_open(name: str, record: AppRecord, window: Window, now: float) -> Troub
     fix = maintenance.off_command(name)
     if record.damaged_by:  # Closing the window first would serve that data.
         remedy, fix = way_back.advice(name, record, now)
+    summary = f"release {window.migration} of {name} has failed, and visitors get the maintenance page"
     return Trouble(
         id=id_of(Kind.RELEASE_FAILED, name, str(window.migration), "maintenance"),
         kind=Kind.RELEASE_FAILED,
@@ -25,7 +26,7 @@ def left_open(name: str, record: AppRecord, window: Window, now: float) -> Troub
         name=name,
         app=name,
         unit=record.releases[-1].culprit,
-        summary=f"release {window.migration} of {name} has failed, and visitors get the maintenance page",
+        summary=record.first_attempt.with_commit(summary) if record.first_attempt else summary,
         reason=maintenance.advice(name, record, now),
         since=window.since,
         remedy=remedy,

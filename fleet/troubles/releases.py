@@ -42,7 +42,9 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         name=name,
         app=name,
         unit=last.culprit,
-        summary=f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is rolling back'}",
+        summary=last.with_commit(
+            f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is rolling back'}"
+        ),
         reason=last.failure,
         alert_reason=failure_in_words(last.cause, last.culprit),
         since=last.ended or None,
@@ -84,7 +86,9 @@ def with_relapse(trouble: Trouble, record: AppRecord, failing: str, now: float) 
         trouble,
         id=id_of(Kind.RELEASE_FAILED, trouble.app, str(last.number), "relapse"),  # so that it is notified, too
         severity=Severity.CRITICAL,
-        summary=f"release {last.number} of {trouble.app} has failed, and the old release {record.current} fails too",
+        summary=last.with_commit(
+            f"release {last.number} of {trouble.app} has failed, and the old release {record.current} fails too"
+        ),
         reason=f"{failing}; release {last.number}: {last.failure}",
         remedy=remedy,
         fix=fix,

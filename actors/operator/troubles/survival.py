@@ -11,6 +11,7 @@ from contextlib import closing
 from typing import Literal
 
 from fleet.apps.clones.records import CLONES
+from fleet.apps.path_volumes import pin_of
 from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.ingress.records import SERVING
 from fleet.records import MACHINES, UNITS, key_of, name_in
@@ -25,6 +26,7 @@ from fleet.troubles.trouble import argosy
 from fleet.unitfile import parser
 from fleet.unitfile.limits import shortened
 from fleet.unitfile.spec import UnitSpec
+from fleet.volumes.host_paths import mounted_by
 
 from ...leader.storage_ledger import mounters
 from ...pace import Pace
@@ -58,12 +60,18 @@ class _Ties:
         self.pinned: set[str] = set()  # units
         self.unjudged: set[str] = set()
         self.needs_storage = False
+        self._paths: dict[str, str] = {}  # by the volume without data that stands for each
+
+    def shown(self, volume: str) -> str:
+        """Return what the user calls a volume, which is its path if it only stands for a host path."""
+        return self._paths.get(volume, volume)
 
     def add(self, unit: str, spec: UnitSpec | None) -> None:
         if spec is None:
             self.unjudged.add(unit)
             return
         self.specs.append(spec)
+        self._paths.update((pin_of(spec.application, path), path) for path in mounted_by(spec))
         replicated = {
             volume for volume in spec.volumes if volume in self._replicated or is_replicated(self._fleet, volume)
         }
@@ -143,7 +151,7 @@ async def _machines(call: Call) -> Placements:
 def _verdict(ties: _Ties, found: list[Obstacle], is_capacity_checked: bool) -> Survival:
     """``reasons`` names all obstacles of some kinds in one sentence."""
     summaries = {
-        ObstacleKind.LOCAL_VOLUME: f"not replicated: {some(ties.local)}",
+        ObstacleKind.LOCAL_VOLUME: f"not replicated: {some(map(ties.shown, ties.local))}",
         ObstacleKind.PINNED: f"pinned to a machine: {some(ties.pinned)}",
     }
     certain = [obstacle for obstacle in found if obstacle.is_certain]
@@ -217,7 +225,9 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
             ObstacleKind.DRAINED, "", reason, "Let one take units again", argosy("machine", "undrain", drained[0])
         )
     for volume in sorted(ties.local):
-        yield _local_volume(volume, volume in ties.chosen, has_storage=CLUSTER in fleet.items(CLUSTER))
+        yield _local_volume(
+            volume, ties.shown(volume), volume in ties.chosen, has_storage=CLUSTER in fleet.items(CLUSTER)
+        )
     for unit in sorted(ties.pinned):
         remedy = "Remove its node.hostname constraint or MachineID=, and deploy again"
         yield Obstacle(ObstacleKind.PINNED, unit, f"{unit} is pinned to a machine", remedy)
@@ -260,12 +270,12 @@ async def _of_machines(call: Call, ties: _Ties, state: Placements) -> list[Obsta
     return devices + platforms
 
 
-def _local_volume(volume: str, is_chosen: bool, has_storage: bool) -> Obstacle:
+def _local_volume(volume: str, shown: str, is_chosen: bool, has_storage: bool) -> Obstacle:
     fix = argosy("volume", "replicate", volume)
     if not has_storage:
         fix = f"{argosy('storage', 'enable')} && {fix}"
     remedy = "If its data matters, replicate it" if is_chosen else "Replicate it"
-    return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, f"{volume} is not replicated", remedy, fix)
+    return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, f"{shown} is not replicated", remedy, fix)
 
 
 async def _of_services(call: Call, ties: _Ties, machines: Placements) -> list[Obstacle]:
@@ -306,7 +316,7 @@ async def unreplicated(call: Call) -> list[Problem]:
                     check=Check.UNITS,
                     id=f"not-replicated/{app}",
                     summary=f"{app} does not survive the loss of a machine",
-                    reason=f"not replicated: {some(volumes)}",
+                    reason=f"not replicated: {some(map(ties.shown, volumes))}",
                     remedy="Declare each volume as local in the application's files, or replicate it",
                     fix=argosy("volume", "replicate", min(volumes)),
                     details=argosy("app", "status", app),

@@ -6,13 +6,15 @@ from typing import Annotated
 
 from msgspec import Struct
 
-from fleet.apps.data_search import Search
-from fleet.apps.records import Change, Checkout, Reading, Window
+from fleet.apps.data_search import Copy, Search
+from fleet.apps.records import Change, Checkout, Commit, Provenance, Reading, Window
 from fleet.causes import Cause
+from fleet.troubles.survival import Survival
 from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, Since
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Verb
+from .rows import PlanRow, ScheduleRow, UnitRow
 
 
 class AppArguments(Arguments, frozen=True):
@@ -36,6 +38,8 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     maintenance: Annotated[bool, Since(HAS_MAINTENANCE)] = False
     #: The release that the files were derived from.  The deployment fails unless that is still the live one.
     based_on: int = 0
+    #: It is only recorded, so a host before 0.7.0 may ignore it.
+    provenance: Provenance | None = None
 
 
 class DeployArguments(_DeployKeywords, frozen=True):
@@ -180,6 +184,7 @@ class ReleaseRow(Struct):
     is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
     converts: str = ""  # the host path that it moves into a volume
     not_listening: tuple[str, ...] = ()  # the services whose routed ports it waits for, or has waited for in vain
+    commit: Commit | None = None
 
 
 class InstanceProgress(Struct):
@@ -204,18 +209,85 @@ class AppProgress(Struct):
     maintenance_advice: str = ""
 
 
-PLAN = Verb("app.plan", DeployArguments)
+class _CloneFields(Struct, kw_only=True):
+    clone_of: str | None = None  # the source, if the application is a clone
+    expires: float | None = None
+
+
+class AppRow(_CloneFields):
+    """An application.  ``units``: how many it should run; ``healthy``: those that are well, or have completed."""
+
+    app: str
+    release: int  # the live one; 0 if there is none
+    #: running, maintenance, degraded, stopped, failed, deploying, rolling-back, removing or unknown; copying or removed
+    state: str
+    units: int
+    healthy: int
+    detail: str
+
+
+class AppStatus(AppRow):
+    """An application with its files, its units and its releases; ``token`` changes when its progress does."""
+
+    services: list[ServiceRow]
+    instances: list[UnitRow]
+    releases: list[ReleaseRow]
+    token: str
+    cpu: float | None = None  # the sums of the instances that were seen
+    memory_bytes: int | None = None
+    survival: Survival = Survival()  # of the loss of any one machine
+    schedules: list[ScheduleRow] = []
+    way_back: str = ""  # after a failed release: what to do if the data no longer fits the live one
+    sites: list[Site] = []  # only on request, and with a quorum
+    maintenance: Window | None = None
+    maintenance_advice: str = ""  # why the window is open, and how to close it
+    maintenance_steps: list[str] = []  # the same, sentence by sentence
+
+
+class ServiceChange(Struct, frozen=True):
+    """What a release does to one service.  ``details`` has phrases such as ``image gitea:1 -> gitea:2``."""
+
+    service: str
+    details: list[str]
+    changes_routes: bool = False
+
+
+class AppPlan(Struct, frozen=True):
+    """What a release changes.  ``release``: its number; that of the live one if nothing changes."""
+
+    app: str
+    release: int
+    rows: list[PlanRow]
+    changes: int
+    warnings: list[str]
+    notes: list[str] = []
+    #: existing data: what must be copied before the release, and the machines of new volumes that belong beside it
+    copies: list[Copy] = []
+    homes: dict[str, str] = {}
+    #: the volumes of which it takes a snapshot first
+    snapshots: tuple[str, ...] = ()
+    #: whether it would survive the loss of any one machine; only ``app.plan`` judges that
+    survival: Survival | None = None
+    #: The changes in the terms of the project's files.  It is None from a host before 0.7.0.
+    summary: list[ServiceChange] | None = None
+    #: The digests of the notes that also held for the live release.
+    known_notes: list[str] = []
+    #: What the final files do, among the things that a client's notes may assume.  It is None if that is unknown.
+    facts: list[str] | None = None
+
+
+PLAN = Verb("app.plan", DeployArguments).answering(AppPlan)
 #: Raises what ``app.deploy`` would raise about the name, before the client sends images and files.
 CHECK_TARGET = Verb("app.check-target", DeployArguments)
 CHECK_DATA = Verb("app.check-data", DeployArguments).answering(DataCheck)
-DEPLOY = Verb("app.deploy", DeployArguments)
-ROLLBACK = Verb("app.rollback", RollbackArguments)
+DEPLOY = Verb("app.deploy", DeployArguments).answering(AppPlan)
+ROLLBACK = Verb("app.rollback", RollbackArguments).answering(AppPlan)
 PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments)
-DATA_ROLLBACK = Verb("app.data-rollback", DataRollbackArguments)
+DATA_ROLLBACK = Verb("app.data-rollback", DataRollbackArguments).answering(AppPlan)
 RESTART = Verb("app.restart", WaitArguments)
 REMOVE = Verb("app.remove", RemoveArguments)
 LIST = Verb("app.list", Arguments)
-STATUS = Verb("app.status", StatusArguments).answering(AppProgress)
+STATUS = Verb("app.status", StatusArguments).answering(AppStatus)
 RELEASES = Verb("app.releases", AppArguments)
 MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(MaintenanceState)
 KEEP = Verb("app.keep", KeepArguments)

@@ -8,7 +8,7 @@ from msgspec import Meta, Struct
 
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.manifest import Inventory
-from fleet.apps.records import Contents, Window
+from fleet.apps.records import Commit, Contents, Window
 from fleet.records import StorageChoice
 from fleet.version import HAS_BACKUP_POLICIES, Since
 from fleet.volumes.backup_jobs import PAUSE_S_MAX
@@ -157,6 +157,7 @@ class ReleaseArguments(AppArguments, frozen=True):
     """The release in a backup."""
 
     contents: Contents
+    commit: Commit | None = None
 
 
 class EndArguments(AppArguments, frozen=True):

@@ -96,6 +96,7 @@ def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
         checkout=candidate.checkout,
         no_snapshot=candidate.no_snapshot,
         reading=candidate.reading,
+        provenance=candidate.provenance,
     )
 
 

@@ -187,7 +187,7 @@ class _Restore:
             logger.info("the data of %s is restored; 'argosy app deploy' starts it", self._name)
             return 0
         self._supply()
-        number = answer(self._session, verbs.RELEASE(self._name, self._saved.contents), int)
+        number = answer(self._session, verbs.RELEASE(self._name, self._saved.contents, self._saved.commit), int)
         if self._has_kept and self._request.after_release:
             logger.info("'%s' undoes the whole restore", way_back.command(self._name, before=number))
         return number

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import msgspec
 from msgspec import Struct
 
-from ..records import Contents
+from ..records import Commit, Contents
 from .saved_settings import SavedSettings
 
 #: Raised with every change that an earlier version would restore wrongly.
@@ -41,6 +41,7 @@ class Inventory(Struct, frozen=True):
     settings: SavedSettings = SavedSettings()
     beyond: list[str] = []  # why a restore in another cluster needs --trust; a restore does not rely on it
     failed_migration: int = 0  # the release whose maintenance window is still open
+    commit: Commit | None = None
 
 
 class _Header(Struct, frozen=True):

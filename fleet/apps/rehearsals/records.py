@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from ...records import Record
 from ..data_search import Search
-from ..records import Checkout, Reading
+from ..records import Checkout, Provenance, Reading
 
 #: :class:`Rehearsals` by application, and the :class:`Candidate` of a rehearsed deployment while that is under way.
 REHEARSALS, CANDIDATES = b"/_argosy/app-rehearsals/", b"/_argosy/app-candidates/"
@@ -211,3 +211,4 @@ class Candidate(Record, frozen=True, omit_defaults=True):
     no_snapshot: bool = False
     backs_up: bool = False
     maintenance: bool = False
+    provenance: Provenance | None = None

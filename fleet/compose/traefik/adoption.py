@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
+from ...apps.notes import HAS_ROUTES
 from ..context import Context, Unit
 from ..model import EXTENSION, Service
 from .entry_points import EntryPoints, is_traefik
@@ -89,4 +90,4 @@ def _adopt(context: Context, unit: Unit, candidate: Candidate) -> None:
         unit.text.refuse("labels", f"two middlewares would share the secret {secret}; rename one")
     unit.has_adopted_routes = True
     unit.text.add_words("labels", "X-Argosy.Route", [candidate.text])
-    unit.text.note("labels", f"Traefik labels become the route {candidate.text}")
+    unit.text.note("labels", f"Traefik labels become the route {candidate.text}", HAS_ROUTES)

@@ -16,6 +16,9 @@ import { table } from "../parts/table.js";
 
 const CHANGES_SHOWN = 6;
 
+const commitLine = ({ commit }) => commit && h("p", null,
+  h("code", { title: commit.hash }, commit.hash.slice(0, 8) + (commit.is_dirty ? "-dirty" : "")), " ", commit.subject);
+
 const logsLink = (app, release) => link(address("apps", app, { tab: "logs", ...around(release.ended ?? release.began) }), "All logs from that time");
 
 export function failedRelease({ app, release: live, releases }) {
@@ -31,6 +34,7 @@ export function failedRelease({ app, release: live, releases }) {
   const then = !failed.ended ? "It is being rolled back." : live ? `It was rolled back, and release ${live} is live.` : "Its units were destroyed.";
   return panel("", h("div", { class: "trouble bad" }, icon("bad"), h("div", null,
     h("div", { class: "summary" }, h("h3", null, `Release ${failed.release} failed`), faint(`by ${failed.who} · `, ago(failed.began))),
+    commitLine(failed),
     h("p", null, failed.reason),
     failed.culprit && loaded(watch(`failure of ${app} ${failed.release}`, failed.ended, load, SELDOM_MS), log),
     h("p", { class: "faint" }, `${then} `, logsLink(app, failed)))));
@@ -39,6 +43,7 @@ export function failedRelease({ app, release: live, releases }) {
 function changes(app, row) {
   const all = Object.entries(row.changes).map(([unit, change]) => `${change} ${shortName(unit)}`);
   return [
+    commitLine(row),
     tags([...all.slice(0, CHANGES_SHOWN), ...(all.length > CHANGES_SHOWN ? [`${all.length - CHANGES_SHOWN} more`] : [])]),
     row.restores && h("p", { class: "faint" }, `Restores release ${row.restores}`),
     row.reason && h("p", { class: "problem" }, row.reason, " ", logsLink(app, row)),

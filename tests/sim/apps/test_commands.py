@@ -37,12 +37,12 @@ def shop(tmp_path: Path) -> Path:
 def test_two_applications_have_the_same_files_and_one_is_rolled_back(shell: Shell, shop: Path) -> None:
     assert shell.run("app", "plan", shop).exit_code == 1 and shell.units() == set()
     printed = shell.ok("app", "deploy", shop).splitlines()
-    assert printed[-1] == "release 1 of shop is live" and "shop-web@.service: running" in printed
+    assert printed[-1] == "release 1 of shop is live"
     shell.ok("app", "deploy", shop, "--name", "blog")
     assert {"shop-db", "blog-db", "shop-web@2", "blog-web@2"} < shell.units()
     assert shell.ok("app", "plan", shop) == shell.ok("app", "deploy", shop) == "nothing to change: shop has release 1\n"
     (shop / "db.service").write_text(DB.replace("serve 1", "serve 2"))
-    assert "+ExecStart=/bin/serve 2" in shell.ok("app", "deploy", shop)
+    assert "+ExecStart=/bin/serve 2" in shell.ok("app", "deploy", shop, "--verbose")
     shell.ok("app", "rollback", "shop")
     assert "serve 1" in shell.ok("unit", "cat", "shop-db")
     rows = json.loads(shell.ok("app", "releases", "shop", "--json"))

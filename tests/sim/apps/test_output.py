@@ -34,12 +34,6 @@ def shell() -> Iterator[Shell]:
         yield made
 
 
-@pytest.fixture
-def terminal(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(show, "is_for_person", lambda: True)
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-
-
 @pytest.mark.thorough
 def test_sites_are_shown_with_what_keeps_a_browser_from_them(tmp_path: Path) -> None:
     with scene("") as s, in_front_of(s.fleet) as shell:
@@ -114,23 +108,6 @@ def test_only_a_person_gets_the_current_directory_as_the_default(
     monkeypatch.setattr("cli.apps.loading.load", lambda path, *_, **__: die(f"read {path.resolve()}", 7))
     assert f"read {tmp_path}" in shell.run("app", "deploy", cwd=tmp_path).stderr
     assert "no compose.yaml" in shell.run("app", "deploy", cwd=project(tmp_path)).stderr
-
-
-def test_a_terminal_shows_new_notes_and_all_warnings(
-    shell: Shell, terminal: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    notes, folder = ["note: old", "warning: risky"], project(tmp_path, web=WEB.format(1))
-    monkeypatch.setattr("cli.apps.loading.notes", lambda _: notes)
-    assert "note: old" in shell.ok("app", "deploy", folder)
-    notes.append("note: new")
-    assert shell.ok("app", "deploy", folder).startswith("warning: risky\nnote: new\n1 note is unchanged; --verbose")
-    assert "note: old" in shell.ok("app", "deploy", folder, "--verbose")
-    assert json.loads(shell.ok("app", "deploy", folder, "--json"))["notes"] == notes
-    shell.ok("app", "remove", "shop")
-    assert "note: old" in shell.ok("app", "deploy", folder), "a first release, perhaps on another cluster"
-    monkeypatch.setattr(show, "is_for_person", lambda: False)
-    monkeypatch.setattr("cli.apps.loading.merged_notes", lambda _: ["note: old"])
-    assert "note: old" in shell.ok("app", "deploy", folder)
 
 
 @pytest.mark.thorough

@@ -65,7 +65,7 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
     tests = checked_tests(args.name, args.tests, files.texts)
     texts = {unit: as_submitted(text) for unit, text in files.texts.items()}
     new = Candidate(texts, args.replicas, args.reading, args.checkout, args.search, args.no_snapshot, args.backs_up)
-    new = replace(new, maintenance=args.maintenance)
+    new = replace(new, maintenance=args.maintenance, provenance=args.provenance)
     return await _begin(
         call, args.name, Purpose.DEPLOY, tests, 0.0, commands.put(key_of(CANDIDATES, args.name), new.dump())
     )

@@ -22,10 +22,11 @@ from ...app_rights import check_confined
 from ...call import Call
 from ...verbs import deploy as deploy_verbs
 from ...verbs.app_service import ScaleArguments
+from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments
 from ..unit import scaling, units
 from ..unit.edits import change_units, instance, is_timer, numbered
-from ..unit.listings import UnitRow, rows_in_turns
+from ..unit.listings import rows_in_turns
 from .app_services import parts_of, settled_parts, stored_units
 
 

@@ -4,24 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from msgspec import Struct
-
 from fleet.records import DONE, TIMERS, Desired, JobEnd, TimerRecord, UnitRecord
 from fleet.unitfile import parser, timer
 
 from ....leader.held_jobs import stopped_dependency
 from ...fleet_mirror import FleetMirror
-
-
-class ScheduleRow(Struct):
-    """A timer and its job.  ``last``: when the last run ended, or began if it is under way; in seconds since 1970."""
-
-    timer: str
-    unit: str
-    schedule: str
-    last: float | None
-    result: str  # running, succeeded, waiting, stopped or unknown, or why it fails or is skipped; or empty
-    next: float | None  # None while the timer is stopped
+from ...verbs.rows import ScheduleRow
 
 
 def schedules(fleet: FleetMirror, timers: Iterable[str]) -> list[ScheduleRow]:

@@ -17,11 +17,12 @@ from ...app_rights import check_confined
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.app_service import GRACE_HERE, GraceArguments, Replica, ServiceArguments, ServicesArguments, StopArguments
+from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments
 from ..admission import admit
 from ..unit import units as unit_commands
 from ..unit.edits import is_timer
-from ..unit.listings import UnitRow, rows_in_turns
+from ..unit.listings import rows_in_turns
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
 
 

@@ -103,7 +103,12 @@ async def plan_update(call: Call, args: ImagesArguments) -> UpdatePlan:
     if why := changed_by_hand(fleet, name, live):
         raise Failed(f"{why}, and an update would undo that")
     texts = updates.with_images({unit: as_submitted(part.content) for unit, part in live.parts.items()}, args.images)
-    candidate = Candidate(texts, running_replicas(fleet, name, live), app.reading_of(app.current))
+    candidate = Candidate(
+        texts,
+        running_replicas(fleet, name, live),
+        app.reading_of(app.current),
+        provenance=app.provenance_of(app.current),
+    )
     for row in (await plan(call, deployment_of(name, candidate))).rows:
         if row.change == Change.DESTROY:
             raise Failed(f"an update would destroy {row.unit}; put its replicas into the project, and deploy that")

@@ -30,7 +30,6 @@ from fleet.apps.records import (
     Phase,
     Release,
     Stage,
-    Window,
     release_key,
 )
 from fleet.apps.release import is_at_work
@@ -40,7 +39,6 @@ from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
-from fleet.troubles.survival import Survival
 from fleet.unitfile import names
 from fleet.version import LIMITS_RELEASES, REMEMBERS_CHOICES
 from fleet.volumes import backups
@@ -56,28 +54,30 @@ from ...troubles.survival import of_units
 from ...verbs import volume as volume_verbs
 from ...verbs.app import (
     AppArguments,
+    AppRow,
+    AppStatus,
     KeepArguments,
     ReleaseRow,
     RemoveArguments,
     ServiceRow,
-    Site,
     StatusArguments,
     WaitArguments,
 )
 from ...verbs.app_service import ServicesArguments
+from ...verbs.rows import UnitRow
 from ...verbs.secret import SecretArguments
 from ...verbs.unit import ChangeArguments, LogsArguments
 from ..admission import admit, admit_and_commit
 from ..monitoring.logs import LogStream, show_logs
 from ..security import secrets
 from ..unit.edits import EDIT_TRIES, change_units, is_timer, want
-from ..unit.listings import UnitRow, rows, rows_in_turns
+from ..unit.listings import rows, rows_in_turns
 from ..unit.restarts import restart_rolling
 from ..unit.units import destroy
 from ..volume import volume_storage, volumes
 from .app_maintenance import open_entrances
 from .app_records import catch_up, contents, find_app, one_offs, remembered_of, unit_states, with_extras
-from .app_schedules import ScheduleRow, schedules
+from .app_schedules import schedules
 from .app_services import parts_of
 from .app_sites import sites_of
 
@@ -89,42 +89,7 @@ LOG_LINES = 10
 _BACKUP_UNITS_MAX = 100
 
 
-class _CloneFields(Struct, kw_only=True):
-    clone_of: str | None = None  # the source, if the application is a clone
-    expires: float | None = None
-
-
-class AppRow(_CloneFields):
-    """An application.  ``units``: how many it should run; ``healthy``: those that are well, or have completed."""
-
-    app: str
-    release: int  # the live one; 0 if there is none
-    #: running, maintenance, degraded, stopped, failed, deploying, rolling-back, removing or unknown; copying or removed
-    state: str
-    units: int
-    healthy: int
-    detail: str
-
-
 _Row = TypeVar("_Row", bound=AppRow)
-
-
-class AppStatus(AppRow):
-    """An application with its files, its units and its releases; ``token`` changes when its progress does."""
-
-    services: list[ServiceRow]
-    instances: list[UnitRow]
-    releases: list[ReleaseRow]
-    token: str
-    cpu: float | None = None  # the sums of the instances that were seen
-    memory_bytes: int | None = None
-    survival: Survival = Survival()  # of the loss of any one machine
-    schedules: list[ScheduleRow] = []
-    way_back: str = ""  # after a failed release: what to do if the data no longer fits the live one
-    sites: list[Site] = []  # only on request, and with a quorum
-    maintenance: Window | None = None
-    maintenance_advice: str = ""  # why the window is open, and how to close it
-    maintenance_steps: list[str] = []  # the same, sentence by sentence
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -253,6 +218,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.is_partly_undone,
             one.conversion.path if one.conversion is not None else "",
             one.not_listening,
+            one.commit,
         )
         for one in record.releases
     ]

@@ -93,6 +93,7 @@ async def live_inventory(call: Call, name: str) -> Inventory:
     volumes = [volume for own in created.values() for volume in own]
     sync = {volume: record.sync for volume in volumes if (record := ledger.active(volume))}
     machines_apart = len(created) if len(sync) < len(volumes) else 0  # replicated volumes are of one moment
+    release = find_app(fleet, name).find_release(number)
     return Inventory(
         number,
         live,
@@ -103,6 +104,7 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         covered.omitted,
         list(_notes(fleet, name, live, pulled, machines_apart)),
         sync,
+        commit=release.commit if release is not None else None,
     )
 
 

@@ -279,7 +279,7 @@ async def release(call: Call, args: ReleaseArguments) -> int:
         steps.append(commands.put(key_of(VOLUMES, machine, volume), VolumeCopy(fleet.machine_name(machine), ()).dump()))
         await fleet.catch_up(VOLUMES, await call.transaction([], steps))
     new, _ = await app_exposure.for_restore(call, args.name, new, request.old_routes)
-    return (await app_releases.begin_restored(call, args.name, new, request)).release
+    return (await app_releases.begin_restored(call, args.name, new, request, args.commit)).release
 
 
 async def end(call: Call, args: EndArguments) -> list[str]:

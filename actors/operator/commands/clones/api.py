@@ -24,7 +24,7 @@ from ....repositories import only_reads_backups
 from ....stored_units import new_record
 from ...access import Forbidden
 from ...call import Call
-from ...verbs.app import DeployArguments, RemoveArguments
+from ...verbs.app import AppPlan, DeployArguments, RemoveArguments
 from ...verbs.app_backup import RestoreArguments
 from ...verbs.app_clone import (
     Clone,
@@ -41,7 +41,6 @@ from ..app.app_records import catch_up
 from ..backup import app_backups, app_tasks
 from ..backup.app_exports import live_inventory
 from ..deployment import app_releases
-from ..deployment.app_plans import AppPlan
 from . import names, planning, sealing, supplies, targets
 from .added_volumes import AddedVolumes, find_added
 from .copying import Copy

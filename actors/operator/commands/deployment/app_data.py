@@ -84,6 +84,7 @@ async def plan_data(
     async with view_of(call) as view:
         known = view.state.volumes
         result.replication = replication = Replicator(specs, ledger, known, found).decide(unique)
+        result.live_notes = Replicator(live, ledger, known, found).decide(unique).notes
         existing = {volume for spec in live for volume in spec.volumes if known.copies(volume)}
         about_storage = storage.warnings(specs, live, known)
     for volume in sorted(replication.records.keys() - ledger.volumes.keys()) if is_clone else ():
@@ -92,9 +93,8 @@ async def plan_data(
         raise Forbidden(excess)
     shared = {volume for volume, one in {**ledger.volumes, **replication.records}.items() if one.kind == "shared"}
     result.homes = {volume: machine for volume, machine in result.homes.items() if volume not in shared}
-    result.notes += [
-        f"the volume {host_paths.volume_of(name, path)} is mounted instead of {path}" for path in sorted(mounted)
-    ]
+    result.notes += _about_paths(name, specs)
+    result.live_notes += _about_paths(name, live)
     result.notes += limits.shortened(replication.notes, MESSAGES_MAX)
     result.warnings += replication.warnings
     result.refusals += replication.refusals
@@ -104,6 +104,12 @@ async def plan_data(
         raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
     result.warnings = limits.shortened(about_storage + result.warnings, MESSAGES_MAX)
     return result
+
+
+def _about_paths(name: str, specs: list[UnitSpec]) -> list[str]:
+    """Return a note for each host path that a volume has replaced."""
+    paths = path_volumes.paths_of(name, (volume for spec in specs for volume in spec.volumes))
+    return [f"the volume {host_paths.volume_of(name, path)} is mounted instead of {path}" for path in sorted(paths)]
 
 
 def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:

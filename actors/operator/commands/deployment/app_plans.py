@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec.structs import replace
 
-from fleet.apps import parts
-from fleet.apps.data_search import Copy
-from fleet.apps.records import Change
-from fleet.troubles.survival import Survival
-from fleet.unitfile import diff
+from fleet.apps import differences, parts
+from fleet.apps.data_search import Search
+from fleet.apps.notes import HAS_ROUTES, digest_of, facts_of, parse_note
+from fleet.apps.project import Note
+from fleet.apps.records import Change, Provenance, Reading
+from fleet.unitfile import diff, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import UNDOES_RESTORES
 from fleet.volumes import partitions
@@ -16,28 +17,13 @@ from fleet.volumes import partitions
 from ....pace import Pace
 from ...call import Call
 from ...troubles import shared_names, tunnels
+from ...verbs.app import AppPlan, ServiceChange
+from ...verbs.rows import PlanRow
 from ..app.app_maintenance import about_routes
-from ..unit.edits import CheckedFiles
-from ..unit.plans import DIFF_LINES_MAX, PlanRow, predict
+from ..app.app_records import contents
+from ..unit.edits import CheckedFiles, is_timer
+from ..unit.plans import DIFF_LINES_MAX, predict
 from .app_drafts import Draft
-
-
-class AppPlan(Struct, frozen=True):
-    """What a release changes.  ``release``: its number; that of the live one if nothing changes."""
-
-    app: str
-    release: int
-    rows: list[PlanRow]
-    changes: int
-    warnings: list[str]
-    notes: list[str] = []
-    #: existing data: what must be copied before the release, and the machines of new volumes that belong beside it
-    copies: list[Copy] = []
-    homes: dict[str, str] = {}
-    #: the volumes of which it takes a snapshot first
-    snapshots: tuple[str, ...] = ()
-    #: whether it would survive the loss of any one machine; only ``app.plan`` judges that
-    survival: Survival | None = None
 
 
 async def plan_of(
@@ -116,3 +102,60 @@ async def plan_of(
         homes,
         snapshots,
     )
+
+
+async def with_summary(
+    call: Call, draft: Draft, plan: AppPlan, reading: Reading | None, search: Search | None
+) -> AppPlan:
+    """Add what a client needs to say little: the changes in the project's terms, and which notes are old or false."""
+    if reading is None and search is None and draft.record is not None:  # The files come from an earlier release.
+        reading = draft.record.reading_of(draft.record.current)
+    is_compose = reading is not None and reading.kind != "units"
+    stems = search.services if search is not None else {}
+    written = {differences.service_of(draft.name, stem): service for service, stem in stems.items()}
+    pace = Pace(call.actor)
+    summary = []
+    for row in (row for row in plan.rows if row.unit in draft.changes):
+        change = _change_of(call, draft, row, is_compose)
+        summary.append(replace(change, service=written.get(change.service, change.service)))
+        if row.change == Change.UPDATE:
+            await pace.spend(2 * len(draft.new.parts[row.unit].content))
+    return replace(
+        plan, summary=summary, known_notes=await _known_notes(call, draft), facts=facts_of(draft.new.texts())
+    )
+
+
+def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool) -> ServiceChange:
+    """Describe what a release does with the file in one row of its plan."""
+    service = differences.service_of(draft.name, row.unit)
+    part = draft.new.parts.get(row.unit)
+    stored = call.fleet.unit(row.unit)
+    if part is None:
+        return ServiceChange(service, ["removed"])
+    if row.change == Change.CREATE or stored is None:
+        details = [f"new, on {row.machine}" if row.machine else "new", row.reason]
+        return ServiceChange(service, list(filter(None, details)), HAS_ROUTES in facts_of([part.content]))
+    details = []
+    changes_routes = False
+    if row.change == Change.UPDATE:
+        old = differences.Version(draft.name, unmarked(stored.content), is_compose)
+        new = differences.Version(draft.name, unmarked(part.content), is_compose)
+        details += differences.describe(draft.name, old, new)
+        details += partitions.changes(row.unit, stored.content, part.content)
+        changes_routes = old.routes != new.routes
+    replicas = draft.seen[row.unit].replicas
+    if part.replicas is not None and part.replicas != replicas:
+        details.append(f"replicas {replicas or 0} -> {part.replicas}")
+    return ServiceChange(service, details or ["runs again" if part.is_job else "starts again"], changes_routes)
+
+
+async def _known_notes(call: Call, draft: Draft) -> list[str]:
+    """Return the digests of the live release's notes: the client's as they were stored, and the host's as of now."""
+    record = draft.record
+    if record is None or not record.current:
+        return []
+    live = contents(call.fleet, draft.name, record.current).by_name()
+    specs = (parser.load_shared(unit, text) for unit, text in live.items() if not is_timer(unit))
+    own = [*(Note("", text) for text in draft.data.live_notes), *map(parse_note, await tunnels.notes(call, specs))]
+    stored = record.provenance_of(record.current) or Provenance()
+    return [*stored.notes.split(), *map(digest_of, own)]

@@ -21,11 +21,13 @@ from fleet.apps.records import (
     AppRecord,
     Change,
     Checkout,
+    Commit,
     Contents,
     Deployment,
     Moment,
     PathConversion,
     Phase,
+    Provenance,
     Reading,
     Release,
     release_key,
@@ -46,17 +48,17 @@ from ....leader.leader_actor import Transaction
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import survival
-from ...verbs.app import DeployArguments, RollbackArguments
+from ...verbs.app import AppPlan, DeployArguments, RollbackArguments
+from ...verbs.rows import PlanRow
 from ..admission import admit, admit_update
 from ..app.app_records import catch_up, contents, find_app, passed_rehearsal, remembered_of, unchanged
 from ..traffic.route_claims import about_ingress
 from ..unit.edits import EDIT_TRIES, CheckedFiles
-from ..unit.plans import PlanRow
 from . import old_containers
 from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
-from .app_plans import AppPlan, plan_of
+from .app_plans import plan_of, with_summary
 from .app_ports import refuse_collisions
 from .shipped import require_stored
 
@@ -90,6 +92,7 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
     draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance)
     await refuse_collisions(call, draft)
     answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
+    answer = await with_summary(call, draft, answer, args.reading, args.search)
     verdict = await survival.of_release(call, args.name, new, draft.data.replication.records, draft.platforms)
     return replace(answer, survival=verdict)
 
@@ -110,6 +113,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
         reading=args.reading,
         rehearsal=args.rehearsal,
         has_window=args.maintenance,
+        provenance=args.provenance,
     )
 
 
@@ -172,7 +176,15 @@ async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Conte
     It stops the application for the final pass of the copy, and then starts it with the volume mounted.
     """
     record = find_app(call.fleet, name)
-    return await _begin(call, name, files, new, data=data, reading=record.reading_of(record.current))
+    return await _begin(
+        call,
+        name,
+        files,
+        new,
+        data=data,
+        reading=record.reading_of(record.current),
+        provenance=record.provenance_of(record.current),
+    )
 
 
 async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
@@ -189,10 +201,12 @@ async def check_restored(call: Call, name: str, saved: Contents, volumes: Volume
     return fetch_on, await about_ingress(call, files.services)
 
 
-async def begin_restored(call: Call, name: str, saved: Contents, request: RestoreRecord) -> AppPlan:
+async def begin_restored(
+    call: Call, name: str, saved: Contents, request: RestoreRecord, commit: Commit | None = None
+) -> AppPlan:
     """Begin a release with the unit files that were saved in a backup, as a step of ``app restore``."""
     await require_stored(call, saved.texts())
-    return await _begin(call, name, await files_of(call, saved), saved, request=request)
+    return await _begin(call, name, await files_of(call, saved), saved, request=request, provenance=Provenance(commit))
 
 
 async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneRecord) -> AppPlan:
@@ -200,7 +214,10 @@ async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneReco
     await require_stored(call, sealed.texts())
     source = call.fleet.find(AppRecord, APPS, clone.source)
     reading = source.reading_of(clone.release) if source is not None else None
-    return await _begin(call, name, await files_of(call, sealed), sealed, reading=reading, clone=clone)
+    provenance = source.provenance_of(clone.release) if source is not None else None
+    return await _begin(
+        call, name, await files_of(call, sealed), sealed, reading=reading, clone=clone, provenance=provenance
+    )
 
 
 def _rollback_target(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
@@ -257,6 +274,7 @@ async def _begin(
     rehearsal: int = 0,
     has_window: bool = False,
     based_on: int = 0,
+    provenance: Provenance | None = None,
 ) -> AppPlan:
     """Check a release, record it in one transaction, and return its plan. Every kind of release begins here.
 
@@ -284,6 +302,7 @@ async def _begin(
         answer = await plan_of(
             call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
+        answer = await with_summary(call, draft, answer, reading, search)
         rehearsed = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
         if not draft.is_new and data is not None:
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
@@ -296,7 +315,7 @@ async def _begin(
         if refusal:
             raise Failed(refusal)
 
-        entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal)
+        entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal, provenance)
         entry = _with_origin(call.fleet, name, entry, request, clone, data)
         if data is not None and data.conversion is not None:  # It creates the volume, so the release must not.
             draft.data.replication.records.pop(data.operations[0].volume, None)
@@ -332,16 +351,23 @@ async def _begin(
 
 
 def _history_entry(
-    call: Call, draft: Draft, restores: int, backed_up: str, reading: Reading | None, rehearsal: int
+    call: Call,
+    draft: Draft,
+    restores: int,
+    backed_up: str,
+    reading: Reading | None,
+    rehearsal: int,
+    provenance: Provenance | None,
 ) -> Release:
     """Return the entry for a new release in its application's history. The arguments are those of :func:`_begin`.
 
-    A rollback records how the Compose file of the release that it returns to was read.
+    A rollback gets the reading and the provenance of the release that it returns to.
     """
     entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
     if draft.record and restores:
         reading = draft.record.reading_of(restores)
-    entry = replace(entry, reading=reading, rehearsal=rehearsal)
+        provenance = draft.record.provenance_of(restores)
+    entry = replace(entry, reading=reading, rehearsal=rehearsal, provenance=provenance)
     local_volumes = draft.data.precautions.without_snapshot
     if local_volumes:
         entry = replace(entry, before=Moment(local=local_volumes))

@@ -26,7 +26,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from ....leader import storage_ledger
 from ...call import Call
 from ...fleet_view import view_of
-from ...verbs.app import DataRollbackArguments
+from ...verbs.app import AppPlan, DataRollbackArguments
 from ...verbs.volume import RestoreArguments
 from ..admission import admit, cancellation_warnings
 from ..app.app_records import catch_up, contents, find_app
@@ -36,7 +36,6 @@ from ..volume.volume_operations import plan_operation
 from ..volume.volume_restores import draft_restore, snapshots_of
 from . import app_releases
 from .app_contents import read_earlier
-from .app_plans import AppPlan
 from .app_releases import DataRestores
 
 #: The most volumes of one rollback; their restores begin in one transaction.

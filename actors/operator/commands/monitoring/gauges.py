@@ -22,9 +22,10 @@ from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles.examiner import app_of
+from ...verbs.app import AppRow
 from ...verbs.metrics import Gauge
 from ..app.app_records import contents, rehearsals_of
-from ..app.apps import AppRow, list_apps
+from ..app.apps import list_apps
 from ..traffic.ingress_election import Steering
 from ..traffic.ingress_front import holdings
 

@@ -18,11 +18,11 @@ from ...call import Call
 from ...completion import Completion
 from ...fleet_mirror import FleetMirror
 from ...unit_index import PAGE_STATES, Entry, UnitIndex, shared_entry
+from ...verbs.rows import UnitRow
 from ...verbs.unit import UnitPageArguments
 from ..machine import machines
 from ..machine.machines import MachineRow
 from ..unit import listings
-from ..unit.listings import UnitRow
 
 #: The most rows of one unit on a page: a global unit has one for each machine.
 COPIES_MAX = 10

@@ -69,7 +69,12 @@ async def plan_routes(planner: Planner, name: str, current: Routes, wanted: Rout
     passwords = (routes.parse(choice.value).options.password_secret for choice in wanted.values())
     await planner.require_secrets(*(scoped(name, secret) for secret in passwords if secret))
     removed = [choice for subject, choice in current.items() if subject not in wanted]
-    candidate = Candidate(rerouted.texts, running_replicas(call.fleet, name, live), record.reading_of(record.current))
+    candidate = Candidate(
+        rerouted.texts,
+        running_replicas(call.fleet, name, live),
+        record.reading_of(record.current),
+        provenance=record.provenance_of(record.current),
+    )
     dropped = tuple(choice.key for choice in removed)
     args = replace(deployment_of(name, candidate), dropped_choices=dropped, based_on=record.current)
 

@@ -25,6 +25,7 @@ from ...call import Call
 from ...completion import Completion
 from ...fleet_mirror import FleetMirror
 from ...verbs import unit as unit_verbs
+from ...verbs.rows import UnitRow
 from ...verbs.unit import ExplainArguments, RecordsArguments
 from ..clones.past import log_horizon
 from ..monitoring.logs import LogReply, LogRow
@@ -39,41 +40,6 @@ STATUS_LINES = 10
 LISTED_MAX = 200_000
 
 T = TypeVar("T")
-
-
-class _UnitRowKeywords(Struct, kw_only=True):
-    """Keyword-only fields, which leave the positions of the fields of subclasses as they were released."""
-
-    #: The unit's machine is stalled, so its state is unknown.
-    stalled: bool = False
-
-
-class UnitRow(_UnitRowKeywords):
-    """A unit on a machine; ``machine`` is empty where it is on none."""
-
-    unit: str
-    machine: str
-    desired: Desired
-    load: str = "loaded"
-    active: str = "inactive"
-    sub: str = "dead"
-    health: str = "none"
-    restarts: int = 0
-    hash: str = ""
-    pid_or_container: int | str | None = None
-    since_s: float | None = None
-    result: str = "success"
-    ports: dict[str, int] = {}
-    fence: int = 0
-    waits: bool = False  # it is to run, and no machine runs it
-    last_seen_s: float = 0.0
-    completed: bool = False  # it has done its work, and is not expected to run
-    # None where they were not seen; see :class:`UnitFigures`
-    cpu: float | None = None
-    memory_bytes: int | None = None
-    memory_limit_bytes: int | None = None
-    network_in_bytes_per_s: float | None = None
-    network_out_bytes_per_s: float | None = None
 
 
 async def list_units(call: Call, _: Arguments) -> list[UnitRow]:

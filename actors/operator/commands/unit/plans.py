@@ -37,6 +37,7 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.deploy import ApplyArguments, PlanArguments
+from ...verbs.rows import PlanRow
 from ..traffic.route_claims import reserve
 from . import handovers
 from .edits import (
@@ -63,16 +64,6 @@ from .versions import read_stored, transact
 DIFF_LINES_MAX = 200
 #: The most units that are named when a set has units of another application.
 KEPT_SHOWN_MAX = 10
-
-
-class PlanRow(Struct):
-    """One unit of a plan: ``create``, ``start``, ``update``, ``destroy`` or ``none``."""
-
-    unit: str
-    change: str
-    machine: str = ""
-    reason: str = ""
-    diff: list[str] = []
 
 
 class Planned(Struct, frozen=True):

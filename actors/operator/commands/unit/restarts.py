@@ -17,12 +17,13 @@ from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits
 from ...call import Call
 from ...fleet_mirror import FleetMirror
+from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments
 from ..admission import admit
 from ..volume.storage_guards import refuse_storage_units
 from .edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
 from .explanations import in_short
-from .listings import UnitRow, rows_in_turns
+from .listings import rows_in_turns
 
 #: The most templates in one command: their restarts begin in one transaction.
 TEMPLATES_MAX = 100

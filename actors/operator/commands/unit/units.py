@@ -25,6 +25,7 @@ from ...arguments import UnitArguments, UnitsArguments
 from ...call import Call
 from ...fleet_mirror import CHECK_S, FleetMirror
 from ...verbs import unit as unit_verbs
+from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, SubmitArguments
 from ..admission import admit
 from .edits import (
@@ -43,7 +44,7 @@ from .edits import (
     want_with_others,
 )
 from .explanations import in_short, start_hold
-from .listings import UnitRow, rows_in_turns
+from .listings import rows_in_turns
 
 #: Units that are explained when a change takes too long.
 EXPLAINED_MAX = 10

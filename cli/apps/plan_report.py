@@ -1,0 +1,115 @@
+"""Prints the plan of a release: briefly, in full, or as JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum, auto
+
+import click
+from msgspec import to_builtins
+
+from actors.operator.verbs.app import AppPlan, ServiceChange
+from fleet.apps.notes import digest_of, merged, parse_note, true_notes
+from fleet.apps.project import Note
+
+from ..output import show
+from ..session import warn
+from .status import survival_lines
+
+_PLAN_COLUMNS: show.Columns = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"), ("DETAIL", "reason")]
+
+
+class Detail(Enum):
+    """How much a command says about a release."""
+
+    BRIEF = auto()
+    FULL = auto()
+    JSON = auto()
+
+    @classmethod
+    def of_options(cls, as_json: bool, verbose: bool = False) -> Detail:
+        """Return what ``--json`` and ``--verbose`` ask for."""
+        if as_json:
+            return cls.JSON
+        return cls.FULL if verbose else cls.BRIEF
+
+
+class PlanReport:
+    """A host's plan, together with those of the client's notes that hold for it."""
+
+    def __init__(self, plan: AppPlan, detail: Detail, notes: Iterable[Note] = ()) -> None:
+        self.plan = plan
+        self.detail = detail
+        #: Further keys for the JSON object.
+        self.extra: dict[str, object] = {}
+        self._notes = [*true_notes(notes, plan.facts), *map(parse_note, plan.notes)]
+
+    def as_json(self) -> dict[str, object]:
+        """Return the plan with all its notes, and without the keys that only serve to select them."""
+        data: dict[str, object] = to_builtins(self.plan)
+        del data["known_notes"], data["facts"]
+        return data | {"notes": [note.line for note in self._notes]} | self.extra
+
+    def print_changes(self) -> None:
+        """Print what changes, and the notes."""
+        if self.detail is Detail.JSON:
+            return
+        for line in self._summary():
+            click.echo(show.cell(line))
+        self._print_notes()
+        if self.detail is Detail.FULL:
+            self._print_units()
+
+    def print_warnings(self) -> None:
+        """Print all warnings.  Those about data come last, where a reader looks first."""
+        if self.detail is Detail.JSON:
+            return
+        for line in self.plan.warnings:
+            warn(show.cell(parse_note(line).line))
+        for note in self._notes:
+            if note.is_warning:
+                click.echo(show.cell(note.line))
+
+    def totals(self) -> str:
+        """Return the last line of a command that does not follow a release."""
+        plan = self.plan
+        if not plan.changes:
+            return f"nothing to change: {plan.app} has release {plan.release}"
+        unchanged = len(plan.rows) - plan.changes
+        return f"release {plan.release} of {plan.app}: {plan.changes} to change, {unchanged} as they are"
+
+    def _summary(self) -> list[str]:
+        """Return a line for each group of services that change in the same way."""
+        changes = self.plan.summary
+        if changes is None:
+            changes = [ServiceChange(row.unit, [row.change]) for row in self.plan.rows if row.change != "none"]
+        services: dict[str, list[str]] = {}
+        for change in changes:
+            services.setdefault("; ".join(change.details), []).append(change.service)
+        return [f"{', '.join(names)}: {details}" for details, names in services.items()]
+
+    def _print_notes(self) -> None:
+        notes = [note for note in self._notes if not note.is_warning]
+        hidden = 0
+        if self.detail is Detail.BRIEF:
+            known = set(self.plan.known_notes)
+            new = [note for note in notes if digest_of(note) not in known]
+            hidden = len(notes) - len(new)
+            notes = merged(new)
+        for note in notes:
+            click.echo(show.cell(note.line))
+        if hidden and show.is_for_person():
+            click.echo(f"{hidden} {'note is' if hidden == 1 else 'notes are'} unchanged; 'argosy app plan' shows all")
+
+    def _print_units(self) -> None:
+        plan = self.plan
+        # An empty plan stays short in a pipe, because a script may compare its output.
+        if plan.survival is not None and (plan.changes or show.is_for_person()):
+            for line in survival_lines(plan.survival):
+                click.echo(line)
+        changed = [row for row in plan.rows if row.change != "none"]
+        if changed:
+            show.table(to_builtins(changed), _PLAN_COLUMNS)
+        for row in (row for row in changed if row.diff):
+            click.echo(f"{row.unit}:")
+            show.diff(row.diff)

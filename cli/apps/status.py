@@ -1,0 +1,66 @@
+"""Builds the answer of ``argosy app status``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import to_builtins
+
+from actors.operator.verbs import app as app_verbs
+from fleet.troubles.survival import Survival
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import ClientSession
+from . import sites
+from .progress import SERVICE_COLUMNS
+
+APP_COLUMNS: show.Columns = [
+    ("APP", "app"),
+    ("RELEASE", lambda row: row["release"] or None),
+    ("STATE", "state"),
+    ("HEALTHY", lambda row: f"{row['healthy']}/{row['units']}"),
+    ("DETAIL", "detail"),
+]
+_SCHEDULE_COLUMNS: show.Columns = [
+    ("JOB", "unit"),
+    ("SCHEDULE", "schedule"),
+    ("LAST RUN", lambda row: row["last"] and show.stamp(row["last"])),
+    ("RESULT", "result"),
+    ("NEXT RUN", lambda row: row["next"] and show.stamp(row["next"])),
+]
+
+
+def read_status(session: ClientSession, name: str) -> Answer:
+    """Return an application with its services, sites and units."""
+    query = app_verbs.STATUS.query(name, sites=True)
+    reply = session.call(query.command)  # ``--json`` also has the keys that only a newer host knows.
+    status = query.read(reply)
+    site_list = sites.checked(session, status.sites)
+    sites.note_visitors(session, site_list)
+    parts: list[Table | str] = [
+        Table([reply], APP_COLUMNS),
+        "",
+        Table(to_builtins(status.services), SERVICE_COLUMNS),
+        "",
+    ]
+    if site_list:
+        parts += [*sites.lines(site_list), ""]
+    if status.maintenance_advice:
+        parts += [show.cell(status.maintenance_advice), ""]
+    if status.schedules:
+        parts += [Table(to_builtins(status.schedules), _SCHEDULE_COLUMNS), ""]
+    parts += [Table(to_builtins(status.instances), show.UNIT_USAGE_COLUMNS), "", *survival_lines(status.survival)]
+    return Answer(reply | {"sites": to_builtins(site_list)}, *parts)
+
+
+def survival_lines(survival: Survival) -> Iterator[str]:
+    """Yield the lines that say whether an application survives the loss of a machine, after any obstacles to that."""
+    capacity = (
+        "the other machines have enough capacity" if survival.is_capacity_checked else "spare capacity is not checked"
+    )
+    reasons = "; ".join(survival.reasons) or capacity
+    for obstacle in survival.obstacles:
+        yield f"obstacle: {show.cell(obstacle.reason)}"
+        yield f"  {show.cell(': '.join(filter(None, (obstacle.remedy, obstacle.fix))))}"
+    yield show.cell(f"Survives the loss of any one machine: {survival.answer} ({reasons})")

@@ -1,0 +1,1 @@
+"""What everyday deployments print, and what their releases record."""

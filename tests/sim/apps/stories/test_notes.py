@@ -1,0 +1,84 @@
+"""A deployment shows the notes that are true and new, and every warning."""
+
+from __future__ import annotations
+
+import pytest
+
+from cli.session import ClientSession
+
+from .desk import open_desk
+
+RESTARTS = "each restart loses what a container has written"
+EXPOSED = "5432 (PostgreSQL) is open to the network"
+
+
+@pytest.fixture
+def desk(tmp_path):
+    with open_desk(tmp_path, has_storage=True) as made:
+        yield made
+
+
+def test_old_notes_are_left_out_unless_everything_is_asked_for(desk):
+    assert "becomes a replicated block volume" in desk.run("app deploy .")
+    desk.edit("THEME: light", "THEME: light, API_TOKEN: a-long-token")
+    notes = [line for line in desk.run("app deploy .").splitlines() if line.startswith("note: ")]
+    assert notes == ["note: web: environment: stored as secrets: API_TOKEN, DB_PASSWORD"]
+    for command in ("app plan .", "app deploy . --verbose", "app deploy . --json"):
+        output = desk.run(command)
+        assert RESTARTS in output and EXPOSED in output
+
+
+def test_an_adopted_path_is_not_said_to_pin_its_service(desk):
+    desk.edit('"rows:/rows"', '"/srv/rows:/rows", "/srv/logs:/logs"')
+    assert "not replicated: /srv/logs, /srv/rows" in desk.run("app plan .", status=1)
+    for command in ("app deploy . --adopt-path /srv/rows", "app plan ."):
+        output = desk.run(command)
+        assert "/srv/logs is a host path" in output and "/srv/rows is a host path" not in output
+
+
+def test_a_clone_is_not_said_to_have_ports(desk):
+    assert "are published on whichever machine" in desk.run("app deploy .")
+    desk.run("app clone shop trial")
+    assert "are published on whichever machine" not in desk.run("app deploy . --clone trial --verbose")
+
+
+def test_warnings_are_printed_although_the_client_stops_following(desk):
+    def interrupt(verb):
+        if verb == "app.status":
+            raise KeyboardInterrupt
+
+    desk.site.before_request = interrupt
+    assert EXPOSED in desk.site.run("app", "deploy", desk.folder).stdout
+
+
+def test_many_sites_are_listed_only_when_a_route_changes(desk):
+    routes = " ".join(f"--route web={name}.test" for name in "abcde")
+    assert desk.run(f"app deploy . {routes}").count("https://") == 5
+    desk.edit("app:1", "app:2")
+    output = desk.run("app deploy .")
+    assert output.count("https://") == 1 and "and 4 more, 4 with a problem" in output
+
+
+def test_a_pipe_is_told_about_a_slow_step(desk):
+    desk.run("app deploy .")
+    desk.edit("monitor: 2s", "monitor: 14s")
+    assert ".service: updating" in desk.run("app deploy .")
+
+
+def test_the_replies_of_0_6_are_accepted(desk, monkeypatch):
+    ask = ClientSession.try_ask
+
+    def as_0_6(session, verb, timeout=None, **args):
+        args.pop("provenance", None)
+        reply = ask(session, verb, timeout, **args)
+        if verb in ("app.plan", "app.deploy"):
+            del reply["summary"], reply["known_notes"], reply["facts"]
+        for release in reply["releases"] if verb == "app.status" else ():
+            del release["commit"], release["not_listening"]
+        return reply
+
+    with monkeypatch.context() as patch:
+        patch.setattr(ClientSession, "try_ask", as_0_6)
+        assert desk.run("app deploy .").startswith("shop-db.service, shop-web.service, shop-worker.service: create\n")
+        assert "are published on whichever machine" in desk.run("app plan .")
+        assert "Survives the loss of any one machine: no" in desk.run("app status shop")
