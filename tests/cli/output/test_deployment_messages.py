@@ -6,17 +6,17 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cli.apps import loading, progress
+from cli.apps import progress
 from cli.session import ClientSession
-from fleet.apps.project import Note, Project
+from fleet.apps.notes import merged
+from fleet.apps.project import Note
 
 from .test_following import answer_with, status
 
 
 def test_a_note_names_all_the_services_that_it_concerns():
     notes = [Note("web", "restarts"), Note("db", "is slow", True), Note("worker", "restarts")]
-    project = Project("shop", "/shop", {}, notes=notes)
-    assert loading.merged_notes(project) == ["note: web, worker: restarts", "warning: db: is slow"]
+    assert [note.line for note in merged(notes)] == ["note: web, worker: restarts", "warning: db: is slow"]
 
 
 @pytest.mark.parametrize("has_init", [False, True])

@@ -44,7 +44,7 @@ def status(live: int = 2, **release: object) -> dict:
 CASES = {
     "release": (
         "app rollback shop",
-        {"app.rollback": {"rows": [], "release": 3}},
+        {"app.rollback": {"app": "shop", "rows": [], "release": 3, "changes": 0, "warnings": []}},
         "app.status",
         status(ended=2.0),
         ["app status shop", "app rollback shop"],

@@ -155,7 +155,7 @@ def test_mounts_and_passwords_arrive_and_data_outlives_the_application(site: Sit
 
     assert "kept volumes: wiki.data-dir, wiki.uploads" in wiki.run(0, "remove")
     assert wiki.containers() == {}
-    assert "is not imported" in wiki.deploy()
+    assert "is not imported" in wiki.deploy("--verbose")
     assert wiki.read("app", "probe get db 80 /seed; cat /www/uploads/cat").split() == ["written", "picture"]
 
     assert "deleted volumes: wiki.data-dir, wiki.uploads" in wiki.run(0, "remove", "--volumes", "--secrets")

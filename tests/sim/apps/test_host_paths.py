@@ -136,7 +136,7 @@ def test_no_deployment_or_rollback_returns_to_the_directory(shop: Site) -> None:
     shop.deploy()
     shop.convert()
     assert "leaves its data behind" not in shop.shell.ok("app", "rollback", "shop", "--to", "1")
-    assert f"the volume {VOLUME} is mounted instead of {PATH}" in shop.deploy()
+    assert f"the volume {VOLUME} is mounted instead of {PATH}" in shop.deploy("--verbose")
     shop.write(web={})
     shop.deploy()
     shop.shell.ok("app", "rollback", "shop", "--to", "1")

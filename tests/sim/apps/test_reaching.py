@@ -106,7 +106,7 @@ def test_a_stored_route_is_kept_rolled_back_listed_and_removed(shop):
     (listed,) = json.loads(shop.run(0, "routes", "--json"))
     assert (listed["route"], listed["service"], listed["port"], listed["is_stored"]) == ("shop.test", "web", "80", True)
     assert "shop has no stored route 'shpo.test'; it has shop.test" in shop.run(2, "deploy", "--no-route", "shpo.test")
-    assert "+PublishPort=8080:80" in shop.run(0, "deploy", "--no-route", "shop.test").replace("+ ", "+")
+    assert "web: ports 8080:80 added; route shop.test removed" in shop.run(0, "deploy", "--no-route", "shop.test")
     assert not shop.published()
     shop.run(0, "rollback")
     assert shop.published() == ["shop.test"] and "nothing to change" in shop.run(0, "plan")

@@ -87,7 +87,8 @@ def test_a_folder_is_imported_unless_the_release_is_refused(shell: Shell) -> Non
     shell.relay = after_a_long_time
     shell.ok("app", "deploy", ".")
     assert b"from the laptop" in shell.fleet.data["a1"]["shop.rows"]
-    assert "is not imported: the volume shop.rows exists on a1" in shell.ok("app", "deploy", ".")
+    assert "is not imported: the volume shop.rows exists on a1" in shell.ok("app", "deploy", ".", "--verbose")
+    assert "imported" not in shell.ok("app", "deploy", ".")
 
 
 @pytest.mark.thorough

@@ -7,6 +7,7 @@ import pytest
 from cli.units.origins import commit_of
 from fleet.apps.records import SUBJECT_CHARS_MAX
 
+from ...journeys.backups import ADDRESS
 from .desk import open_desk
 
 
@@ -36,9 +37,8 @@ def test_each_release_has_the_commit_of_its_files(desk):
 def test_a_restored_release_keeps_its_commit(desk):
     commit = desk.commit("Open the shop")
     desk.run("app deploy .")
-    for secret in ("restic-password", "s3-access-key-id", "s3-secret-access-key"):
-        desk.site.run("secret", "set", secret, stdin=b"password")
-    desk.run("app backup shop s3:https://s3.test/backups")
+    desk.site.run("secret", "set", "restic-password", stdin=b"password")
+    desk.run(f"app backup shop {ADDRESS}")
     desk.edit("app:1", "app:2")
     desk.commit("Update the shop")
     desk.run("app deploy .")
