@@ -87,6 +87,10 @@ COMMON_OPTIONS = (
     ("-w, --watch", "Refresh the output until Ctrl-C."),
     ("--no-block", "Do not wait for the operation to finish."),
 )
+#: A command that shares at least this many options with an earlier one links to their description.
+SHARED_OPTIONS_MIN = 4
+#: The options in the table of each command, by the command's path.
+OptionTables = dict[str, list[tuple[str, str]]]
 
 
 def subcommands(context: click.Context, names: Iterable[str] | None = None) -> Iterator[click.Context]:
@@ -111,19 +115,34 @@ def option_table(records: Iterable[tuple[str, str]]) -> Iterator[str]:
         yield table(("option", "meaning"), rows)
 
 
-def describe(context: click.Context) -> Iterator[str]:
+def options_once(path: str, records: list[tuple[str, str]], tables: OptionTables) -> Iterator[str]:
+    """Describe a command's options, but only name those that it shares with an earlier table.  Adds to ``tables``."""
+    closest = max(tables, key=lambda earlier: len(set(tables[earlier]) & set(records)), default="")
+    shared = [record for record in records if record in tables.get(closest, ())]
+    if len(shared) < SHARED_OPTIONS_MIN:
+        shared = []
+    tables[path] = [record for record in records if record not in shared]
+    yield from option_table(tables[path])
+    if shared:
+        names = ", ".join(f"`{name}`" for flags, _ in shared for name in re.findall(r"--[\w-]+", flags))
+        yield f"These options work as in [{closest}](#{anchor(closest)}): {names}."
+
+
+def describe(context: click.Context, tables: OptionTables) -> Iterator[str]:
     """A command, and those below it."""
     command = context.command
     yield f"{'###' if context.parent is context.find_root() else '####'} {context.command_path}"
     records = option_records(context)
     own = [record for record in records if record not in COMMON_OPTIONS]
     common = [f"[{flags.split()[-1]}]" for flags, text in records if (flags, text) in COMMON_OPTIONS]
-    pieces = [piece for piece in command.collect_usage_pieces(context) if own or piece != command.options_metavar]
-    yield f"`{' '.join([context.command_path, *common, *pieces])}`"
+    pieces = [piece for piece in command.collect_usage_pieces(context) if piece != command.options_metavar]
+    only_groups = isinstance(command, click.Group) and not command.params
+    if (common or pieces) and not only_groups:  # Otherwise the headings say as much as the synopsis.
+        yield f"`{' '.join([context.command_path, *common, *pieces])}`"
     yield from map(prose, inspect.cleandoc(command.help or "").split("\n\n"))
-    yield from option_table(own)
+    yield from options_once(context.command_path, own, tables)
     for below in subcommands(context):
-        yield from describe(below)
+        yield from describe(below, tables)
 
 
 def commands() -> Iterator[str]:
@@ -141,10 +160,11 @@ def commands() -> Iterator[str]:
         for title, contexts in sections.items()
     }
     yield table(("task", "commands"), links.items())
+    tables: OptionTables = {}
     for title, contexts in sections.items():
         yield f"## {title}"
         for context in contexts:
-            yield from describe(context)
+            yield from describe(context, tables)
     yield "## The executable etcd"
     yield (
         "`etcd` runs the store alone, [for etcd's clients](compatibility.md). Each flag takes one or two dashes,\n"
@@ -291,7 +311,10 @@ def features() -> Iterator[str]:
         "During [an upgrade](../guides/upgrading.md), a feature stays off until these machines have its version.\n"
         "Machines that are off count, too. A command that needs the feature names the machines to upgrade."
     )
-    yield table(("feature", "version", "needed on"), [(one.what, one, one.scope.value) for one in reversed(FEATURES)])
+    grouped: dict[tuple[str, str], list[str]] = {}
+    for feature in reversed(FEATURES):
+        grouped.setdefault((str(feature), feature.scope.value), []).append(feature.what)
+    yield table(("version", "needed on", "features"), [(*need, "; ".join(names)) for need, names in grouped.items()])
 
 
 def operations() -> Iterator[str]:
@@ -305,18 +328,28 @@ def operations() -> Iterator[str]:
         "- It refuses the new one. The command changes nothing, exits with 1, and names the running operation.\n"
         "- It cancels the running one, and begins the new one."
     )
-    yield "Operations that share no application, volume or unit never affect each other, except for reboot rounds."
+    yield (
+        "Whatever a section does not list is allowed. Operations that share no application, volume or unit never\n"
+        "affect each other, except for reboot rounds."
+    )
+    harmless: dict[str, list[str]] = {}
     for kind, row in TABLE.items():
+        if not row.rules:
+            harmless.setdefault(row.otherwise, []).append(f"**{kind}**: {row.description}")
+            continue
         yield f"## {kind.capitalize()}"
         yield f"This is {row.description}."
         by_rule: dict[Rule, list[Kind]] = {}
         for requested, rule in row.rules.items():
             by_rule.setdefault(rule, []).append(requested)
-        effects = {Decision.REFUSE: "is refused", Decision.CANCEL: f"cancels the {kind}"}
-        rows = [(", ".join(group), rule.scope, effects[rule.decision], rule.reason) for rule, group in by_rule.items()]
-        if rows:
-            yield table(("requested", "for the same", "the request", "why"), rows)
-        yield f"Everything {'else ' if rows else ''}is allowed. {row.otherwise}"
+        effects = {Decision.REFUSE: "is refused", Decision.CANCEL: "cancels it"}
+        for scope in dict.fromkeys(rule.scope for rule in by_rule):
+            rules = [rule for rule in by_rule if rule.scope == scope]
+            rows = [(", ".join(by_rule[rule]), effects[rule.decision], rule.reason) for rule in rules]
+            yield table((f"request for the same {scope}", "effect", "why"), rows)
+        yield row.otherwise
+    yield "## Operations that allow everything"
+    yield table(("running", "why"), [("<br>".join(kinds), reason) for reason, kinds in harmless.items()])
 
 
 def programs() -> Iterator[str]:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from docs.generate_reference import anchor, descriptions, pages, prose, table
+from docs.generate_reference import OptionTables, anchor, descriptions, options_once, pages, prose, table
 
 from .test_tidy import ROOT
 
@@ -53,6 +53,16 @@ def test_a_unit_key_without_a_description_is_an_error() -> None:
 def test_help_texts_are_not_read_as_markdown() -> None:
     assert prose("backup@* or\n  <none>, `a*b`") == r"backup@\* or \<none>, `a*b`"
     assert table(["option"], [["voter|agent"]]).endswith(r"| voter\|agent |")
+
+
+def test_options_are_linked_only_to_a_table_with_the_same_description() -> None:
+    shared = [(f"--{name} TEXT", "Shared.") for name in "abcd"]
+    tables: OptionTables = {}
+    list(options_once("app deploy", [*shared, ("--name", "One meaning.")], tables))
+    for path in ("app plan", "app convert"):
+        own, link = options_once(path, [*shared, ("--name", "Another meaning.")], tables)
+        assert "Another meaning." in own and "Shared." not in own
+        assert link.endswith("(#app-deploy): `--a`, `--b`, `--c`, `--d`.")
 
 
 def test_every_link_has_a_target() -> None:
