@@ -89,6 +89,8 @@ COMMON_OPTIONS = (
 )
 #: A command that shares at least this many options with an earlier one links to their description.
 SHARED_OPTIONS_MIN = 4
+#: The command that readers look up most, whose table is therefore complete.
+MAIN_COMMAND = "argosy app deploy"
 #: The options in the table of each command, by the command's path.
 OptionTables = dict[str, list[tuple[str, str]]]
 
@@ -119,7 +121,7 @@ def options_once(path: str, records: list[tuple[str, str]], tables: OptionTables
     """Describe a command's options, but only name those that it shares with an earlier table.  Adds to ``tables``."""
     closest = max(tables, key=lambda earlier: len(set(tables[earlier]) & set(records)), default="")
     shared = [record for record in records if record in tables.get(closest, ())]
-    if len(shared) < SHARED_OPTIONS_MIN:
+    if len(shared) < SHARED_OPTIONS_MIN or path == MAIN_COMMAND:
         shared = []
     tables[path] = [record for record in records if record not in shared]
     yield from option_table(tables[path])
