@@ -17,7 +17,9 @@ from fleet.deploy import health, rollout
 from fleet.deploy.health import Run
 from fleet.records import (
     DONE,
+    PLACES,
     ROLLOUTS,
+    STATES,
     UNITS,
     VERSIONS,
     JobEnd,
@@ -32,9 +34,38 @@ from fleet.records.rollouts import RolloutFailure
 from fleet.unitfile import names
 from fleet.volumes.writes import may_write, written_by
 
-from ..stored_units import StoredUnits, new_record, skip
+from ..stored_units import StoredUnits, new_record, skip, template_of
 from ..stored_versions import StoredVersions, begin, halt, with_version
 from .leader_actor import Transaction
+
+#: The records by which a unit is judged. Each key ends with the unit's name.
+_EVIDENCE = (STATES, PLACES, UNITS, DONE)
+
+
+class Verdicts:
+    """Keeps what :class:`UnitStates` has derived, until the records change from which it was derived."""
+
+    def __init__(self) -> None:
+        #: The verdict on each unit.
+        self.runs: dict[str, Run] = {}
+        #: The file of each instance, by template.
+        self.instances: dict[str, dict[str, str]] = {}
+
+    def note(self, key: bytes) -> str:
+        """Forget what depends on a key that has changed. Return the unit that it concerns, or an empty string."""
+        if not key.startswith(_EVIDENCE):
+            return ""
+        unit = key.rpartition(b"/")[2].decode()
+        self.runs.pop(unit, None)
+        if key.startswith(UNITS):
+            self.instances.pop(template_of(unit), None)
+        return unit
+
+    def forget_application(self, application: str) -> None:
+        """Free the memory for the units of an application."""
+        prefix = f"{application}-"
+        self.runs = {unit: run for unit, run in self.runs.items() if not unit.startswith(prefix)}
+        self.instances = {name: files for name, files in self.instances.items() if not name.startswith(prefix)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +79,8 @@ class UnitStates:
     refusals: Mapping[str, str] = field(default_factory=dict)  # the scheduler's reasons for units without a machine
     #: The verdicts on units so far.  Whoever keeps them for longer must delete those whose records or refusals change.
     verdicts: dict[str, Run] = field(default_factory=dict)
+    #: Likewise, the file of each instance by template; see :class:`Verdicts`.
+    instances: dict[str, dict[str, str]] = field(default_factory=dict)
 
     def seen(self, application: str, parts: Iterable[str]) -> dict[str, Seen]:
         """What is stored under the names of an application's parts."""
@@ -55,11 +88,9 @@ class UnitStates:
 
     def _part(self, application: str, name: str) -> Seen:
         stored = self.stored
-        if names.parse(name).is_template:
-            units = stored.instances(name)
-        else:
-            units = [name] if name in stored else []
-        runs = {unit: self._run(unit) for unit in units}
+        units = self._files(name)
+        verdicts = self.verdicts
+        runs = {unit: verdicts.get(unit) or self._run(unit) for unit in units}
         if name not in stored:
             is_foreign = any(self.owner(unit) != application for unit in units)
             return Seen(runs=runs, is_foreign=is_foreign, writes=self._writes(units, set()))
@@ -75,9 +106,21 @@ class UnitStates:
         is_foreign = self.owner(name) != application
         return Seen(record.hash, record.replicas, runs, last, is_foreign, beside, self._writes(units, files))
 
-    def _writes(self, units: list[str], files: set[str]) -> dict[str, Collection[str]]:
-        """``Seen.writes`` of units that may get these files."""
-        found: dict[str, Collection[str]] = {unit: written_by(unit, self.stored[unit].record.content) for unit in units}
+    def _files(self, name: str) -> dict[str, str]:
+        """Return the stored units of a part, each with its file."""
+        stored = self.stored
+        if not names.parse(name).is_template:
+            return {name: stored[name].record.content} if name in stored else {}
+        files = self.instances.get(name) or {unit: stored[unit].record.content for unit in stored.instances(name)}
+        if files:
+            self.instances[name] = files
+        return files
+
+    def _writes(self, units: dict[str, str], files: set[str]) -> dict[str, Collection[str]]:
+        """``Seen.writes`` of units that have the first files, and may get the second."""
+        if not any(map(may_write, files.union(units.values()))):
+            return {}
+        found: dict[str, Collection[str]] = {unit: written_by(unit, content) for unit, content in units.items()}
         writing = [content for content in files if may_write(content)]
         found[""] = {storage for unit in units for content in writing for storage in written_by(unit, content)}
         return {unit: storage for unit, storage in found.items() if storage}

@@ -38,7 +38,6 @@ from fleet.records import (
     VolumeOperation,
     key_of,
     name_in,
-    names_in,
 )
 from fleet.volumes import operations
 from kernel._aliases import keep_old_names
@@ -46,7 +45,7 @@ from transport.router import Router
 
 from ..ports import Ports
 from ..stored_versions import StoredVersions
-from .app_units import UnitStates, transaction
+from .app_units import UnitStates, Verdicts, transaction
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
 from .leader_actor import Round, Transaction
@@ -128,7 +127,7 @@ class Releases(IndexedActor):
         # The units whose records have changed since `_stopping` was last updated for them.
         self._unchecked: set[str] = set()
         # The verdicts on the units of those applications, until their records change.
-        self._verdicts: dict[str, Run] = {}
+        self._verdicts = Verdicts()
         # The time before which each application gets no further step, unless its record changes.
         self._rests_until: dict[str, float] = {}
 
@@ -139,7 +138,7 @@ class Releases(IndexedActor):
         self._relapsed = {name: record for name, record in records.items() if relapses.is_open(record)}
         self._stopping = set()
         self._unchecked = set(self.units_with(STATES))
-        self._verdicts = {}
+        self._verdicts = Verdicts()
         self._rests_until = {}
         self.wake()
 
@@ -156,26 +155,16 @@ class Releases(IndexedActor):
                 self._relapsed[name] = record
             self._rests_until.pop(name, None)
             if name not in self._deploying:
-                app_prefix = f"{name}-"
-                self._verdicts = {unit: run for unit, run in self._verdicts.items() if not unit.startswith(app_prefix)}
-        elif key.startswith(UNITS):
-            self._on_unit_changed(name_in(UNITS, key))
-        elif key.startswith(DONE):
-            self._on_unit_changed(name_in(DONE, key))
-        elif key.startswith((STATES, PLACES)):
-            prefix = STATES if key.startswith(STATES) else PLACES
-            self._on_unit_changed(names_in(prefix, key)[1])
+                self._verdicts.forget_application(name)
+        elif unit := self._verdicts.note(key):
+            self._unchecked.add(unit)
         if self.is_busy or key.startswith(APPS) or len(self._unchecked) >= _CHECKED_MAX:
             self.wake()
-
-    def _on_unit_changed(self, unit: str) -> None:
-        self._unchecked.add(unit)
-        self._verdicts.pop(unit, None)
 
     def _set_unplaced(self, reasons: dict[str, str]) -> None:
         """Take over the scheduler's reasons for units without a machine, on which their verdicts depend."""
         for unit, _ in self._unplaced.items() ^ reasons.items():
-            self._verdicts.pop(unit, None)
+            self._verdicts.runs.pop(unit, None)
         self._unplaced = reasons
 
     @property
@@ -257,7 +246,8 @@ class Releases(IndexedActor):
             lambda unit: self._records_by_machine(StateRecord, STATES, unit),
             lambda unit: self._records_by_machine(PlaceRecord, PLACES, unit),
             self._unplaced,
-            self._verdicts,
+            self._verdicts.runs,
+            self._verdicts.instances,
         )
 
     def _records_by_machine(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
@@ -388,7 +378,7 @@ class Releases(IndexedActor):
         self._troubled_since[name] = troubled
 
         def judged(unit: str, run: Run) -> Run:
-            if not run.is_troubled or (run.state.unplaced and (expects_room or unit in self._stranded)):
+            if run.state.unplaced and (expects_room or unit in self._stranded):
                 return run
             key = f"{unit} {run.state.version}"
             since = previous.get(key, now)
@@ -396,7 +386,7 @@ class Releases(IndexedActor):
             return run.troubled_for(now - since)
 
         def all_judged(runs: Mapping[str, Run]) -> dict[str, Run]:
-            return {unit: judged(unit, run) for unit, run in runs.items()}
+            return {unit: judged(unit, run) if run.is_troubled else run for unit, run in runs.items()}
 
         return {
             part_name: replace(part, runs=all_judged(part.runs), beside=all_judged(part.beside))

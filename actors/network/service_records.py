@@ -39,10 +39,12 @@ from ..fleet_indexes import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 from ..ports import Ports
 from ..replica.window import scan_items
-from ..stored_units import unit_record
+from ..stored_units import template_of, unit_record
 
 #: Files that are read in one turn, and names that are written in one transaction.
 BATCH_MAX = 32
+#: Units that are looked at in one turn. The instances of a template count as one file.
+_UNITS_MAX = 250
 _PROBLEM = "service-addresses"
 #: It differs from the placeholders of a file that is read for no machine.
 _OTHER_MACHINE = parser.MachineSpecifiers("1" * 32, "other", "1" * 32)
@@ -112,14 +114,18 @@ class ServiceRecords(LeaderActor):
             self._unread.update(key for key, item in some if may_serve(item.value))
             if len(some) < TURN_KEYS:
                 self._all = None
-        parsed = 0
-        while self._unread and parsed < BATCH_MAX:
+        files: set[tuple[str, str]] = set()
+        for _ in range(min(len(self._unread), _UNITS_MAX)):
+            if len(files) >= BATCH_MAX:
+                break
             key = self._unread.pop()
             unit, item = name_in(UNITS, key), self.items(UNITS).get(key)
             claim = None
             if item is not None and may_serve(item.value):
-                parsed += 1
-                claim = _claim(unit, unit_record(item.value).content)
+                content = unit_record(item.value).content
+                representative = _representative(unit, content)
+                files.add((representative, content))
+                claim = _claim(representative, content)
             names, aliases = self._claims.replace(unit, claim)
             self._names |= names
             self._aliases |= aliases
@@ -188,6 +194,15 @@ def may_serve(value: bytes) -> bool:
     return services.MAY_SERVE.search(value) is not None
 
 
+def _representative(unit: str, content: str) -> str:
+    """Return the first instance of a unit's template if all instances ask for the same names, or else the unit."""
+    template = template_of(unit)
+    if template and parser.of_instances(template, content) is not None:
+        return template.replace("@", "@1", 1)
+    return unit
+
+
+@lru_cache(parser.TEMPLATES_MAX)
 def _claim(unit: str, content: str) -> Claim | None:
     try:
         spec = parser.load_shared(unit, content)

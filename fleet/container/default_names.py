@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import fields, replace
+from operator import attrgetter
 
 from ..unitfile.names import UnitName
 from .section import ContainerSpec
 
 #: What a container can be called in a network.
 ALIAS = re.compile(r"(?=.{1,200}$)[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*")
+#: Reads all fields of a spec. A copy from these takes a fraction of the time of ``dataclasses.replace``.
+_fields_of = attrgetter(*(field.name for field in fields(ContainerSpec)))
 
 
 def default_name(unit: UnitName, is_pod: bool) -> str:
@@ -29,4 +32,6 @@ def renamed(spec: ContainerSpec, before: UnitName, after: UnitName) -> Container
     for network in spec.private_networks:
         others = [name for name in network.aliases if name not in (old, new)]
         joined.append(replace(network, aliases=own + others) if network.has_names else network)
-    return replace(spec, private_networks=joined)
+    copy = ContainerSpec(*_fields_of(spec))
+    copy.private_networks = joined
+    return copy

@@ -140,6 +140,7 @@ def record_of(claims: Collection[Claim], current: RouteRecord | None, created: M
         differs = (False, False) if current is None else (claim.service != current.service, claim.tls != current.tls)
         return (*differs, created[claim.unit], claim.unit)
 
+    claims = _oldest_of_each_kind(claims, created)
     first = min(claims, key=rank)
     application = first.service.partition(".")[2]
     successors = {
@@ -150,6 +151,17 @@ def record_of(claims: Collection[Claim], current: RouteRecord | None, created: M
     record = RouteRecord(first.service, first.tls, tuple(sorted(successors)))
     admitted = sorted((one for one in claims if record.admits(one.service)), key=lambda c: (rank(c), c.options.dump()))
     return replace(record, options=_merged([one.options for one in admitted], (current or record).options))
+
+
+def _oldest_of_each_kind(claims: Iterable[Claim], created: Mapping[str, int]) -> list[Claim]:
+    """Return one claim for all instances of a template that claim the same."""
+    oldest: dict[tuple[str, str, Tls, RouteOptions], Claim] = {}
+    for claim in claims:
+        kind = (claim.unit.partition("@")[0], claim.service, claim.tls, claim.options)
+        other = oldest.setdefault(kind, claim)
+        if (created[claim.unit], claim.unit) < (created[other.unit], other.unit):
+            oldest[kind] = claim
+    return list(oldest.values())
 
 
 def _merged(wishes: list[RouteOptions], current: RouteOptions) -> RouteOptions:

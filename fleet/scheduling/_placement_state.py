@@ -135,6 +135,8 @@ class Placements:
     _hosts: dict[str, set[str]] = field(default_factory=dict)
     #: For each metadata key that ``Spread=`` names, the value of each machine and the number of different values.
     _domains: dict[str, tuple[dict[str, str], int]] = field(default_factory=dict)
+    #: The number of instances in each failure domain that has any, by template and by the key that ``Spread=`` names.
+    _spreads: dict[str, dict[str, dict[str, int]]] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """Return a unit's spec for reading its rules, or None if it has none.
@@ -158,6 +160,7 @@ class Placements:
         """Free the memory that is kept for a machine, after it was dropped and its units were removed."""
         self.on.pop(machine, None)
         self._loads.pop(machine, None)
+        self._spreads = {}
         self._binding.pop(machine, None)
 
     def place(self, unit: str, machine: str) -> None:
@@ -173,6 +176,8 @@ class Placements:
             self._by_load.add((len(here) + 1, machine))
         here.add(unit)
         self._note_change(unit, machine)
+        if self._spreads:
+            self._count_in_domains(self.rules(unit), machine, 1)
         if machine in self._loads:
             self._loads[machine].count(self.rules(unit), 1)
         if machine in self._binding and self._constrains_neighbours(unit):
@@ -191,6 +196,8 @@ class Placements:
             self._by_load.add((len(here) - 1, machine))
         here.discard(unit)
         self._note_resized(machine)
+        if self._spreads:
+            self._count_in_domains(self.rules(unit), machine, -1)
         if machine in self._loads:
             self._loads[machine].count(self.rules(unit), -1)
         if machine in self._binding:
@@ -202,11 +209,13 @@ class Placements:
             self._by_load.add((len(self.on.get(candidate.id, ())), candidate.id))
         self.machines[candidate.id] = candidate
         self._domains = {}
+        self._spreads = {}
         self._note_resized(candidate.id)
 
     def drop_machine(self, machine: str) -> None:
         """Remove a machine from the candidates. The caller removes its units separately."""
         self._domains = {}
+        self._spreads = {}
         self._note_resized(machine)
         if self.machines.pop(machine, None) is not None and self._by_load is not None:
             self._by_load.discard((len(self.on.get(machine, ())), machine))
@@ -231,6 +240,9 @@ class Placements:
                 keep(self._pods, known.container.pod, unit, is_member)
         for machine in self.where.get(unit, ()):
             self._note_change(unit, machine)
+            if self._spreads:
+                self._count_in_domains(before, machine, -1)
+                self._count_in_domains(spec, machine, 1)
             if machine in self._binding:
                 self._binding[machine].discard(unit)
                 if self._constrains_neighbours(unit):
@@ -293,6 +305,26 @@ class Placements:
             values = {machine: candidate.facts.get(key, "") for machine, candidate in self.machines.items()}
             self._domains[key] = (values, len(set(values.values())))
         return self._domains[key]
+
+    def _spread_of(self, template: str, key: str) -> dict[str, int]:
+        """Return the number of a template's instances for each value of a key. The caller must not change it."""
+        if template not in self._spreads and len(self._spreads) >= _TEMPLATES_MAX:
+            self._spreads = {}
+        by_key = self._spreads.setdefault(template, {})
+        if key not in by_key:
+            domains = self._domains_of(key)[0]
+            counts: dict[str, int] = {}
+            for machine in self._hosts_of(template):
+                if machine in domains:
+                    add_count(counts, domains[machine], self.load(machine).instances.get(template, 0))
+            by_key[key] = counts
+        return by_key[key]
+
+    def _count_in_domains(self, spec: UnitSpec | None, machine: str, sign: int) -> None:
+        """Add (1) or subtract (-1) a unit with this spec in the failure domains of a machine."""
+        if spec is not None and machine in self.machines:
+            for key, counts in self._spreads.get(spec.name.template, {}).items():
+                add_count(counts, self._domains_of(key)[0][machine], sign)
 
     def linked(self, spec: UnitSpec) -> set[str]:
         """Return the live machines on which a unit should create its volumes, so that units find all of theirs
@@ -388,6 +420,15 @@ class Placements:
             for unit in self.on.get(machine, ()):
                 load.count(self.rules(unit), 1)
         return self._loads[machine]
+
+
+def add_count(counts: dict[str, int], name: str, difference: int) -> None:
+    """Change a count, and leave it out if it becomes zero."""
+    count = counts.get(name, 0) + difference
+    if count:
+        counts[name] = count
+    else:
+        counts.pop(name, None)
 
 
 def template_of(state: Placements, unit: str) -> str:

@@ -31,10 +31,9 @@ from ._placement_rules import (
     refusal,
     room_refusal,
     rules_refusal,
-    sibling_count,
     siblings,
 )
-from ._placement_state import MACHINE_KEY, STORE_FACT, Candidate, Placements, reserved_share
+from ._placement_state import MACHINE_KEY, STORE_FACT, Candidate, Placements, add_count, reserved_share
 
 __all__ = [
     "BRAKE_SHARE",
@@ -234,13 +233,16 @@ def _instances_by_domain(spec: UnitSpec, state: Placements) -> dict[str, int]:
 
     A domain is a value of the metadata key that ``Spread=`` names, such as one zone.
     """
-    counts: dict[str, int] = {}
-    if spec.spread and spec.name.template:
+    if not spec.spread or not spec.name.template:
+        return {}
+    counts = state._spread_of(spec.name.template, spec.spread)
+    unit = spec.name.full
+    if unit in state.where and unit in state.units:  # The unit is not its own sibling.
+        counts = dict(counts)
         domains = state._domains_of(spec.spread)[0]
-        for machine in state._hosts_of(spec.name.template):
-            count = sibling_count(spec, state, machine) if machine in domains else 0
-            if count:
-                counts[domains[machine]] = counts.get(domains[machine], 0) + count
+        for machine in state.where[unit]:
+            if machine in domains:
+                add_count(counts, domains[machine], -1)
     return counts
 
 
