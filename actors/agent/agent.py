@@ -57,15 +57,19 @@ from .messages import (
     AgentFollow,
     AgentPropose,
     AgentRange,
+    AgentReads,
     AgentStatus,
     LeaseRests,
     QuietWatch,
     VoterStatus,
     unpacked,
 )
+from .read_batches import ReadBatches
 from .read_window import ReadWindow
+from .shared_ranges import is_shared
 from .stream_client import StreamClient, VoterLink
 from .urgency import is_urgent_read
+from .voter_choice import relieving_followers
 
 logger = logging.getLogger("argosy.agent")
 
@@ -94,7 +98,7 @@ VOTERS_S, STATUS_S = 20.0, 4.0
 _READ_S, _READ_PAUSE_S, _READ_PAUSE_S_MAX = 6.0, 4.0, 32.0
 #: Seconds during which every voter must say that this machine is not an agent before it stops.
 REMOVED_S = 3.0
-#: Seconds between two searches for a voter with room for more watches.
+#: Seconds between two searches for a voter with room for more watches, or for a follower.
 _SEARCH_S = 30.0
 #: The room that such a voter must have beyond this machine's watches, because other agents may be moving there too.
 _SPARE_WATCHES = 1_000
@@ -105,7 +109,7 @@ _LATE = frozenset({NO_LEADER, TIMED_OUT, "AskTimeout", "MailboxFullError"})
 #: Refusals of the voter's Raft peer; other codes are the store's.
 _OF_PEER = frozenset({BUSY, TIMED_OUT, TOO_LARGE, NO_SPACE, NotAllowed.code})
 #: The requests for which a machine whose lease rests waits at a slow follower.
-_Patient = AgentPropose | AgentRange | AgentStatus
+_Patient = AgentPropose | AgentRange | AgentReads | AgentStatus
 
 
 class _NoAnswer(Exception):
@@ -157,6 +161,9 @@ class Agent(Actor):
         self._read_pause_s = 0.0  # 0 while reads are answered
         self._next_read_at = 0.0
         self._reads = ReadWindow(self)
+        self._batches = ReadBatches(self, self._read)
+        self._sends_batches = False
+        self._next_relief_at = 0.0  # the next search for a follower, while the leader serves this machine
         self._awaited: dict[Promise, str] = {}  # answers for which it waits only while it stays with their voter
         self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
@@ -340,6 +347,7 @@ class Agent(Actor):
         if self._voters.status is None or status.is_large != self._voters.is_large:
             self.system.publish(FleetSize(status.is_large))
         self._voters.status, self._voters.is_large = status, status.is_large
+        self._sends_batches = status.is_large and status.takes_batches
         if status.is_large and not self._probed:
             self._probe()
         if not self._is_polling:
@@ -356,6 +364,29 @@ class Agent(Actor):
             self._ports.net.set_peers(voters)
             if self._voters.asked not in voters:
                 self._choose()
+        await self._relieve_leader()
+
+    async def _relieve_leader(self) -> None:
+        """Move from the leader to a follower, if the lease rests and the followers show that they can serve."""
+        leader = self._voters.status
+        if not self._is_resting or not isinstance(leader, VoterStatus) or self.now() < self._next_relief_at:
+            return
+        if not leader.id == leader.leader == self._voters.asked:
+            return
+        self._next_relief_at = self.now() + _SEARCH_S
+        others = [await self._status_of(voter, VOTER_S) for voter in sorted(set(self._voters.addresses) - {leader.id})]
+        followers = relieving_followers(leader, filter(None, others), len(self._follows) + _SPARE_WATCHES)
+        if followers and self._is_resting and self._voters.asked == leader.id:
+            self._voters.asked = followers[self._ports.rng.below(len(followers))]
+            self._move_watches()
+
+    async def _status_of(self, voter: str, seconds: float) -> VoterStatus | None:
+        """Ask a voter other than the chosen one.  Return None if it does not answer in time."""
+        try:
+            return convert(await self.ask(self._router.ref(voter, "desk"), AgentStatus(), seconds), VoterStatus)
+        except Exception as error:
+            logger.debug("no status from voter %s: %s", voter, error)
+            return None
 
     # -- messages of the Raft peer -----------------------------------------------------------------
 
@@ -375,6 +406,7 @@ class Agent(Actor):
         """Without a fence to beat, it is better to wait for a slow voter than to move all watches to another."""
         self._is_resting = message.is_resting
         self._voter_s = _RESTING_S if message.is_resting else VOTER_S
+        self.start_task(self._relieve_leader())
 
     @handles(KeepAlive)
     async def _on_keep_alive(self, message: KeepAlive) -> dict[str, int]:
@@ -395,6 +427,10 @@ class Agent(Actor):
     @handles(Range)
     async def _on_range(self, message: Range) -> tuple[int, list[tuple[bytes, Item | None]]]:
         """Always linearizable: there is no copy here that could be older."""
+        can_join = is_shared(message.key) and not message.revision and not is_urgent_read(self.machine, message.key)
+        if can_join and self._sends_batches and (reading := await self._batches.read((message.key, message.end))):
+            revision, items = reading
+            return revision, items[: message.limit or None]
         found: list[tuple[bytes, Item | None]] = []
         key, revision, more = message.key, message.revision, True
         while more and not (message.limit and len(found) >= message.limit):
@@ -417,7 +453,7 @@ class Agent(Actor):
         finally:
             self._reads.leave()
 
-    async def _read(self, request: AgentRange) -> Any:
+    async def _read(self, request: AgentRange | AgentReads) -> Any:
         """After an unanswered read, an agent whose lease rests tries one at a time, with exponential backoff.
 
         Even a refusal costs a voter time, so the retries of a large fleet would keep it behind.
@@ -482,14 +518,10 @@ class Agent(Actor):
         others = sorted(set(self._voters.addresses) - {full})
         while others:
             voter = others.pop(self._ports.rng.below(len(others)))
-            try:
-                status = convert(await self.ask(self._router.ref(voter, "desk"), AgentStatus(), STATUS_S), VoterStatus)
-            except Exception as error:
-                logger.debug("no status from voter %s: %s", voter, error)
-                continue
+            status = await self._status_of(voter, STATUS_S)
             if self._voters.asked != full:
                 return
-            if status.leader and status.watch_room >= len(self._follows) + _SPARE_WATCHES:
+            if status is not None and status.leader and status.watch_room >= len(self._follows) + _SPARE_WATCHES:
                 logger.info("voter %s serves no more watches; changing to %s", full, voter)
                 self._voters.asked = voter
                 self._move_watches()

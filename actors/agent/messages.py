@@ -21,6 +21,11 @@ STREAM_WAIT_S = 500.0
 STREAM_ADDED_MAX = 256
 #: The code with which a voter refuses a watch of a stream because of a limit.
 WATCHES_MAX = "watches_max"
+#: Ranges that one request may read.
+RANGES_MAX = 32
+
+#: The first key of a range and its end, which is None for a single key.
+KeyRange = tuple[bytes, bytes | None]
 
 
 @wire(40)
@@ -43,6 +48,15 @@ class AgentRange:
     key: bytes
     end: bytes | None
     revision: int
+
+
+class AgentReads(Struct, frozen=True):
+    """Ask: several shared ranges.  Answer: the revision, and the encoded items of each, or None if they do not fit.
+
+    Like :class:`AgentStream`, it travels as a map, which a voter before 0.7.0 refuses with ``not_allowed``.
+    """
+
+    ranges: list[KeyRange]
 
 
 def removal_request(machine: str) -> AgentRange:
@@ -88,6 +102,7 @@ class AgentStream(Struct, frozen=True, omit_defaults=True):
     taken: int  # the request whose answer the agent has used last
     added: list[WantedWatch] = []
     dropped: list[int] = []
+    takes_encoded: bool = False  # events of shared ranges; a voter before 0.7.0 ignores this
 
 
 class StreamAnswer(NamedTuple):
@@ -96,7 +111,7 @@ class StreamAnswer(NamedTuple):
     stream: int  # 0 if the voter does not know it
     revision: int  # up to which the agent now has the events of all accepted watches
     accepted: list[int]
-    parts: list[tuple[int, list[Any]]]  # a watch and its events, as for :class:`AgentFollow`
+    parts: list[tuple[int, list[Any] | bytes]]  # a watch and its events: as for :class:`AgentFollow`, or encoded
     ended: list[tuple[int, str, str]]  # a watch, and the code and the text of an error
 
 
@@ -138,6 +153,7 @@ class VoterStatus(ReplicaStatus, frozen=True):
     is_large: bool = False  # the fleet; see ``LARGE_FLEET``
     stream: StreamProgress | None = None
     watch_room: int = 0  # the watches that it could accept from a further agent
+    takes_batches: bool = False  # whether it serves :class:`AgentReads`
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,8 @@ from bisect import bisect_left
 from brain.store import Event, Store, StoreError
 from brain.watch import HistoryIndex, WatchHub, part_of
 
+from .shared_ranges import encode_event
+
 #: Events that are kept of one range.  An agent that lacks older ones reads the range again.
 _EVENTS_MAX = 5_000
 #: Past revisions that are examined for one watch.  An agent that is further behind reads the range again.
@@ -35,6 +37,13 @@ class RangeLog:
         self.end = end
         self.since = since
         self.events: list[Event] = []
+        self._encoded: dict[int, bytes] = {}  # by revision
+
+    def encoded(self, event: Event) -> bytes:
+        """Return one of the events of a shared range in the form that all its readers get."""
+        if event.revision not in self._encoded:
+            self._encoded[event.revision] = encode_event(event)
+        return self._encoded[event.revision]
 
     def position(self, revision: int) -> int:
         """Return the index of the first event that has at least this revision."""
@@ -48,6 +57,8 @@ class RangeLog:
         """Forget the oldest events."""
         if count > 0:
             self.since = self.events[count - 1].revision + 1
+            for event in self.events[:count]:
+                self._encoded.pop(event.revision, None)
             del self.events[:count]
 
 

@@ -43,10 +43,12 @@ from . import rights
 from .errors import NotAllowed, UnknownAgent
 from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
 from .messages import (
+    RANGES_MAX,
     STREAM_ADDED_MAX,
     AgentFollow,
     AgentPropose,
     AgentRange,
+    AgentReads,
     AgentStatus,
     AgentStream,
     CountWatches,
@@ -57,6 +59,7 @@ from .messages import (
     unpacked,
 )
 from .renewals import Renewals
+from .shared_ranges import is_shared, read_ranges
 from .streams import Streams
 from .urgency import is_urgent_read, serves_stop
 from .writes import SharedWrites, can_share, too_many_writes
@@ -143,7 +146,7 @@ class AgentServer(StoreClient):
         if isinstance(message, AgentPropose) and _can_be_put_off(agent, message.command):
             raise too_many_writes()
         is_read = isinstance(message, AgentRange) and not is_urgent_read(agent, message.key)
-        if is_read or isinstance(message, AgentStatus):
+        if is_read or isinstance(message, AgentStatus | AgentReads):
             self._follows.keep(agent)
             self._streams.keep(agent)
             raise ReplicaError(TIMED_OUT, "too many requests are waiting at this voter; try again later")
@@ -164,7 +167,7 @@ class AgentServer(StoreClient):
         """No coroutine: the requests of an idle fleet need none."""
         agent, message = envelope.agent, envelope.message
         if type(message) is dict:
-            message = _as_stream_request(message)
+            message = _as_reads(message) if "ranges" in message else _as_stream_request(message)
         kind = type(message).__name__
         serve = _SERVES.get(type(message))
         if serve is None:
@@ -235,11 +238,8 @@ class AgentServer(StoreClient):
         rights.check_range(agent, message.key, message.end)
         secret, file = rights.secret_named(message.key), version_in(message.key)
         application = rights.application_named(message.key)
-        deadline = self.now() + _READ_S
 
         def read(store: Store) -> list[Any]:
-            if self.now() > deadline:
-                raise ReplicaError(TIMED_OUT, "the read has waited too long at this voter")
             if secret and not rights.uses_secret(store, agent, secret):
                 raise NotAllowed(f"no unit on machine {agent} uses the secret {secret}")
             if file and not rights.uses_file(store, agent, file):
@@ -257,7 +257,7 @@ class AgentServer(StoreClient):
                 items.append(packed(agent, key, shown))
             return [revision, items, False]
 
-        revision, items, more = await self.ask(self.raft_ref, Query(read, linearizable=True), _READ_S)
+        revision, items, more = await self._query(read)
         if secret and items:  # an agent has no keys: it gets the value
             key, item = unpacked(items[0])
             assert item is not None
@@ -268,6 +268,24 @@ class AgentServer(StoreClient):
             assert item is not None
             items = [packed(agent, key, replace(item, value=await readable_piece(self, key, item.value)))]
         return [revision, items, more]
+
+    def _reads(self, agent: str, message: AgentReads) -> Awaitable[Any]:
+        for key, end in message.ranges:
+            rights.check_range(agent, key, end)
+            if not is_shared(key):
+                raise NotAllowed(f"{key.decode('utf-8', 'replace')} must be read by a request of its own")
+        return self._query(partial(read_ranges, message.ranges))
+
+    async def _query(self, read: Callable[[Store], Any]) -> Any:
+        """Make a linearizable read, unless the agent has given up by the time that it is due."""
+        deadline = self.now() + _READ_S
+
+        def read_in_time(store: Store) -> Any:
+            if self.now() > deadline:
+                raise ReplicaError(TIMED_OUT, "the read has waited too long at this voter")
+            return read(store)
+
+        return await self.ask(self.raft_ref, Query(read_in_time, linearizable=True), _READ_S)
 
     def _keep_alive(self, agent: str, message: KeepAlive) -> Awaitable[Any]:
         if len(message.leases) == 1 and type(lease := message.leases[0]) is int:
@@ -297,7 +315,9 @@ class AgentServer(StoreClient):
         quiet = await self._follows.quiet(agent)
         self._streams.keep(agent)
         stream, room = self._streams.progress(agent), self._streams.room()
-        return VoterStatus(**asdict(status), quiet=quiet, is_large=is_large, stream=stream, watch_room=room)
+        return VoterStatus(
+            **asdict(status), quiet=quiet, is_large=is_large, stream=stream, watch_room=room, takes_batches=True
+        )
 
     def _follow(self, agent: str, message: AgentFollow) -> Promise:
         rights.check_watch(agent, message.key, message.end)
@@ -305,6 +325,16 @@ class AgentServer(StoreClient):
 
     def _stream(self, agent: str, message: AgentStream) -> Promise:
         return self._streams.ask(agent, message)
+
+
+def _as_reads(fields: dict[Any, Any]) -> AgentReads:
+    try:
+        request = convert(fields, AgentReads, builtin_types=(bytes,))
+    except ValidationError as error:
+        raise NotAllowed(f"not a request for ranges: {error}") from None
+    if len(request.ranges) > RANGES_MAX:
+        raise NotAllowed(f"a request may read at most {RANGES_MAX} ranges")
+    return request
 
 
 def _as_stream_request(fields: dict[Any, Any]) -> AgentStream:
@@ -320,6 +350,7 @@ def _as_stream_request(fields: dict[Any, Any]) -> AgentStream:
 _SERVES: dict[type, Callable[[AgentServer, str, Any], Awaitable[Any]]] = {
     AgentPropose: AgentServer._propose,
     AgentRange: AgentServer._range,
+    AgentReads: AgentServer._reads,
     AgentFollow: AgentServer._follow,
     AgentStream: AgentServer._stream,
     AgentStatus: AgentServer._status,

@@ -20,6 +20,7 @@ from kernel.turns import Turns
 from .errors import NotAllowed
 from .followers import Followers, event_from_wire
 from .messages import STREAM_ADDED_MAX, STREAM_WAIT_S, AgentStream, StreamAnswer, StreamProgress, WantedWatch
+from .shared_ranges import decode_events
 from .urgency import is_vital
 
 logger = logging.getLogger("argosy.agent")
@@ -122,7 +123,10 @@ class StreamClient:
             self._voter = self._link.chosen()
             self._missing = dict.fromkeys(self._followers)
         self._request += 1
-        request = AgentStream(self._stream, self._request, self._taken, self._wanted(), sorted(self._dropped))
+        added = self._wanted()
+        request = AgentStream(
+            self._stream, self._request, self._taken, added, sorted(self._dropped), takes_encoded=True
+        )
         self._turns.start_task(self._ask(request))
 
     def _wanted(self) -> list[WantedWatch]:
@@ -197,4 +201,7 @@ class StreamClient:
 
 def _events_in(answer: StreamAnswer | None) -> list[tuple[int, list[Event]]]:
     parts = answer.parts if answer is not None else []
-    return [(watch, [event_from_wire(fields) for fields in events]) for watch, events in parts]
+    return [
+        (watch, decode_events(events) if isinstance(events, bytes) else list(map(event_from_wire, events)))
+        for watch, events in parts
+    ]

@@ -22,6 +22,7 @@ from .errors import NotAllowed
 from .follows import ANSWER_BYTES_MAX, UNUSED_S
 from .messages import STREAM_WAIT_S, WATCHES_MAX, AgentStream, StreamProgress, WantedWatch, packed
 from .range_logs import RangeLog, RangeLogs
+from .shared_ranges import is_shared, join_events
 from .urgency import awaited_by, is_vital
 
 #: Watches of one agent.
@@ -79,6 +80,7 @@ class _Stream:
         self.sent: dict[_Reader, int] = {}  # where each reader continues after that answer
         self.collects_until = 0.0  # before then, it gets no answer for events that can wait
         self.is_collecting = False  # a timer is set for that time
+        self.takes_encoded = False
 
 
 class Streams:
@@ -132,6 +134,7 @@ class Streams:
             stream.asker.reply(None)
         stream.asker = promise
         stream.request = message.request
+        stream.takes_encoded = message.takes_encoded
         stream.asked_at = self._owner.now()
         stream.seen_at = stream.asked_at
         self._confirm(stream, message.taken)
@@ -318,19 +321,24 @@ class Streams:
             if reader.next < log.since:
                 ended.append([reader.watch, "compacted", "the agent is too far behind"])
                 continue
-            events: list[list[Any]] = []
+            is_encoded = stream.takes_encoded and is_shared(log.key)
+            events: list[Any] = []
             for position in range(log.position(reader.next), len(log.events)):
                 event = log.events[position]
                 if room <= 0:
                     complete = min(complete, event.revision - 1)
                     stream.due = max(stream.due, _AT_ONCE if reader.is_vital else _PROMPT)
                     break
-                room -= bytes_of(event)
-                changes = [packed(stream.agent, change.key, change.item) for change in event.changes]
-                events.append([event.revision, changes])
+                if is_encoded:
+                    events.append(log.encoded(event))
+                    room -= len(events[-1])
+                else:
+                    changes = [packed(stream.agent, change.key, change.item) for change in event.changes]
+                    events.append([event.revision, changes])
+                    room -= bytes_of(event)
                 stream.sent[reader] = event.revision + 1
             if events:
-                parts.append([reader.watch, events])
+                parts.append([reader.watch, join_events(events) if is_encoded else events])
         if parts:
             collect_s = min(len(self._streams) * _COLLECT_S_PER_STREAM, _COLLECT_S_MAX)
             stream.collects_until = self._owner.now() + collect_s

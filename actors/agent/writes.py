@@ -14,6 +14,7 @@ from brain import commands
 from brain.commands import Command, CompareView, Operation, TxnView
 from brain.kv import TXN_OPERATIONS_MAX, TXN_TOTAL_MAX
 from brain.store import Store, StoreError
+from fleet.cluster.leases import is_large_fleet
 from fleet.ingress.records import CONFIRMATIONS
 from fleet.records import PLACES, STATES, key_of
 from kernel.actor import Timer
@@ -34,6 +35,8 @@ WRITE_S = 5.0
 _WAIT_S_MAX = 2.0
 #: Seconds between two commands that are not full.  A single write does not wait, and a burst shares few log entries.
 _INTERVAL_S = 0.01
+#: The same in a large fleet, where the leader's time for each entry matters more than the delay of a write.
+_LARGE_INTERVAL_S = 0.04
 #: Seconds for each agent of the cluster during which a confirmation waits for those of the other ingresses.
 _GATHER_S_PER_AGENT = 0.001
 #: The limit of that time, well below the default of ``WithdrawDelay=``, which runs meanwhile.
@@ -140,7 +143,8 @@ class SharedWrites:
                     return
             if batch := self._next_batch():
                 self._under_way += 1
-                self._next_at = now + _INTERVAL_S
+                is_large = self._agents is not None and is_large_fleet(self._agents())
+                self._next_at = now + (_LARGE_INTERVAL_S if is_large else _INTERVAL_S)
                 self._owner.start_task(self._send(batch))
 
     def _wake_at(self, due: float) -> None:

@@ -208,7 +208,8 @@ def _preferred_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
     """Yield the machines in the order of :func:`_ranking`, but rank only as many as the caller consumes.
 
     The machines are already kept in the order of their load. Those that meet all other preferences as well as any
-    machine could are therefore the best, in that order. The others are sorted only if all of those refuse the unit.
+    machine could are therefore the best, in that order, beginning with the domains that have the fewest siblings. The
+    others are sorted only if all of those refuse the unit.
     """
     instances = _instances_by_domain(spec, state)
     rank = _ranking(spec, state, instances)
@@ -216,16 +217,20 @@ def _preferred_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
         yield from sorted(state.machines, key=rank)
         return
     domains, domain_count = state._domains_of(spec.spread) if spec.spread else ({}, 0)
-    fewest = min(instances.values()) if instances and len(instances) == domain_count else 0
-    ideal_rank = (False, False, -sum([max(wish.weight, 0) for wish in spec.affinity]), fewest)
-    worse = []
-    by_load = state._least_reserved_first() if spec.cpu or spec.memory else state.by_load()
-    for machine in by_load:
-        if instances.get(domains.get(machine, ""), 0) == fewest and rank(machine)[:4] == ideal_rank:
-            yield machine
-        else:
-            worse.append(machine)
-    yield from sorted(worse, key=rank)
+    sibling_counts = set(instances.values())
+    if not instances or len(instances) < domain_count:
+        sibling_counts.add(0)
+    ideal_rank = (False, False, -sum([max(wish.weight, 0) for wish in spec.affinity]))
+    remaining = state._least_reserved_first() if spec.cpu or spec.memory else state.by_load()
+    for count in sorted(sibling_counts):
+        worse: list[str] = []
+        for machine in remaining:
+            if instances.get(domains.get(machine, ""), 0) == count and rank(machine)[:3] == ideal_rank:
+                yield machine
+            else:
+                worse.append(machine)
+        remaining = worse
+    yield from sorted(remaining, key=rank)
 
 
 def _instances_by_domain(spec: UnitSpec, state: Placements) -> dict[str, int]:
