@@ -57,7 +57,7 @@ class WatchHub:
         self._heads[head] = self._heads.get(head, 0) + 1
         if end is None:
             self._by_key.setdefault(key, {})[watch] = None
-        elif key and end == prefix_end(key):
+        elif end == (prefix_end(key) if key else b""):
             watches = self._by_prefix.setdefault(key, {})
             if not watches:
                 self._lengths[len(key)] = self._lengths.get(len(key), 0) + 1

@@ -58,6 +58,7 @@ from .messages import (
     removal_request,
     unpacked,
 )
+from .read_rounds import ReadRounds
 from .renewals import Renewals
 from .shared_ranges import is_shared, read_ranges
 from .streams import Streams
@@ -77,6 +78,8 @@ ANSWER_KEYS_MAX = 10_000
 _QUEUED_S_MAX = 2.0
 #: Seconds after which a read that is still waiting is refused.
 _READ_S = 6.0
+#: In a large fleet, the seconds between two rounds of reads that can wait.  Each round costs the leader a heartbeat.
+_READ_INTERVAL_S = 0.025
 
 
 def is_known(raft_ref: Any, agent: str) -> bool:
@@ -116,6 +119,7 @@ class AgentServer(StoreClient):
         self._streams = Streams(self)
         self._shared = SharedWrites(self, lambda: len(self._known.items))
         self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
+        self._read_rounds = ReadRounds(self, _READ_INTERVAL_S)
         self._granted: dict[str, int] = {}  # the last lease of each agent
         self.asked: dict[str, int] = {}
 
@@ -257,7 +261,7 @@ class AgentServer(StoreClient):
                 items.append(packed(agent, key, shown))
             return [revision, items, False]
 
-        revision, items, more = await self._query(read)
+        revision, items, more = await self._query(read, is_urgent_read(agent, message.key))
         if secret and items:  # an agent has no keys: it gets the value
             key, item = unpacked(items[0])
             assert item is not None
@@ -276,7 +280,7 @@ class AgentServer(StoreClient):
                 raise NotAllowed(f"{key.decode('utf-8', 'replace')} must be read by a request of its own")
         return self._query(partial(read_ranges, message.ranges))
 
-    async def _query(self, read: Callable[[Store], Any]) -> Any:
+    async def _query(self, read: Callable[[Store], Any], is_urgent: bool = False) -> Any:
         """Make a linearizable read, unless the agent has given up by the time that it is due."""
         deadline = self.now() + _READ_S
 
@@ -285,6 +289,8 @@ class AgentServer(StoreClient):
                 raise ReplicaError(TIMED_OUT, "the read has waited too long at this voter")
             return read(store)
 
+        if not is_urgent and is_large_fleet(len(self._known.items)):
+            await self._read_rounds.join()
         return await self.ask(self.raft_ref, Query(read_in_time, linearizable=True), _READ_S)
 
     def _keep_alive(self, agent: str, message: KeepAlive) -> Awaitable[Any]:

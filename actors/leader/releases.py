@@ -39,6 +39,7 @@ from fleet.records import (
     key_of,
     name_in,
 )
+from fleet.unitfile import parser
 from fleet.volumes import operations
 from kernel._aliases import keep_old_names
 from transport.router import Router
@@ -158,6 +159,8 @@ class Releases(IndexedActor):
                 self._verdicts.forget_application(name)
         elif unit := self._verdicts.note(key):
             self._unchecked.add(unit)
+            if 1 < len(self._unchecked) < _CHECKED_MAX:
+                return  # If a round is needed, the first of these changes has scheduled it.
         if self.is_busy or key.startswith(APPS) or len(self._unchecked) >= _CHECKED_MAX:
             self.wake()
 
@@ -416,9 +419,15 @@ class Releases(IndexedActor):
             if not any(machines_by_unit.values()) and likely_machine:
                 first_unit = part.units[0] if part.units else part_name.replace("@.", "@1.")
                 machines_by_unit = {first_unit: [likely_machine]}
+            # Instances that differ only in their names need one request for each machine.
+            is_alike = "@." in part_name and parser.of_instances(part_name, part.content) is not None
+            requests: dict[str, Fetch] = {}
             for unit, machines in machines_by_unit.items():
                 alive = [machine for machine in machines if key_of(ALIVE, machine) in self.items(ALIVE)]
-                outcomes = [fetches.outcome(Fetch(machine, unit, part.hash), part.content) for machine in alive]
+                for machine in alive:
+                    if not is_alike or machine not in requests:
+                        requests[machine] = Fetch(machine, unit, part.hash)
+                outcomes = [fetches.outcome(requests[machine], part.content) for machine in alive]
                 errors = [outcome for outcome in outcomes if outcome]
                 if errors:
                     results[unit] = errors[0]

@@ -30,6 +30,7 @@ from .audit import AuditLog
 from .call import Authority, Call, Definition, HostInfo, plain
 from .clone_guard import with_clones
 from .command import Command
+from .commands.app.service_index import ServiceIndex
 from .fleet_mirror import MIRRORED, FleetMirror
 from .hold import HELD_VERBS, refuse_while_held
 from .verb import unknown_verb
@@ -81,6 +82,7 @@ class Control(StoreClient):
         """Mirror the records that commands read."""
         for prefix in MIRRORED:
             self.fleet.follow(prefix)
+        self.fleet.index(ServiceIndex)
         self.every(CHECK_WAITS_S, self.fleet.check_waits)
         self.fleet.set_leader("")
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)

@@ -50,7 +50,8 @@ class Watches:
                 return Watching(0, store.revision)
         watch = self._next
         self._next += 1
-        self._hub.add(watch, message.key, message.end)
+        is_single = message.end == message.key + b"\0"  # the hub finds single keys faster than ranges
+        self._hub.add(watch, message.key, None if is_single else message.end)
         self._open[watch] = message
         if backlog:
             self._deliver(watch, backlog)

@@ -66,7 +66,8 @@ def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monk
                 state.set_spec(spec.name.full, spec)
                 state.place(spec.name.full, placement.choose(spec, state).machine)
                 if not number:  # the first choice has built the indexes
-                    patch.setattr(Load, "__getattribute__", lambda *args: looks.append(1) or getattr_of(*args))
+                    for kind in (Load, Candidate):
+                        patch.setattr(kind, "__getattribute__", lambda *args: looks.append(1) or getattr_of(*args))
         return len(looks)
 
     assert 0 < ranked_among(600) == ranked_among(30)

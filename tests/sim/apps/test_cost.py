@@ -7,6 +7,7 @@ from collections import Counter
 
 import pytest
 
+from actors.operator.commands.app import service_index
 from kernel.sim import Faults, World
 
 from ..stage import Stage
@@ -86,3 +87,17 @@ def test_a_release_judges_each_instance_only_when_its_records_change():
         calls = _calls(stage, lambda: stage.fleet.do("app.deploy", **arguments))
         assert [row["state"] for row in stage.fleet.do("app.list")] == ["running"]
         assert instances <= calls["UnitStates._judge"] < 10 * instances
+
+
+def test_the_list_of_applications_judges_only_the_units_that_have_changed(monkeypatch):
+    monkeypatch.setattr(service_index, "_PREPARED_FROM", 1)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        for name in ("blog", "shop"):
+            _deploy(stage, name)
+        world.run(8)
+        assert not _calls(stage, lambda: stage.fleet.do("app.list"))["service_rows"]
+        stage.fleet.do("unit.stop", units=["shop-web@1"])
+        calls = _calls(stage, lambda: stage.fleet.do("app.list"))
+        assert (calls["service_rows"], calls["UnitStates._judge"]) == (1, 1)
+        assert [row["state"] for row in stage.fleet.do("app.list")] == ["running", "degraded"]

@@ -17,7 +17,7 @@ from fleet.apps.remembered import REMEMBERED, Remembered
 from fleet.records import key_of, name_in
 from kernel.errors import BadRequest, Failed, Missing
 
-from ....leader.app_units import UnitStates
+from ....leader.app_units import UnitStates, Verdicts
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 
@@ -77,9 +77,30 @@ def returning_files(fleet: FleetMirror, applications: Iterable[str]) -> list[tup
     ]
 
 
+class _KeptVerdicts:
+    """The verdicts that all commands of this host share."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self.verdicts = Verdicts()
+
+    def reset(self) -> None:
+        self.verdicts = Verdicts()
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        self.verdicts.note(key)
+
+
 def unit_states(fleet: FleetMirror) -> UnitStates:
     """The units as this host's mirrors have them; use the result at once."""
-    return UnitStates(fleet.stored_units(), fleet.items, fleet.states_of, fleet.placements_of)
+    kept = fleet.index(_KeptVerdicts).verdicts
+    return UnitStates(
+        fleet.stored_units(),
+        fleet.items,
+        fleet.states_of,
+        fleet.placements_of,
+        verdicts=kept.runs,
+        instances=kept.instances,
+    )
 
 
 def with_extras(fleet: FleetMirror, name: str, parts: Mapping[str, Part]) -> dict[str, Part]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from operator import methodcaller
 
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import asdict, replace
@@ -21,7 +22,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
 
 from ....leader.inventory import orders
-from ....pace import Pace
+from ....pace import TURN_RECORDS, Pace
 from ....replica.messages import ChangeConfig
 from ...arguments import Arguments, MachineArguments
 from ...call import Call
@@ -232,11 +233,19 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     await call.change(commands.lease_grant(lease, REMOVED_S * 1000))
     gone = [commands.delete(key_of(prefix, machine)) for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
     await call.transaction([], [*gone, commands.put_leased(key_of(REMOVED, machine), b"{}", lease)])
-    members = await call.read(lambda store: [key for key, _ in store.range(MEMBERS, prefix_end(MEMBERS))])
-    left = [commands.delete(key) for key in members if names_in_member_key(key).machine == machine]
+    await _delete_members(call, machine)
+    return True
+
+
+async def _delete_members(call: Call, machine: str) -> None:
+    """Delete the records of a machine's containers in all networks, whose members are searched page by page."""
+    left: list[commands.Operation] = []
+    first = MEMBERS
+    while items := await call.read(methodcaller("range", first, prefix_end(MEMBERS), 0, TURN_RECORDS)):
+        left += [commands.delete(key) for key, _ in items if names_in_member_key(key).machine == machine]
+        first = items[-1][0] + b"\0"
     for at in range(0, len(left), kv.TXN_OPERATIONS_MAX):
         await call.transaction([], left[at : at + kv.TXN_OPERATIONS_MAX])
-    return True
 
 
 def check_metadata(metadata: dict[str, str]) -> None:

@@ -1,0 +1,116 @@
+"""Describes the state of each service of an application, for its status and for the list of applications."""
+
+from __future__ import annotations
+
+from fleet.apps.parts import Seen
+from fleet.apps.records import AppRecord, Change, Contents, Deployment, Part, Phase, Stage
+from fleet.apps.release import is_at_work
+from fleet.causes import Cause
+from fleet.records import RolloutPhase
+
+from ...fleet_mirror import FleetMirror
+from ...verbs.app import ServiceRow
+from .app_records import contents, unit_states, with_extras
+
+
+def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceRow]:
+    """The files of the live release, or of the one that is being deployed."""
+    newest, deployment = record.releases[-1], record.deployment
+    live = contents(fleet, name, record.current)
+    coming = contents(fleet, name, newest.number) if deployment is not None else Contents()
+    parts = coming.parts | live.parts if newest.failure else coming.parts or live.parts
+    parts = with_extras(fleet, name, parts)
+    seen, found = unit_states(fleet).seen(name, parts), []
+    for unit, part in sorted(parts.items()):
+        one = seen[unit] if not seen[unit].is_foreign else Seen()
+        is_scaled = deployment is None and one.replicas != part.replicas  # by hand
+        is_timed = not part.units and part.replicas is None  # its units count only while they run as services
+        own = [
+            u for u, run in one.runs.items() if run.is_launched and not (is_timed and (part.is_job or run.has_ended))
+        ]
+        units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
+        down = [run for run in units if fleet.is_outdated or not one.is_up(run)]
+        state, detail = _condition(part, one, units, down)
+        unseen = [
+            run for run in units if fleet.has_stalled_copy(run) and run not in down and not one.runs[run].has_ended
+        ]
+        if unseen and not down:
+            state = "unknown" if len(unseen) == len(units) else "degraded"
+            detail = f"the machine of {unseen[0]} is stalled"
+        down += unseen
+        if deployment is not None and unit in newest.changes:
+            if stage := _stage(unit, newest.changes[unit], deployment, one, part):
+                state, detail = stage, _about_stage(unit, stage, deployment, one, part, fleet.wall())
+            elif deployment.phase is Phase.ROLLING and unit in newest.not_listening and not down:
+                state = "starting"
+                detail = f"waiting up to {part.policy.deadline:g} s for its routed port to accept connections"
+                down = units
+        state = "unknown" if fleet.is_outdated else state
+        cause = _cause(one, down) if state in ("failed", "degraded") else None
+        found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause))
+    return found
+
+
+def _cause(seen: Seen, down: list[str]) -> Cause:
+    """The cause of the first unit that is down although it was started; the others were stopped."""
+    runs = (seen.runs[unit] for unit in down if unit in seen.runs)
+    return next((run.state.cause for run in runs if run.is_launched), Cause.COMMAND)
+
+
+def _condition(part: Part, seen: Seen, units: list[str], down: list[str]) -> tuple[str, str]:
+    """The state of a part that no deployment is changing, and its explanation."""
+    if not seen.hash:
+        return "missing", ""
+    ailing = [unit for unit in down if unit in seen.runs and seen.runs[unit].is_launched]
+    if ailing:
+        first = seen.runs[ailing[0]].state
+        reason = f"{ailing[0]}: {first.reason}" if len(units) > 1 else first.reason
+        return "failed" if first.failed else "degraded", reason
+    if down:
+        return "stopped" if len(down) == len(units) else "degraded", f"not started: {', '.join(down[:5])}"
+    if failed := [run.state.reason for run in seen.runs.values() if run.state.failed and not units]:
+        return "idle", f"its last run has failed: {failed[0]}"
+    has_ended = part.is_job or all(seen.runs[unit].has_ended for unit in units)
+    state = "idle" if not units else "completed" if has_ended else "running"
+    return state, "its file is not that of the release" if seen.differs(part) else ""
+
+
+def _has_passed(deployment: Deployment, unit: str) -> bool:
+    return unit in deployment.progress and deployment.progress[unit].stage in (Stage.UP, Stage.DONE)
+
+
+def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: Part) -> str:
+    """What a deployment is doing with a part; empty if it is done with it."""
+    stage = deployment.progress[unit].stage if unit in deployment.progress else None
+    if deployment.phase is Phase.RETURNING:
+        return "" if stage is None else "undone" if stage is Stage.RETURNED else "rolling-back"
+    if deployment.phase is Phase.FETCHING and deployment.restores:
+        return "restoring" if deployment.stopping_since else "waiting"
+    if deployment.phase is Phase.FETCHING and deployment.maintenance is not None and deployment.maintenance.since:
+        return "waiting"
+    if deployment.phase is not Phase.ROLLING:
+        return ("fetching" if part.has_image else "waiting") if deployment.phase is Phase.FETCHING else ""
+    if seen.active is not None:
+        return {RolloutPhase.PAUSED: "paused", RolloutPhase.WAITING: "canary"}.get(seen.active.phase, "updating")
+    if stage in (None, Stage.PLACED):
+        return "waiting"
+    is_update = change is Change.UPDATE and not part.is_job
+    return "" if stage in (Stage.UP, Stage.DONE) else "updating" if is_update else "starting"
+
+
+def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part, now: float) -> str:
+    """What a part is waiting for; the ordinary steps of a start are not worth a word."""
+    if stage == "waiting" and deployment.restores:
+        return "for its data; 'argosy volume list' shows how far that is"
+    if stage == "waiting":
+        if first := [other for other in deployment.waits.get(unit, ()) if not _has_passed(deployment, other)]:
+            return f"for {', '.join(first[:5])}"
+        return "for the end of its present run" if is_at_work(part, seen) else ""
+    if stage == "starting" and is_at_work(part, seen):
+        return f"its present run may take {part.policy.deadline:g} s more at most; then it is stopped"
+    if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
+        return "the job is not interrupted; 'argosy app rollback' stops it"
+    for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
+        if (run.is_ailing or run.is_held or run.state.is_slow_to_stop(now)) and run.is_launched:
+            return run.state.reason if name == unit else f"{name}: {run.state.reason}"
+    return seen.active.reason if seen.active is not None else ""
