@@ -37,6 +37,7 @@ from transport.router import CONTROL, agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
 from .folders import Disk, SimFolders
+from .indexes import build_indexes, lasting_differences
 from .packed import packed_at_once
 
 UNIT = """[Service]
@@ -432,12 +433,15 @@ def play(
         fleet.wanted = {f"{n}.service" for n in names}
         fleet.books.kept = {unit for unit in fleet.wanted if keep and not unit.startswith("apart@")}
         world.run(6.0)
+        build_indexes(fleet)
         for _ in range(rounds):
             _disturb(fleet)
             world.run(0.3 + world.random.random() * 4)
         _heal(fleet)
         _await_settled(fleet)
         _check_announcements(fleet)
+        if differences := lasting_differences(fleet):
+            raise FleetFailure(fleet.report(f"an index differs from its recomputation: {differences[0]}"))
         replicas = _check_replicas(fleet)
         packed = sum(replica.store.live.sets.count for replica in replicas)
         compact = sum(replica.snapshot_is_compact for replica in replicas)

@@ -53,6 +53,11 @@ def lasting_differences(fleet: Fleet, with_mirrors: bool = True) -> list[str]:
     return list(found.values())
 
 
+def build_indexes(fleet: Fleet) -> None:
+    """Build the indexes that exist only after their first use, so that they have to follow what happens next."""
+    _differences(fleet, with_mirrors=False)
+
+
 def _differences(fleet: Fleet, with_mirrors: bool) -> dict[str, str]:
     compared = comparisons(fleet, with_mirrors)
     return {name: f"{name} has {kept}, instead of {anew}" for name, kept, anew in compared if kept != anew}
@@ -174,7 +179,9 @@ def _of_scheduler(scheduler: Scheduler, kept: View) -> Iterator[Comparison]:
 
 def _placements(state: Placements) -> object:
     loads = {machine: vars(state.load(machine)) for machine in state.machines}
-    return state.machines, list(state.by_load()), set(state.units), state.where, state.leaving, loads
+    # A destroyed unit reserves nothing while it stops, so a new view does not look for it.
+    leaving = {(machine, unit) for machine, units in state.leaving.items() for unit in units if unit in state.units}
+    return state.machines, list(state.by_load()), set(state.units), state.where, leaving, loads
 
 
 def _of_spreads(state: Placements) -> Iterator[Comparison]:

@@ -13,6 +13,7 @@ from random import Random
 
 from msgspec.structs import fields, replace
 
+from ..indexes import build_indexes, lasting_differences
 from . import rules
 from .model import Model
 from .project import APP, NEIGHBOUR
@@ -100,9 +101,12 @@ def _run(setting: Setting, steps_for: Callable[[Model], Iterable[Step]]) -> Jour
     with tempfile.TemporaryDirectory() as folder, User(Path(folder), setting) as user:
         try:
             user.set_up()
+            build_indexes(user.site.fleet)
             for step in steps_for(user.model):
                 taken.append(step)
                 _take(user, step)
+            differences = lasting_differences(user.site.fleet, with_mirrors=False)
+            require(not differences, Rule.INDEXES, "\n".join(differences))
         except Violation as error:
             violation = error.with_traceback(None)
         except Exception:

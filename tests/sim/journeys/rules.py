@@ -32,6 +32,7 @@ class Rule(Enum):
     UPDATES = "updates wait while a migration has failed"
     BACKUPS = "backups go on, and those of damaged data push out no others"
     ALARMS = "an outage of over two minutes is notified or stops the heartbeat, and no alarm comes without a problem"
+    INDEXES = "every index equals its recomputation from the store"
     CRASH = "nothing raises an unexpected exception"
 
 
