@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
+from fleet.cluster.leases import FleetSize
 from fleet.ingress.front import Front
 from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
@@ -78,6 +79,7 @@ class Ingress(StoreClient):
         self._prepared_at = -math.inf
         self._failing_since: float | None = None
         self._reloads = 0
+        self._is_large = False
         self._in_maintenance: frozenset[str] = frozenset()  # the routes for which HAProxy serves the page
         self._statistics: Statistics | None = None
         self._history = AnswerHistory()
@@ -90,6 +92,7 @@ class Ingress(StoreClient):
     def _activate(self) -> Sources:
         if self._presence is None:
             self._presence = Presence(self, self._identity.id)
+            self.system.subscribe(FleetSize, self.actor_ref, replay=True)
         if self._sources is None:
             table = RouteTable(self._identity.id, self._identity.host)
             self._sources = Sources(self, table, key_of(PLACES, self._identity.id, UNIT), self._on_change)
@@ -98,6 +101,10 @@ class Ingress(StoreClient):
             self.start_task(self._count(self._sources))
         return self._sources
 
+    @handles(FleetSize)
+    def _on_fleet_size(self, size: FleetSize) -> None:
+        self._is_large = size.is_large
+
     # -- the unit -----------------------------------------------------------------------------
 
     @handles(PrepareProxy)
@@ -105,7 +112,7 @@ class Ingress(StoreClient):
         sources, deadline = self._activate(), self.now() + READ_S
         self._prepared_at = self.now()
         sources.notice.withdraw()
-        while ((wanted := sources.wanted()) is None or wanted.layout is None) and self.now() < deadline:
+        while ((wanted := sources.wanted(self._is_large)) is None or wanted.layout is None) and self.now() < deadline:
             await self.sleep(BUSY_S)
         if sources is not self._sources:
             raise ProxyError("the unit has been stopped")
@@ -171,7 +178,7 @@ class Ingress(StoreClient):
 
     async def _apply(self, sources: Sources) -> bool:
         """Apply the current state; returns whether something is awaited."""
-        wanted, withdrawn = sources.wanted(), dict(sources.table.withdrawn)
+        wanted, withdrawn = sources.wanted(self._is_large), dict(sources.table.withdrawn)
         if wanted is None:
             return False
         if self._stalled is not None and (remaining := self._stalled.remaining(wanted.servers)):

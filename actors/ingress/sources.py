@@ -75,7 +75,7 @@ class Sources:
             return Front.load(item.value)
         return Front() if self._front.ready or self._front.last_error == NotAllowed.code else None
 
-    def wanted(self) -> Wanted | None:
+    def wanted(self, shares_checks: bool = False) -> Wanted | None:
         """None until the routes and endpoints have been read: an empty table must never replace a good one."""
         if not (self._routes.ready and self._endpoints.ready):
             return None
@@ -84,7 +84,7 @@ class Sources:
         now, handovers = self._owner.now(), self._handovers
         held, stopping = handovers.held(now), handovers.stopping(now)
         servers, required = {**self.table.servers(), **self._closed}, self.table.protections()
-        return Wanted(self._layout, servers, self._pems, held, stopping, self.notice.is_given, required)
+        return Wanted(self._layout, servers, self._pems, held, stopping, self.notice.is_given, required, shares_checks)
 
     def _update(self, front: Front) -> None:
         routes = self.table.routes.items()

@@ -6,6 +6,7 @@ options.  Backends and servers are named by digests.  All paths are relative to 
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
@@ -53,9 +54,16 @@ _COUNT_STREAMS = f"""\
   acl has_events res.hdr(content-type) -i -m beg text/event-stream
   http-response set-var(txn.route) be_name,field(3,:) if is_upgrade || METH_GET has_events
   http-response track-sc0 srv_name,concat(:,txn.route) table {STREAMS} if {{ var(txn.route) -m found }}"""
+#: Seconds between the checks of a healthy instance.
+_CHECK_S = 2
 #: Checks find dead instances while the store cannot.  Only a connection is made: units have their own health checks.
 #: Not ``on-marked-down shutdown-sessions``: it also ends requests that would be tried on another instance.
-_CHECKS = "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3"
+_CHECKS = f"check inter {_CHECK_S}s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3"
+#: In a large fleet, the healthy instances of a route share so many checks a second.
+ROUTE_CHECKS_PER_S = 2
+#: The checks of such an instance.  A visitor's failed connection counts as a failed check, and brings the next one
+#: forward.  HAProxy thus drops a dead instance by itself, and checks it often until it is back.
+_SHARED_CHECKS = "check inter {}s fastinter 2s downinter 2s rise 1 fall 2 observe layer4 error-limit 1"
 #: The defaults of a configuration file; without them, HAProxy 2.6 reuses no connection to a server added at runtime.
 _POOL = "pool-max-conn -1 pool-purge-delay 5s"
 #: The host name and path of a request, with a final slash so that only whole segments match.
@@ -119,14 +127,16 @@ def certificate_name(host: str, pem: bytes) -> str:
     return f"certificate-{short_digest(host.encode() + pem)}.pem"
 
 
-def _definition(server: Server) -> str:
+def _definition(server: Server, sharing: int) -> str:
+    interval_s = math.ceil(sharing / ROUTE_CHECKS_PER_S)
+    checks = _SHARED_CHECKS.format(interval_s) if interval_s > _CHECK_S else _CHECKS
     address = join_host_port(server.host, server.port)
-    return f"{server_name(server)} {address} {_CHECKS} {_POOL}{_PROTOCOLS[server.protocol]}"
+    return f"{server_name(server)} {address} {checks} {_POOL}{_PROTOCOLS[server.protocol]}"
 
 
-def add_server(backend: str, server: Server) -> str:
-    """The commands that add a server, and use it."""
-    return f"add server {backend}/{_definition(server)}; {use_server(backend, server)}"
+def add_server(backend: str, server: Server, sharing: int = 1) -> str:
+    """The commands that add a server, and use it.  ``sharing``: the number of servers that share its checks."""
+    return f"add server {backend}/{_definition(server, sharing)}; {use_server(backend, server)}"
 
 
 def use_server(backend: str, server: Server) -> str:
@@ -189,14 +199,23 @@ def identity(machine: Machine, layout: Layout) -> str:
 
 
 def configuration(
-    machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]], held: Collection[str] = ()
+    machine: Machine,
+    layout: Layout,
+    servers: Mapping[str, Iterable[Server]],
+    held: Collection[str] = (),
+    shares_checks: bool = False,
 ) -> str:
     """The main file; ``servers``: with IP addresses, by backend.  ``held``: backends whose requests wait."""
-    return f"{_fixed_part(machine, layout, identity(machine, layout))}\n{_routes_part(machine, layout, servers, held)}"
+    routes = _routes_part(machine, layout, servers, held, shares_checks)
+    return f"{_fixed_part(machine, layout, identity(machine, layout))}\n{routes}"
 
 
 def _routes_part(
-    machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]], held: Collection[str]
+    machine: Machine,
+    layout: Layout,
+    servers: Mapping[str, Iterable[Server]],
+    held: Collection[str],
+    shares_checks: bool = False,
 ) -> str:
     http = [*route_rules.shared_sections(layout), *(f"backend {name}" for name in sorted(enforcement.markers(layout)))]
     http += relay.sections(layout, _in_jail(machine, _SUCCESSOR_SOCKET))
@@ -217,7 +236,8 @@ def _routes_part(
             lines = list(route_rules.path_rules(layout, route)) if host_of(route) in divided else []
             lines += route_rules.http_rules(layout, route)
             lines.append(hold + _PROTOCOLS[options.protocol] + ("" if backend in held else " disabled"))
-        lines += [f"server {_definition(server)}" for server in sorted(servers.get(backend, ()))]
+        listed = sorted(servers.get(backend, ()))
+        lines += [f"server {_definition(server, len(listed) if shares_checks else 1)}" for server in listed]
         (tcp if is_stream(route) else http).append("\n  ".join([f"backend {backend}", *lines]))
     if passthrough.is_used(layout):
         tcp.append(passthrough.sections(layout, _binds(machine, machine.https), _in_jail(machine, passthrough.SOCKET)))

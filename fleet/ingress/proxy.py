@@ -78,6 +78,8 @@ class Wanted:
     is_leaving: bool = False
     #: by instance, the protections without which it gets no requests
     required: Mapping[str, frozenset[Protection]] = field(default_factory=dict)
+    #: the fleet is large, so the instances of a route share a fixed rate of checks; it applies to new servers and files
+    shares_checks: bool = False
 
 
 @dataclass(frozen=True, slots=True)

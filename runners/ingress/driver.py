@@ -60,12 +60,14 @@ class Driver:
         self._needs_reload = False
         self._reload_at = 0.0
         self._is_leaving = False
+        self._shares_checks = False
 
     def prepare(self, wanted: Wanted | None) -> None:
         """See :meth:`fleet.ingress.proxy.Proxy.prepare`."""
         requirements.check(self._machine)
         self._worker = None
         if wanted is not None and wanted.layout is not None and wanted.certificates is not None:
+            self._shares_checks = wanted.shares_checks
             self._files.create()
             self._pems = None
             self._save_certificates(wanted.certificates)
@@ -94,6 +96,7 @@ class Driver:
         processes = self._control.processes()
         worker = self._current(processes)
         self._is_leaving = wanted.is_leaving
+        self._shares_checks = wanted.shares_checks
         worker.set_leaving(wanted.is_leaving)
         is_due = time.monotonic() >= self._reload_at
         layout = self._note_layout(wanted.layout, worker.frontends) if wanted.layout is not None else None
@@ -102,7 +105,7 @@ class Driver:
         expects_reload = worker.identity != self._identity and not (processes.has_failed or self._objection)
         try:
             worker.set_held(self._held | withheld if expects_reload else self._held)  # before the last server leaves
-            worker.set_servers(servers)
+            worker.set_servers(servers, self._shares_checks)
         except ProxyError as error:
             if wanted.layout is None or not is_due:
                 raise
@@ -119,7 +122,7 @@ class Driver:
                     self._write(previous, {})
                 worker = self._current(processes)
                 servers, _ = self._permitted(wanted, worker.markers)
-                worker.set_servers(servers)
+                worker.set_servers(servers, self._shares_checks)
             if not is_stale and worker.identity == self._identity:
                 self._working, self._objection = (self._identity, layout), ""
             if self._working is not None and self._working[0] == worker.identity:
@@ -220,7 +223,7 @@ class Driver:
 
     def _contents(self, layout: Layout, servers: Servers) -> dict[str, bytes]:
         listed = {name: found.values() for name, found in servers.items()}
-        text = haproxy.configuration(self._machine, layout, listed, self._held)
+        text = haproxy.configuration(self._machine, layout, listed, self._held, self._shares_checks)
         files = {**haproxy.maps(layout), waiting_room.SCRIPT: waiting_room.script(), haproxy.CONFIG: text}
         return {name: text.encode() for name, text in (listeners.files(layout.front, self._is_leaving) | files).items()}
 

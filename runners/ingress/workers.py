@@ -85,7 +85,7 @@ class CurrentWorker:
                 self._control.run(f"set server {backend}/{haproxy.HOLD} state {'maint' if was_held else 'ready'}")
                 self._is_held[backend] = not was_held
 
-    def set_servers(self, wanted: Servers) -> None:
+    def set_servers(self, wanted: Servers, shares_checks: bool = False) -> None:
         """Add and drain servers; those of backends that this worker lacks have to wait for a reload."""
         for backend, used in self._used.items():
             servers = wanted.get(backend, _NONE)
@@ -96,7 +96,7 @@ class CurrentWorker:
                 if lost:
                     self._lost[backend] = lost
                 for name in servers.keys() - used:
-                    self._use(backend, name, servers[name])
+                    self._use(backend, name, servers[name], len(servers) if shares_checks else 1)
                 for name in used - servers.keys():
                     self._drain(backend, name)
                 self._applied[backend] = servers
@@ -104,9 +104,9 @@ class CurrentWorker:
             self._drain(backend, name)
         self._unsure = set()
 
-    def _use(self, backend: str, name: str, server: Server) -> None:
+    def _use(self, backend: str, name: str, server: Server, sharing: int) -> None:
         if self._leaving.pop((backend, name), None) is None:
-            self._control.run(haproxy.add_server(backend, server), "New server registered")
+            self._control.run(haproxy.add_server(backend, server, sharing), "New server registered")
         else:
             self._control.run(haproxy.use_server(backend, server))
             self._control.ask(haproxy.note_draining(backend, name, False))

@@ -45,6 +45,7 @@ class Ingress:
         self.required: dict[str, frozenset[Protection]] = {}
         self.maintenance: dict[str, MaintenancePage] = {}
         self.thumbprint = ""
+        self.shares_checks = False
         self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
         self.stopping: set[str] = set()
@@ -109,7 +110,14 @@ class Ingress:
         )
         held, stopping = frozenset(self.held), frozenset(self.stopping)
         return Wanted(
-            layout, dict(self.servers), dict(self.certificates), held, stopping, self.is_leaving, dict(self.required)
+            layout,
+            dict(self.servers),
+            dict(self.certificates),
+            held,
+            stopping,
+            self.is_leaving,
+            dict(self.required),
+            self.shares_checks,
         )
 
     @staticmethod

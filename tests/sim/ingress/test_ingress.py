@@ -19,6 +19,7 @@ from fleet.records import ALIVE, key_of
 from kernel.errors import BadRequest
 from kernel.sim import Faults, World
 
+from ..large import large_rules
 from .edge import Edge, file
 
 
@@ -191,3 +192,10 @@ def test_the_authority_of_one_acme_server_is_not_kept_for_another(edge: Edge) ->
         edge.ask("ingress.enable", acme=url)
         config = IngressConfig.load(edge.stored(CONFIG)[CONFIG].value)
         assert (config.acme_authority, config.acme_email) == (kept, "ops@example.test")
+
+
+def test_instances_share_their_checks_once_the_fleet_is_large(edge: Edge) -> None:
+    assert not any(proxy.wanted.shares_checks for proxy in edge.proxies.values())
+    with large_rules(2):
+        edge.fleet._admit("a2")
+        edge.wait(lambda: all(proxy.wanted.shares_checks for proxy in edge.proxies.values()))
