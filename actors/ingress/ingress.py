@@ -196,7 +196,7 @@ class Ingress(StoreClient):
             self._in_maintenance = frozenset(wanted.layout.maintenance)
         self._report(applied.problem or sources.problem)
         confirmations = self._confirmations(withdrawn, applied)
-        self._presence.set(applied.is_running, confirmations)
+        self._presence.set(applied.is_running, confirmations, self._is_large)
         if not applied.is_running:
             if sources.is_unplaced and self.now() > self._prepared_at + START_S:
                 self._on_release(ReleaseProxy())  # the unit was removed while the host was down

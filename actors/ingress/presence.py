@@ -9,6 +9,7 @@ from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.ingress.records import CONFIRMATIONS, SERVING
 from fleet.records import ALIVE, key_of
+from kernel.actor import Timer
 from kernel.mailbox import Promise
 
 from ..local.store import StoreAccess, put
@@ -18,6 +19,8 @@ logger = logging.getLogger("argosy.ingress")
 
 #: Seconds before a failed write is repeated.
 RETRY_S = 0.3
+#: Seconds for which an obsolete confirmation may wait for another write.  Its number keeps it from counting again.
+_OBSOLETE_S = 30.0
 #: The lease and value of a record that may exist.
 _UNKNOWN = (0, b"")
 
@@ -34,15 +37,23 @@ class Presence:
         self._stored: dict[bytes, tuple[int, bytes]] | None = None  # lease and value; None until they are read
         self._lease = 0
         self._is_writing = False
+        self._cleanup: Timer | None = None
         self._waiting: list[Promise] = []
         owner.mirror(self._alive_key, lambda items: self._on_alive(items.get(self._alive_key)), self._on_alive_change)
 
-    def set(self, is_serving: bool, confirmations: dict[bytes, bytes]) -> None:
-        """Replace the wanted records."""
-        wanted = {self._serving_key: b"", **confirmations} if is_serving else {}
-        if wanted != self._wanted:
-            self._wanted = wanted
+    def set(self, is_serving: bool, confirmations: dict[bytes, bytes], defers_cleanup: bool = False) -> None:
+        """Replace the wanted records.
+
+        With ``defers_cleanup``, confirmations are deleted with the next one, which halves the writes of an update.
+        """
+        before = self._wanted
+        self._wanted = wanted = {self._serving_key: b"", **confirmations} if is_serving else {}
+        if wanted == before:
+            return
+        if not (defers_cleanup and is_serving and before and wanted.items() <= before.items()):
             self._wake()
+        elif self._cleanup is None:
+            self._cleanup = self._owner.after(_OBSOLETE_S, self._wake)
 
     async def flush(self) -> None:
         """Wait until the records are bound to the machine's current lease."""
@@ -60,6 +71,9 @@ class Presence:
         self._wake()
 
     def _wake(self) -> None:
+        if self._cleanup is not None:
+            self._cleanup.cancel()
+            self._cleanup = None
         if not self._is_writing and self._wanted is not None:
             self._is_writing = True
             self._owner.start_task(self._write_all())

@@ -9,7 +9,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -51,6 +51,11 @@ class Reconcile:
     """Ask the actor to apply its plan now.  Answer: what is still wrong afterwards; empty for nothing."""
 
 
+@lru_cache(2)
+def _subnets_in(container_range: str) -> frozenset[str]:
+    return frozenset(subnets_of(container_range))
+
+
 class NetworkManager(StoreClient):
     """Follows the configuration and the subnets, and has the port apply them, one pass at a time."""
 
@@ -62,6 +67,7 @@ class NetworkManager(StoreClient):
         self._config: Mirror | None = None
         self._subnets: Mirror | None = None
         self._records: dict[str, SubnetRecord] = {}
+        self._peers: dict[str, tuple[SubnetRecord, ...]] = {}  # a cache of the other machines within each range
         self._plan: Plan | None = None  # the one that was applied last
         self._metrics_port = 0
         self._problem = ""
@@ -156,6 +162,7 @@ class NetworkManager(StoreClient):
 
     def _on_subnets(self, items: dict[bytes, Item]) -> None:
         self._records = {name_in(SUBNETS, key): SubnetRecord.load(item.value) for key, item in items.items()}
+        self._peers.clear()
         self._wake()
 
     def _on_subnet(self, key: bytes, item: Item | None, before: Item | None) -> None:
@@ -163,6 +170,7 @@ class NetworkManager(StoreClient):
             self._records.pop(name_in(SUBNETS, key), None)
         else:
             self._records[name_in(SUBNETS, key)] = SubnetRecord.load(item.value)
+        self._peers.clear()
         self._wake()
 
     # -- passes ----------------------------------------------------------------------------------
@@ -210,7 +218,7 @@ class NetworkManager(StoreClient):
         own = self._records.get(self._machine)
         is_accepted = own is not None and (own.address, own.public_key) == (peer.address, peer.public_key)
         problem = "" if is_accepted else refusal(config, self._machine, peer, self._records)
-        subnets = set(subnets_of(config.container_range))
+        subnets = _subnets_in(config.container_range)
         if own is None or own.subnet not in subnets:
             survey = await self._call(partial(self._overlay.survey, config))
             problem = survey.missing or survey.collision or problem
@@ -219,8 +227,10 @@ class NetworkManager(StoreClient):
             if not problem:
                 self._announce(peer)
             return problem
-        others = (r for machine, r in sorted(self._records.items()) if machine != self._machine and r.subnet in subnets)
-        applied = await self._apply(Plan(config, own.subnet, tuple(others), self._metrics_port))
+        if config.container_range not in self._peers:
+            others = (record for machine, record in sorted(self._records.items()) if machine != self._machine)
+            self._peers[config.container_range] = tuple(record for record in others if record.subnet in subnets)
+        applied = await self._apply(Plan(config, own.subnet, self._peers[config.container_range], self._metrics_port))
         if not applied.problem:
             self._announce(replace(peer, applied=config, driver=applied.driver, mtu=applied.mtu))
         elif not is_accepted:

@@ -96,6 +96,8 @@ class CurrentWorker:
                 if lost:
                     self._lost[backend] = lost
                 for name in servers.keys() - used:
+                    if shares_checks and (backend, name) in self._leaving and (backend, name) not in self._unsure:
+                        self._delete(backend, name)  # It would keep the result of its predecessor's check for long.
                     self._use(backend, name, servers[name], len(servers) if shares_checks else 1)
                 for name in used - servers.keys():
                     self._drain(backend, name)
@@ -130,15 +132,19 @@ class CurrentWorker:
         found = open_requests.read(self._control, {backend for backend, _ in due})
         open_requests.close(self._control, _of_instances(found.streaming.intersection(due), stopping))
         for backend, name in set(due) - found.servers:
-            answer = self._control.ask(f"set server {backend}/{name} state maint; del server {backend}/{name}")
-            if "Server deleted" in answer:
-                del self._leaving[backend, name]
-                self._control.ask(haproxy.note_draining(backend, name, False))
-            else:
-                self._leaving[backend, name] = now + DELETE_AGAIN_S
+            self._delete(backend, name)
         for backend in {backend for backend, _ in found.servers.intersection(due)}.union(self._lost):
             self._abandon_unreachable(backend)
         return {name for _, name in found.busy.intersection(due)}
+
+    def _delete(self, backend: str, name: str) -> None:
+        """Delete a drained server.  If it still has connections, plan the next attempt."""
+        answer = self._control.ask(f"set server {backend}/{name} state maint; del server {backend}/{name}")
+        if "Server deleted" in answer:
+            del self._leaving[backend, name]
+            self._control.ask(haproxy.note_draining(backend, name, False))
+        else:
+            self._leaving[backend, name] = time.monotonic() + DELETE_AGAIN_S
 
     def _abandon_unreachable(self, backend: str) -> None:
         """End the requests that wait for a lost machine."""

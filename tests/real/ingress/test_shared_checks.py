@@ -13,6 +13,7 @@ import pytest
 from fleet.ingress import haproxy
 from fleet.ingress.proxy import Server
 from fleet.unitfile.execution import SEARCH_PATH
+from runners.ingress.workers import CurrentWorker
 from runners.network.programs import run_program
 
 from ...waiting import PATIENCE_S, wait_until
@@ -91,3 +92,21 @@ def test_only_visitors_and_failures_cause_checks(
             assert attempts("steady") == 0
             nft("flush chain ip faults cut")
             wait_until("the instance is readmitted", lambda: ingress.accepting(ROUTE) == instances.keys())
+
+
+def test_a_replacement_at_the_same_address_does_not_inherit_a_passed_check(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(haproxy, "ROUTE_CHECKS_PER_S", 0.0001)
+    with ExitStack() as stack:
+        ingress = Ingress(tmp_path, stack)
+        ingress.shares_checks = True
+        ingress.route(ROUTE)
+        instance = stack.enter_context(closing(Instance()))
+        servers = ingress.servers[ROUTE] = frozenset({Server("web", "127.0.0.1", instance.port)})
+        ingress.apply()
+        wait_until("the first check", lambda: ingress.accepting(ROUTE))
+        monkeypatch.setattr(CurrentWorker, "collect", lambda *_: set())  # The drained server is not deleted in time.
+        ingress.route(ROUTE)
+        instance.close()
+        ingress.servers[ROUTE] = servers
+        ingress.apply()
+        assert not ingress.accepting(ROUTE)

@@ -199,3 +199,18 @@ def test_instances_share_their_checks_once_the_fleet_is_large(edge: Edge) -> Non
     with large_rules(2):
         edge.fleet._admit("a2")
         edge.wait(lambda: all(proxy.wanted.shares_checks for proxy in edge.proxies.values()))
+
+
+def test_a_large_fleet_deletes_confirmations_later_and_does_not_count_them_again(edge: Edge) -> None:
+    agent = edge.proxies["a1"]
+    with large_rules():
+        edge.wait(lambda: agent.wanted.shares_checks)
+        edge.do("unit.restart", "shop@1")
+        edge.wait(lambda: len(agent.instances("shop.test")) == 2)
+        agent.busy = agent.instances("shop.test")
+        edge.do("unit.stop", "shop@1", no_block=True)
+        edge.world.run(5)
+        assert edge.where("shop@1") and any(key.endswith(b"/a1") for key in edge.stored(CONFIRMATIONS))
+        agent.busy = frozenset()
+        edge.wait(lambda: not edge.where("shop@1"), 2)
+        edge.wait(lambda: not edge.stored(CONFIRMATIONS), 35)
