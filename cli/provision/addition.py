@@ -6,7 +6,7 @@ import os
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -111,6 +111,8 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         elif not all(target.is_member for target in targets):
             if founder is not None:
                 _start_founder(session, founder, wanted, context)
+            elif not session.context and not session.endpoint and not context.exists():
+                _require_own_host(session)
             versions = {row["name"]: row.get("argosy", row["version"]) for row in session.call(machine_verbs.LIST())}
             _refuse([*joining_problems(targets, wanted, versions)])
         upgraded = [target for target in targets if wanted.package and target.is_member and target.has_argosy]
@@ -121,6 +123,16 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         _start(session, targets, wanted, context)
         _remember_addresses(session, targets, wanted, context)
     return [target.facts.name for target in targets]
+
+
+def _require_own_host(session: ClientSession) -> None:
+    """Raise :class:`AddError` unless this computer runs a host, which is the only cluster without a context file."""
+    try:
+        with suppress(RemoteError, ClientTimeout):  # There is a host, and the next command explains its error.
+            session.try_call(machine_verbs.LIST())
+    except UnreachableError as error:
+        remedy = "add --bootstrap to create one, or name an existing one with --context"
+        raise AddError(f"there is no cluster to join ({error}); {remedy}") from None
 
 
 def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:

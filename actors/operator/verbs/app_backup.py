@@ -138,6 +138,7 @@ class Checked(Struct, frozen=True):
     warnings: list[str]
     storage: dict[str, StorageChoice] = {}  # of the volumes that become replicated if they are new
     notes: list[str] = []  # about its routes and omissions, each beginning with "note:" or "warning:"
+    is_rebuild: bool = False  # the backup is then expected to be another cluster's
 
 
 class FetchArguments(UnitArguments, frozen=True):

@@ -8,6 +8,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from msgspec.structs import replace
+
 from actors.operator.commands.backup.app_restores import FETCH_S
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup as verbs
@@ -22,6 +24,7 @@ from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase
 from fleet.unitfile import secrets
 from fleet.version import ENCRYPTS_FILES, refusal
+from fleet.volumes import backups
 from fleet.volumes.operations import STOP_WAIT_S
 from kernel.errors import ArgosyError, Failed
 
@@ -99,7 +102,7 @@ class _Restore:
         session.call(verbs.SWITCH(name, staged))
         try:
             for operation in staged:
-                self._await_volume(operation)
+                self._await_volume(operation, checked.is_rebuild)
             return self._release()
         except ArgosyError as error:
             raise Failed(f"{error}; {name} stays stopped, with data of the backup: repeat the restore") from None
@@ -158,7 +161,7 @@ class _Restore:
         self._await_volume(row.id)
         return row.id
 
-    def _await_volume(self, operation: str) -> None:
+    def _await_volume(self, operation: str, is_rebuild: bool = False) -> None:
         """Wait until the restore of a volume is held, or done."""
         report_at = time.monotonic() + PROGRESS_S
 
@@ -175,9 +178,11 @@ class _Restore:
                 how = f"argosy volume restore {row.volume} --snapshot {row.kept_as}"
                 logger.info("%s is restored; '%s' brings its former data back", row.volume, how)
             for note in row.notes if row.phase == VolumePhase.DONE else ():
-                # The operation knows only the id of its own part, which 'argosy app backups' does not list.
-                part = self._backup.volumes[row.volume].id
-                logger.warning("warning: %s: %s", row.volume, note.replace(part[:8], self._backup.id[:8]))
+                part = self._backup.volumes[row.volume]
+                is_expected = is_rebuild and note == backups.warning(part)
+                text = backups.warning(replace(part, is_inherited=True)) if is_expected else note
+                if text:  # The operation knows only the id of its own part, which 'argosy app backups' does not list.
+                    logger.warning("warning: %s: %s", row.volume, text.replace(part.id[:8], self._backup.id[:8]))
             return "" if row.is_waiting or row.phase == VolumePhase.DONE else row.activity
 
         wait(activity)

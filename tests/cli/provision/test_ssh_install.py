@@ -104,6 +104,14 @@ def test_a_slow_first_host_is_awaited_and_a_closed_port_is_named() -> None:
         addition._await_ready(session, target())
 
 
+def test_the_first_machine_is_told_to_bootstrap(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(addition, "_probe", lambda *_: [target()])
+    session = Mock(context="", endpoint="", try_call=Mock(side_effect=UnreachableError("connection refused")))
+    with pytest.raises(AddError, match="no cluster to join.*add --bootstrap"):
+        addition.add_machines(session, [], WANTED)
+
+
 def test_hosts_of_0_3_0_tell_their_version_under_another_key(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(addition, "_probe", lambda *_: [target()])
     session = Mock(context="any", call=Mock(return_value=[{"name": "a", "version": "0.3.0"}]))

@@ -144,7 +144,7 @@ def _outside_contacts(site: Site) -> dict[str, object]:
     return {kind: found for kind, found in contacts.items() if found}
 
 
-def test_a_copy_touches_nothing_until_it_is_confirmed_and_then_comes_back_whole(production):
+def test_a_copy_touches_nothing_until_it_is_confirmed_and_then_comes_back_whole(production, caplog):
     saved = list(production.backups.saved)
     with open_site("copy", production.backups, size=3) as new:
         output = new.rebuild("--verify", status=1)
@@ -167,7 +167,9 @@ def test_a_copy_touches_nothing_until_it_is_confirmed_and_then_comes_back_whole(
         old_storage = StorageCluster.load(production.records[CLUSTER])
         assert new.ask("storage.status")["state"] == "healthy"
 
-        output = new.rebuild(CONFIRM)
+        with caplog.at_level("INFO", "argosy.backup"):
+            output = new.rebuild(CONFIRM)
+        assert "putting its data in place" in caplog.text and "made by another cluster" not in output + caplog.text
         assert set(_outside_contacts(new)) >= {"provider", "DNS", "repository"}
         for app in ("shop", "monitor"):
             new.await_running(app)

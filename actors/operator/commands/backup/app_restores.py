@@ -171,7 +171,8 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     kept = sorted(used - restored.keys() - storage.path_volumes(present))
     warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
     chosen = _storage_choices(saved, specs or present) if app_settings.has_storage(fleet) else {}
-    if await is_being_rebuilt(call):  # a volume that was local may not fit into the storage, and stays local
+    is_rebuild = await is_being_rebuilt(call)
+    if is_rebuild:  # a volume that was local may not fit into the storage, and stays local
         chosen = {volume: choice for volume, choice in chosen.items() if volume in saved.sync}
     replicated = app_settings.replicated_among(fleet, volumes)
     for volume in sorted(volumes.intersection(saved.sync).difference(replicated)):
@@ -186,7 +187,7 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     carried = await app_exposure.for_restore(call, name, new, request.old_routes)
     machines, notes = await app_releases.check_restored(call, name, carried.contents, known)
     machines = {unit: machine for unit, machine in machines.items() if unit in saved.contents.parts}
-    return Checked(homes, machines, warnings + notes, chosen, carried.notes)
+    return Checked(homes, machines, warnings + notes, chosen, carried.notes, is_rebuild)
 
 
 def _storage_choices(saved: Inventory, specs: list[UnitSpec]) -> dict[str, StorageChoice]:
