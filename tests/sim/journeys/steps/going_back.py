@@ -10,7 +10,7 @@ from typing import Self
 
 from ..backups import ADDRESS
 from ..model import FailedMigration, Model, Moment, Release
-from ..project import APP, FILES, NEIGHBOUR, ROWS, VOLUMES
+from ..project import APP, FILES, NEIGHBOUR, ROWS, VOLUMES, WEB_NAMES
 from ..rules import Rule, require
 from ..user import REPOSITORY_PASSWORD, Outcome, User, advised
 from .base import Step, flags
@@ -68,7 +68,9 @@ def _go_back(model: Model, release: Release, outcome: Outcome) -> None:
     existed = model.exists
     model.go_live(release)
     if existed and not outcome.was_struck:
-        prose = "\n".join(line for line in outcome.output.splitlines() if not line.startswith(("+", "-", "http")))
+        # A mention in the summary of a service's changes is no warning.
+        others = ("+", "-", "http", *(f"{name}: " for name in WEB_NAMES))
+        prose = "\n".join(line for line in outcome.output.splitlines() if not line.startswith(others))
         for name in before - model.live.routes.keys():
             require(name in prose, Rule.TELLING, f"the route {name} is dropped without a word")
 
