@@ -250,7 +250,8 @@ class Rebuilder:
             self._try_settings(f"the volumes of {name}", Settings(applications={name: volumes}))
         backups = (saved.backup for saved in self._lost.applications if saved.name == name)
         if any(backup is not None and backup.time > self._lost.header.time for backup in backups):
-            app = replace(app, routes=None, omit=None, heal=None)  # those of the restored release are newer
+            # The choices of the restored release are newer.
+            app = replace(app, routes=None, omit=None, heal=None, close_ports=None)
         self._try_settings(f"the settings of {name}", Settings(applications={name: replace(app, volumes={})}))
 
     def _examine(self) -> verbs.Target:

@@ -36,13 +36,14 @@ class Kind(StrEnum):
     OMISSION = "omission"
     NETWORK = "network"
     HEALING = "healing"
+    CLOSED_PORT = "closed-port"
 
 
 class Choice(Struct, frozen=True, order=True):
     """One choice, in the names of the Compose file.  Its kind may be one that only a later version knows."""
 
     kind: str
-    subject: str  # the name of a route, of a service that is left out or heals, or of an external network
+    subject: str  # a route, a service that is left out or heals, an external network, or SERVICE=PORT
     service: str = ""
     value: str = ""
 

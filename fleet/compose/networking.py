@@ -190,7 +190,7 @@ def _range(first: int, count: int) -> str:
 
 def _explain_address(unit: Unit, port: Port) -> None:
     if database := exposed_database(port.host_ip, port.target):
-        remedy = "other services and 'argosy app forward' need no published port"
+        remedy = f"'--close-port {unit.name}={port.target}' closes it, and other services still reach it"
         unit.text.warn("ports", f"{port.target} ({database}) is open to the network: {BYPASS}; {remedy}")
     try:
         address = ipaddress.ip_address(port.host_ip)

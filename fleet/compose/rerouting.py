@@ -136,6 +136,8 @@ class _ServiceFile:
     def _published(self) -> list[Port]:
         if self._find("Container", "Pod") or not self._find("Container", "Image"):
             raise ComposeFileNeeded(f"{self._stem} is not a container with a network of its own")
+        if any(setting.value == "bridge" for setting in self._find("Container", "Network")):
+            raise ComposeFileNeeded(f"{self._stem} must leave Docker's default bridge for a route")
         settings = self._find("Container", "PublishPort")
         found = [port for setting in settings for port in values.publish(setting.value)]
         return [Port(port.port, port.host, port.address, port.protocol) for port in found]

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from ..apps import stored_routes
 from ..apps.choices import Choice, Kind
 from ..apps.notes import HAS_ROUTES
@@ -13,7 +15,7 @@ from ..ingress import routes
 from ..ingress.route_options import PROXY
 from ..network.resolv_conf import DNS_PORT
 from ..scheduling.host_ports import is_unbound
-from . import pods
+from . import closing, pods
 from .context import Context, Unit
 from .model import EXTENSION, Port
 from .omissions import service_named
@@ -21,6 +23,8 @@ from .traefik.entry_points import HTTP, HTTPS, is_traefik
 
 _ORIGIN = "--route"
 _SSH = 22
+#: The network of an application's routed services that ask for Docker's default bridge.
+_BRIDGE = "default-bridge"
 #: The most ports that a message lists.
 _SHOWN_MAX = 5
 _INGRESS_ADDRESS = (
@@ -36,17 +40,42 @@ def translate(context: Context) -> None:
     for choice in context.source.choices:
         if choice.kind == Kind.ROUTE and (unit := _unit_for(context, choice)):
             owner = pods.owner_of(context, unit)
+            _leave_bridge(owner)
             try:
                 router = _Router(unit, owner, choice, _live_port(context, choice))
                 replaced.setdefault(owner.name, []).extend(router.add())
                 written.setdefault(unit.name, []).extend(router.written)
             except ValueError as error:
                 unit.text.refuse(_ORIGIN, f"{error}{_how_to_remove(context, choice)}")
+    closed = closing.choose(context)
     for unit in context.units.values():
         _warn_about_first_port(unit)
         _warn_about_bypass(unit, written.get(unit.name, []))
         _unpublish(unit, replaced.get(unit.name, []))
+        _close(unit, closed.get(unit.name, []), written.get(unit.name, []))
         _offer(unit)
+
+
+def _leave_bridge(unit: Unit) -> None:
+    """The ingress cannot reach Docker's default bridge.  Its substitute is just as separate from other networks."""
+    if unit.service.network_mode == "bridge":
+        unit.service.network_mode = ""
+        unit.service.networks = {_BRIDGE: None}
+        unit.text.note("network_mode", f"for its route, it is in the private network {_BRIDGE} instead of bridge")
+
+
+def _close(unit: Unit, closed: list[Port], chosen: list[routes.Route]) -> None:
+    """Take the publications of ``--close-port`` out of the model."""
+    first = next((port for port in unit.service.ports if port.protocol == "tcp"), None)
+    if first is not None and first in closed:  # A route without a port would turn to the next published one.
+        pinned = (f"{text},port={first.target}" if _lacks_port(text) else text for text in _in_file(unit))
+        unit.service.extension = replace(unit.service.extension, route=list(pinned))
+    targets = {str(port.target) for port in closed if port.protocol == "tcp"}
+    for route in (*chosen, *_parsed_in_file(unit)):
+        if routes.tcp_port(route.name) and route.port in targets:
+            remedy = f"'--no-route {route.name}' removes it" if route in chosen else "remove it from the file"
+            unit.text.warn(closing.OPTION, f"the route {route.name} still opens port {route.port}; {remedy}")
+    unit.service.ports = [port for port in unit.service.ports if port not in closed]
 
 
 def add_to_deployed(unit: Unit, added: list[Choice], kept: list[routes.Route], unpublished: list[Port]) -> None:
@@ -246,6 +275,19 @@ def _in_file(unit: Unit) -> list[str]:
     return [given] if isinstance(given, str) else given
 
 
+def _parsed_in_file(unit: Unit) -> list[routes.Route]:
+    found = []
+    for text in _in_file(unit):
+        with suppress(ValueError):  # the check of the unit reports it
+            found.append(routes.parse(text))
+    return found
+
+
+def _lacks_port(route: str) -> bool:
+    """Return whether a route leads to whichever port is published first."""
+    return "port" not in dict(routes.parts_of(route)) and not route.startswith(routes.TLS)
+
+
 def _names_in_file(unit: Unit) -> set[str]:
     return {text.partition(",")[0].lower() for text in _in_file(unit)}
 
@@ -254,17 +296,14 @@ def _warn_about_first_port(unit: Unit) -> None:
     """A route in the file that names no port leads to the first published one, as it always has."""
     targets = list(dict.fromkeys(port.target for port in unit.service.ports if port.protocol == "tcp"))
     for text in _in_file(unit) if len(targets) > 1 else ():
-        if "port" not in dict(routes.parts_of(text)) and not text.startswith(routes.TLS):
+        if _lacks_port(text):
             problem = f"{text.partition(',')[0]} leads to {targets[0]}, the first of the ports {_listed(targets)}"
             unit.text.warn(f"{EXTENSION}.route", f"{problem}; choose one with ',port=N'")
 
 
 def _warn_about_bypass(unit: Unit, chosen: list[routes.Route]) -> None:
     """A chosen TCP route admits clients that another route to the same port keeps out."""
-    others = [*chosen]
-    for text in _in_file(unit):
-        with suppress(ValueError):  # the check of the unit reports it
-            others.append(routes.parse(text))
+    others = [*chosen, *_parsed_in_file(unit)]
     protected = [route for route in others if route.options.allow or route.options.password_secret]
     for route in (route for route in chosen if routes.tcp_port(route.name) and not route.options.allow):
         if names := [other.name for other in protected if other.port == route.port]:
@@ -289,15 +328,16 @@ def _unpublish(unit: Unit, replaced: list[Port]) -> None:
 
 def _has_route_without_port(unit: Unit) -> bool:
     """Such a route would follow the first port that is still published, which may be that of ssh."""
-    return any("port" not in dict(routes.parts_of(text)) and not text.startswith(routes.TLS) for text in _in_file(unit))
+    return any(map(_lacks_port, _in_file(unit)))
 
 
 def _offer(unit: Unit) -> None:
-    """Name the options with which a service's ports would follow it."""
+    """Name the options with which a service's ports would follow it.  A database's port is better closed."""
     service = unit.service
-    if service.network_mode not in ("", "default") or unit.is_job or unit.is_global or unit.replicas == 0:
+    if service.network_mode not in ("", "default", "bridge") or unit.is_job or unit.is_global or unit.replicas == 0:
         return
     ports = (port for port in service.ports if port.protocol == "tcp" and is_unbound(port.host_ip))
+    ports = (port for port in ports if not exposed_database(port.host_ip, port.target))
     numbers = list(dict.fromkeys(int(port.published) for port in ports if port.published.isdigit()))
     if HTTPS in numbers or HTTP in numbers:
         effect = "passes its TLS through" if HTTPS in numbers else "serves it with HTTPS"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from ipaddress import ip_address
 
 from ..container.arguments import port_number
 from ..container.section import ContainerSpec, Publish
@@ -36,6 +37,14 @@ def is_unbound(address: str) -> bool:
     return address in _ALL
 
 
+def is_loopback_only(address: str) -> bool:
+    """Return whether only its own machine can reach a port with this address."""
+    try:
+        return ip_address(address).is_loopback
+    except ValueError:
+        return False
+
+
 def first_conflict(mine: list[HostPort], theirs: list[HostPort]) -> HostPort | None:
     """The first of one unit's ports that conflicts with one of another unit's."""
     if not theirs:
@@ -57,6 +66,11 @@ def host_ports(spec: UnitSpec, ports: Mapping[str, int]) -> list[HostPort]:
     if spec.container is None or not spec.container.publish:
         return [HostPort(number) for number in ports.values() if number]
     return [outer for outer, _ in _published(spec.container, ports)]
+
+
+def targets_of(container: ContainerSpec, ports: Mapping[str, int]) -> dict[HostPort, int]:
+    """Return the container's own port for each port of the machine that it publishes."""
+    return dict(_published(container, ports))
 
 
 def tcp_targets(container: ContainerSpec, ports: Mapping[str, int]) -> dict[int, int]:

@@ -222,6 +222,7 @@ class AppSettings(_Section, frozen=True):
     verify: DrillSettings | None = None
     updates: UpdateSettings | None = None
     heal: _Texts | None = None
+    close_ports: _Texts | None = None
 
 
 class Settings(_Section, frozen=True):

@@ -6,13 +6,15 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator
 
+from ..apps.closed_ports import ClosedPort
 from ..apps.project import scoped
+from ..container.database_ports import exposed_database
 from ..container.devices import lack
 from ..container.mounts import PATH_VOLUME
 from ..container.powers import machine_paths
 from ..container.section import ContainerSpec
 from ..network.resolv_conf import DNS_PORT
-from ..scheduling.host_ports import HostPort, fixed_ports, is_unbound, tcp_targets
+from ..scheduling.host_ports import HostPort, fixed_ports, is_loopback_only, is_unbound, targets_of, tcp_targets
 from ..scheduling.placement import Candidate
 from ..unitfile.spec import UnitSpec
 from .survival import Obstacle as Obstacle  # noqa: PLC0414 - it is part of this module's interface
@@ -98,13 +100,24 @@ def _deploy(spec: UnitSpec, *options: str) -> str:
 def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, service: str) -> Iterator[Obstacle]:
     ports = fixed_ports(spec) if container.publish and not spec.is_job else []
     targets = tcp_targets(container, dict(spec.ports))
+    inner_ports = targets_of(container, dict(spec.ports))
     routed = {route.port or str(next(iter(targets.values()), "")) for route in spec.routes}
     for port in ports:
         if port.protocol != "tcp" or (port.number == DNS_PORT and is_unbound(port.address)):
             reason = f"port {port} of {service} changes its address in a failover"
             limit = "Argosy's resolver has that port" if port.protocol == "tcp" else "The ingress forwards only TCP"
             remedy = f"{limit}; run the service on every machine with 'deploy: {{mode: global}}'"
-            yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy)
+            fix = _close(spec, service, port, inner_ports[port])
+            remedy += f", or close the port if nobody needs it{_USUAL}" if fix else ""
+            yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix)
+        elif exposed_database(port.address, inner_ports[port]) and spec.is_compose_service:
+            reason = f"port {port} of {service} changes its address in a failover"
+            remedy = (
+                "Close it, since other services and 'argosy app forward' need no published port; for clients outside, "
+                f"use '--route {service}=tcp:{port},allow=RANGE' instead{_USUAL}"
+            )
+            fix = _close(spec, service, port, inner_ports[port])
+            yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix, str(inner_ports[port]) not in routed)
         elif is_unbound(port.address):
             yield _open_port(spec, port, unit, service, str(targets[port.number]) in routed)
         elif str(targets[port.number]) not in routed:
@@ -112,6 +125,13 @@ def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, servic
             remedy = f"If clients use it, give the service a route{_USUAL}"
             fix = _deploy(spec, "--route", f"{service}=HOST,port={targets[port.number]}")
             yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix, is_certain=False)
+
+
+def _close(spec: UnitSpec, service: str, port: HostPort, target: int) -> str:
+    """Return the command that stops publishing a port, or an empty string if only an edit does."""
+    if not spec.is_compose_service or is_loopback_only(port.address):
+        return ""
+    return _deploy(spec, "--close-port", ClosedPort(service, target, target, port.protocol).choice.subject)
 
 
 def _open_port(spec: UnitSpec, port: HostPort, unit: str, service: str, is_routed: bool) -> Obstacle:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from .. import choices, stored_routes
 from ..choices import Kind
 from ..records import Contents
-from . import healing, omitting, routing
+from . import closing, healing, omitting, routing
 from .files import public_ports
 from .transfer import Transfer
 
@@ -19,6 +19,7 @@ from .transfer import Transfer
 CARRIERS: dict[str, Callable[[Transfer], None]] = {
     Kind.HEALING: healing.carry,
     Kind.OMISSION: omitting.carry,
+    Kind.CLOSED_PORT: closing.carry,
     Kind.ROUTE: routing.carry,
 }
 

@@ -6,15 +6,16 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
-from ipaddress import ip_address
 
 from ...container import values
 from ...container.section import Publish
 from ...ingress import routes
+from ...scheduling.host_ports import is_loopback_only
 from ...unitfile import dialect, names, quoting, secrets, syntax
 from ...unitfile.files import SECRET_VERSION_KEY
 from .. import choices
 from ..choices import Choice, Kind
+from ..closed_ports import ClosedPort
 from ..namespace import replace_line, split_lines
 from ..records import Contents
 from ..replicas import instance_spec
@@ -129,6 +130,10 @@ class ServiceFile:
         is_connected = container is None or bool(container.pod or (container.private_networks and not container.is_pod))
         return bool(self.spec.routes) or (is_connected and self.spec.type != "oneshot")
 
+    def public_among(self, ports: ClosedPort) -> list[Publish]:
+        """Return the publications of these ports that other machines could reach."""
+        return [port for port in self.published if ports.covers(port.port, port.protocol) and is_public(port)]
+
     def entrances(self) -> list[Entrance]:
         """Return the routes in the file."""
         words: list[str] = []
@@ -176,6 +181,12 @@ class ServiceFile:
         if added:  # The comment is that of a deployment, so that the next one finds nothing to change.
             self.text += "\n# argosy.service.d/~secrets"
             self.append(_OWN, [f"{SECRET_VERSION_KEY}={version}" for version in added])
+
+    def publish(self, ports: Collection[Publish]) -> None:
+        """Publish those of the ports that the file lacks."""
+        lines = [f"PublishPort={spelled(port)}" for port in ports if port not in self.published]
+        section = "Container" if self.publisher is self else "Pod"
+        self.publisher.append(section, [line for line in lines if f"{line}\n" not in self.publisher.text])
 
     def unpublish(self, closed: Collection[Publish]) -> None:
         """Stop publishing some ports."""
@@ -258,7 +269,7 @@ def public_ports(release: Contents) -> list[str]:
 
 def is_public(port: Publish) -> bool:
     """Return whether other machines can reach a published port."""
-    return not (port.address and ip_address(port.address).is_loopback)
+    return not is_loopback_only(port.address)
 
 
 def spelled(port: Publish) -> str:

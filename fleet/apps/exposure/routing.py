@@ -255,9 +255,7 @@ class _Routing:
         now = self._transfer.present.get(file.service)
         targets = {entrance.port for entrance in group}
         ports = [port for port in now.published if port.port in targets] if now is not None else []
-        lines = [f"PublishPort={spelled(port)}" for port in ports if port not in file.published]
-        section = "Container" if file.publisher is file else "Pod"
-        file.publisher.append(section, [line for line in lines if f"{line}\n" not in file.publisher.text])
+        file.publish(ports)
 
     # -- the result -------------------------------------------------------------------------------
 

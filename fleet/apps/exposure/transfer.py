@@ -79,8 +79,12 @@ class Transfer:
             reachable = {_reach(one) for one in now.published} if now is not None and runs else set()
             added = (one for one in file.published if _reach(one) not in reachable)
             self.close(file, [one for one in added if one.port == port or not is_named])
-            if _has_host_network(file) and not (now is not None and _has_host_network(now)):
-                self.notes.append(f"warning: {file.service} uses its machine's network, so its ports cannot be closed")
+            self.warn_of_host_network(file, now)
+
+    def warn_of_host_network(self, file: ServiceFile, now: ServiceFile | None) -> None:
+        """Warn if a service whose ports should stay closed returns to its machine's network."""
+        if _has_host_network(file) and not (now is not None and _has_host_network(now)):
+            self.notes.append(f"warning: {file.service} uses its machine's network, so its ports cannot be closed")
 
     def close(self, file: ServiceFile, ports: Iterable[Publish]) -> None:
         """Stop publishing those of the ports that other machines could reach."""
@@ -93,14 +97,18 @@ class Transfer:
 
     def suspend(self, choice: Choice, ports: Collection[int] = ()) -> None:
         """Record a choice that has no effect now, so that the next deployment which it fits makes it again."""
+        if self.may_record and self.target:
+            self.keeper_of(choice).insert([choices.suspended_lines(choice, ports)])
+
+    def keeper_of(self, choice: Choice) -> ServiceFile:
+        """Return the target's file in which to record a choice that belongs to none of them."""
 
         def rank(file: ServiceFile) -> tuple[bool, bool, bool, str]:
             """A new line restarts a service, so prefer one that has it already, or that changes anyway."""
             now = self.present.get(file.service)
             return now is None or choice not in now.choices, not file.is_edited, not file.spec.routes, file.service
 
-        if self.may_record and self.target:
-            min(self.target.values(), key=rank).insert([choices.suspended_lines(choice, ports)])
+        return min(self.target.values(), key=rank)
 
 
 def _reach(port: Publish) -> tuple[int, str, str]:

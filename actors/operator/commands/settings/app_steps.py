@@ -81,6 +81,8 @@ class AppPlanner:
             planner.postpone("omitted services change only with a deployment", self._deployment(wanted))
         elif wanted.heal is not None and set(wanted.heal) != set(current.heal or ()):
             planner.postpone("healing changes only with a deployment", self._deployment(wanted))
+        elif wanted.close_ports is not None and set(wanted.close_ports) != set(current.close_ports or ()):
+            planner.postpone("closed ports change only with a deployment", self._deployment(wanted))
         if wanted.keep_releases is not None and (changes := differences(current, wanted, "keep_releases")):
             command = app_verbs.KEEP(name, wanted.keep_releases)
             if wanted.keep_releases < (current.keep_releases or 0):
@@ -105,7 +107,7 @@ class AppPlanner:
         return wanted.omit is not None and set(wanted.omit) != set(self._current.omit or ())
 
     def _deployment(self, wanted: model.AppSettings) -> str:
-        """Return the command that would store the wanted routes, omissions and healing."""
+        """Return the command that would store the wanted choices."""
         options = []
         if wanted.routes is not None:
             old, new = routes_of(self._current.routes or ()), routes_of(wanted.routes)
@@ -115,6 +117,7 @@ class AppPlanner:
         for flag, services, stored in (
             ("omit", wanted.omit, self._current.omit),
             ("heal", wanted.heal, self._current.heal),
+            ("close-port", wanted.close_ports, self._current.close_ports),
         ):
             if services is not None:
                 present = set(stored or ())

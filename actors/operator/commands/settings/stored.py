@@ -222,6 +222,7 @@ class StoredSettings:
             routes=tuple(f"{route.service}={route.value}" for route in chosen if route.kind == choices.Kind.ROUTE),
             omit=tuple(choice.subject for choice in chosen if choice.kind == choices.Kind.OMISSION),
             heal=tuple(choice.subject for choice in chosen if choice.kind == choices.Kind.HEALING) or None,
+            close_ports=tuple(choice.subject for choice in chosen if choice.kind == choices.Kind.CLOSED_PORT) or None,
             volumes=self._volumes_of(name),
             keep_releases=record.keep,
             maintenance_page=page.html,
