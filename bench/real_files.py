@@ -19,7 +19,7 @@ import click
 from cli.apps.compose import compose_file, read_translator
 from cli.apps.disk import LocalDisk
 from cli.apps.folder import units_of
-from fleet.apps import storage, stored_routes
+from fleet.apps import closed_ports, storage, stored_routes
 from fleet.apps.backups.storage import path_volumes
 from fleet.apps.choices import Changes, Choice, Kind
 from fleet.apps.path_volumes import PathRewriter
@@ -41,6 +41,8 @@ from . import self_updates
 _APPLICATION = "app"
 #: Ports in containers that are known not to speak HTTP, besides those of databases.
 _NOT_HTTP = (22, 25, 53, 465, 587, 993, 1883, 2181, 5672, 9092, 25565)
+#: UDP ports on which programs look for each other in a local network: SSDP, mDNS, Jellyfin, Syncthing and Plex.
+_DISCOVERY = (1900, 5353, 7359, 21027, 32410, 32412, 32413, 32414)
 
 
 @dataclass(slots=True)
@@ -99,12 +101,13 @@ def _routes(spec: UnitSpec) -> Iterator[str]:
     """A route for each TCP port that is open on all addresses: HTTPS for the first web port, and TCP for the others."""
     published = spec.container.publish if spec.container is not None and not spec.is_job else []
     ports = [port for port in published if port.protocol == "tcp" and is_unbound(port.address)]
+    ports = [port for port in ports if not exposed_database("", port.port)]
     service, host = _service(spec), f"{_service(spec)}.example.com"
     if any(port.host == "443" for port in ports):  # its own TLS; port 80 is forwarded too
         yield f"{service}={host}"
         others = [port for port in ports if port.host not in ("80", "443")]
     else:
-        web = [port for port in ports if port.port not in _NOT_HTTP and not exposed_database("", port.port)]
+        web = [port for port in ports if port.port not in _NOT_HTTP]
         first = min(web, key=lambda port: port.host != "80", default=None)
         if first is not None:
             yield f"{service}={host},port={first.port}"
@@ -119,8 +122,17 @@ def _data_paths(specs: list[UnitSpec]) -> list[str]:
     uses = [use for spec in specs for use in storage.uses(spec) if use.is_path and use.writes]
     paths = {host_paths.normalized(use.source) for use in uses if not folders.looks_like_file(use.source, use.target)}
     mounted = {path for spec in specs for path in host_paths.mounted_by(spec)}
-    alone = (path for path in paths if not any(host_paths.overlap(path, other) for other in mounted - {path}))
-    return sorted(path for path in alone if not host_paths.refusal(_APPLICATION, path))
+    outermost = host_paths.outermost(mounted - {"/"})
+    holders = {host_paths.holder_of(path, outermost) for path in paths} - {""}
+    return sorted(path for path in holders if not host_paths.refusal(_APPLICATION, path))
+
+
+def _closed_ports(spec: UnitSpec) -> Iterator[str]:
+    """The ports of databases and of discovery protocols.  Any other UDP port may be the service's purpose."""
+    for port in spec.container.publish if spec.container is not None and not spec.is_job else ():
+        is_needless = exposed_database("", port.port) if port.protocol == "tcp" else port.port in _DISCOVERY
+        if is_needless and is_unbound(port.address):
+            yield closed_ports.ClosedPort(_service(spec), port.port, port.port, port.protocol).choice.subject
 
 
 def _judge(folder: Path, result: Judgement) -> None:
@@ -130,11 +142,13 @@ def _judge(folder: Path, result: Judgement) -> None:
     omitted = [_service(spec) for spec in specs if adopts and spec.container and "traefik" in spec.container.image]
     specs = [spec for spec in specs if _service(spec) not in omitted]
     wanted, paths = [route for spec in specs for route in _routes(spec)], _data_paths(specs)
+    closed = sorted({port for spec in specs for port in _closed_ports(spec)})
     result.options += ["--adopt-routes"] if adopts else []
-    for option, values in (("--omit", omitted), ("--route", wanted), ("--adopt-path", paths)):
+    for option, values in (("--omit", omitted), ("--route", wanted), ("--close-port", closed), ("--adopt-path", paths)):
         result.options += (f"{option} {value}" for value in values)
     added = (*map(stored_routes.choice_of, wanted), *(Choice(Kind.OMISSION, service) for service in omitted))
-    project = read_translator(folder, _APPLICATION, adopt_routes=adopts, changes=Changes(added))() if added else plain
+    added += tuple(closed_ports.parse(port).choice for port in closed)
+    project = read_translator(folder, _APPLICATION, adopt_routes=adopts, changes=Changes(added))()
     specs = _specs(project, paths)
     result.updates = self_updates.prospect_of(specs)
     result.has_route = any(not route.name.startswith(routes.TCP) for spec in specs for route in spec.routes)
@@ -157,9 +171,9 @@ def _obstacles(specs: list[UnitSpec]) -> Iterator[tuple[str, str, bool]]:
                 yield kinds.LOCAL_VOLUME, f"{volume} cannot be replicated: {why}", True
 
 
-def judge(folder: Path) -> Judgement:
+def judge(folder: Path, name: str = "") -> Judgement:
     """Judge the project in a folder."""
-    result = Judgement(folder.name)
+    result = Judgement(name or folder.name)
     try:
         _judge(folder, result)
     except (ProjectError, UnitFileError) as error:
@@ -178,14 +192,13 @@ def report(results: list[Judgement]) -> Iterator[str]:
         **self_updates.counts([result.updates for result in results]),
     }
     yield from ("| result | count |", "|---|---|", *(f"| {what} | {count} |" for what, count in counts.items()), "")
-    stoppers = {result.name: _stoppers(result) for result in results}
-    kinds = Counter(kind for found in stoppers.values() for kind in found)
+    kinds = Counter(kind for result in results for kind in _stoppers(result))
     yield from ("| what stops the others | projects |", "|---|---|")
     yield from (f"| {kind} | {count} |" for kind, count in kinds.most_common())
     yield from ("", "| project | options | what stops it |", "|---|---|---|")
     for result in results:
         options = f"`{' '.join(result.options)}`" if result.options else ""
-        yield f"| {result.name} | {options} | {'; '.join(stoppers[result.name].values()).replace('|', '/')} |"
+        yield f"| {result.name} | {options} | {'; '.join(_stoppers(result).values()).replace('|', '/')} |"
 
 
 def _stoppers(result: Judgement) -> dict[str, str]:
@@ -202,7 +215,7 @@ def main(folder: Path, assume_files: bool) -> None:
     """Print the report for all projects below a folder."""
     projects = [path for path in (folder, *sorted(folder.rglob("*"))) if path.is_dir() and compose_file(path)]
     with mock.patch("cli.apps.compose.LocalDisk", _CompleteDisk) if assume_files else nullcontext():
-        results = [judge(project.resolve()) for project in projects]
+        results = [judge(project.resolve(), "/".join(project.relative_to(folder).parts)) for project in projects]
     click.echo("\n".join(report(results)))
 
 

@@ -110,6 +110,7 @@ BACKS_UP_ONE_MOMENT = Feature("0.6.0", Scope.ALL, "backing up replicated volumes
 RAISES_LIMITS = Feature("0.6.0", Scope.ALL, "keeping more than 1,000 secrets or 2,000 images")
 REPORTS_OUTAGES = Feature("0.7.0", Scope.VOTERS, "a heartbeat, or a notification about every kind of problem")
 REMEMBERS_CHOICES = Feature("0.7.0", Scope.VOTERS, "remembering the routes of a removed application")
+NESTS_PATHS = Feature("0.7.0", Scope.ALL, "turning nested host paths into one volume")
 SERVES_METRICS = Feature("0.7.0", Scope.ALL, "the metrics listener")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))

@@ -44,6 +44,8 @@ class Finding(Struct, frozen=True):
     has_changed: bool = False
     #: the volumes that this machine has copied it into, the latest first; versions before 0.7.0 kept no record
     copies: tuple[str, ...] = ()
+    #: a path without its symbolic links; versions before 0.7.0 do not tell
+    real_path: str = ""
 
 
 class ComposeMount(Struct, frozen=True):

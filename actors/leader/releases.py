@@ -311,9 +311,10 @@ class Releases(IndexedActor):
         if record.deployment.ends_remembering and updated is not None and updated.current == newest.number:
             writes.append(commands.delete(key_of(REMEMBERED, name)))
         conversion = newest.conversion
-        if record.deployment.phase is Phase.PRUNING and conversion and conversion.pin:
+        if record.deployment.phase is Phase.PRUNING and conversion:
             # The data has left its host path, so nothing needs to keep the units on that machine any more.
-            writes.append(commands.delete(key_of(VOLUMES, conversion.machine, conversion.pin)))
+            pins = filter(None, (conversion.pin, *conversion.inner_pins))
+            writes += [commands.delete(key_of(VOLUMES, conversion.machine, pin)) for pin in pins]
         dropped_releases = record.kept - (updated.kept if updated is not None else set())
         writes += [commands.delete(release_key(name, number)) for number in sorted(dropped_releases)]
         if updated is not None and updated.releases[-1].failure != newest.failure:

@@ -34,6 +34,7 @@ from fleet.version import VERSION
 from .compose_includes import Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
+from .invocations import invocation_of
 
 #: The files that Compose looks for in a folder, in its order of preference.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -198,6 +199,9 @@ def read_translator(
     )
     other_name = default_name.result()
     own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if read_file.is_file()])
+    invocation = invocation_of(
+        file, named_files, env_files, config, profiles=profiles, adopts_routes=bool(adopt_routes), is_named=bool(name)
+    )
 
     def translated(
         *,
@@ -216,6 +220,7 @@ def read_translator(
             project,
             search=replace(project.search, other_projects=(other_name,)),
             digest=own_digest,
+            invocation=invocation,
             has_own_name=slug(project.search.project).replace("-", "") != slug(directory.name).replace("-", ""),
         )
 

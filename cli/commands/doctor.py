@@ -36,8 +36,11 @@ _STYLES = {Severity.CRITICAL: "bold red", Severity.WARNING: "bold yellow"}
 def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None:
     """Check the cluster, and print each problem with its fix.
 
-    This command changes nothing, and needs no quorum. It also lists the checks that it could not run. It exits with 1
-    if there is a problem, and with 3 if no host responds. Words in capitals in a suggested command are placeholders.
+    It also lists what is missing for production, the most costly first. Run the suggested commands, in which words in
+    capitals are placeholders, and repeat until nothing is left.
+
+    This command changes nothing, and needs no quorum. Before it suggests a health check, it tries that in the service's
+    container. It exits with 1 if there is a problem, and with 3 if no host responds.
     """
     if session.is_http:
         die(
@@ -46,6 +49,10 @@ def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None
             USAGE,
         )
     report = Examination(session, [check for check in Check if check not in skip]).run()
+    if any(problem.app for problem in (*report.problems, *report.missing)) and not _is_emergency(report):
+        from ..doctor.edits import with_edits  # The parser of unit files is slow to import.
+
+        report = with_edits(session, report)
     if report.problems:
         report = local.adapted(report, Path(session.context) if session.context else default_context())
     if as_json:
@@ -57,10 +64,20 @@ def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None
         raise SystemExit(UNREACHABLE if any(problem.id == NO_HOST for problem in report.problems) else FAILED)
 
 
+def _is_emergency(report: Report) -> bool:
+    """Return whether the cluster itself is broken, so that further questions would only delay the report."""
+    return any(one.severity is Severity.CRITICAL and one.check is Check.QUORUM for one in report.problems)
+
+
 def _lines(report: Report) -> Iterator[tuple[str, str]]:
     """The lines for people, each with its style."""
-    for _, alike in groupby(report.problems, lambda one: (one.reason, one.details, one.remedy, one.fix, one.fix_on)):
-        yield from _problems(list(alike))
+    by_fix: dict[tuple[str, ...], list[Problem]] = {}
+    for one in sorted([*report.problems, *report.missing], key=lambda one: one.cost):
+        key = (one.details, one.remedy, one.fix, one.fix_on, one.edit, one.app if one.edit else "")
+        by_fix.setdefault(key, []).append(one)
+    missing = {one.id for one in report.missing}
+    for alike in by_fix.values():
+        yield from _problems(alike, missing)
     yield from ((f"note: {text}", "") for texts in report.notes.values() for text in texts)
     by_reason: dict[str, list[str]] = {}
     for gap in report.unchecked:
@@ -76,16 +93,27 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
     count = len(report.problems)
     noun = "problem" if count == 1 else "problems"
     found = f"{count or 'no'} {noun}"
-    yield found + (" in what could be checked" if report.unchecked else ""), "bold"
+    if report.unchecked:
+        found += " in what could be checked"
+    if missing:
+        found += (
+            f"; {len(missing)} {'precaution is' if len(missing) == 1 else 'precautions are'} missing for production"
+        )
+    yield found, "bold"
 
 
-def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:
-    """Problems that have the same reason and the same fix."""
-    for problem in alike:
-        yield f"{problem.severity}: {problem.summary}", _STYLES[problem.severity]
-    yield f"  {problem.reason}", ""
+def _problems(alike: list[Problem], missing: set[str]) -> Iterator[tuple[str, str]]:
+    """Problems that have the same fix.  ``missing`` has the ids of those that are only missing precautions."""
+    for reason, problems in groupby(alike, lambda one: one.reason):
+        for problem in problems:
+            label = "missing" if problem.id in missing else problem.severity
+            yield f"{label}: {problem.summary}", _STYLES[problem.severity]
+        yield f"  {reason}", ""
     if problem.details:
         yield f"  see: {problem.details}", "dim"
+    if problem.edit:
+        yield f"  Create {problem.edit_file} beside the Compose file of {problem.app}, or merge this into it:", ""
+        yield from ((f"    {line}", "green") for line in problem.edit.splitlines())
     yield f"  {problem.remedy}{f' (as root on {problem.fix_on})' if problem.fix_on else ''}:", ""
     yield f"    {problem.fix}", "cyan"
     yield "", ""

@@ -9,6 +9,7 @@ from msgspec import Struct
 from ..unitfile import first_versions
 from . import choices, confinement
 from .choices import Choice
+from .invocation import Invocation
 from .records import Reading
 
 #: The releases whose translations differ from those before them.
@@ -28,6 +29,8 @@ class Deployed(Struct, frozen=True):
     is_restricted: bool = False
     #: whether the caller is no administrator
     keeps_rights: bool = False
+    #: the options of its last deployment, if they are known
+    invocation: Invocation | None = None
 
     @property
     def version(self) -> str:

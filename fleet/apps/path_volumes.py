@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from kernel.findings import Finding
 
 from ..compose.context import slug
 from ..container.mounts import PATH_VOLUME, PROPAGATION
@@ -15,6 +17,10 @@ from .project import scoped
 
 #: The options of ``Volume=`` that only a path can have.
 _OF_PATHS = ("create", "rbind", *PROPAGATION)
+#: The options that a part of a volume can have.
+_OF_PARTS = ("ro", "rw")
+#: Characters that the option ``subpath`` cannot take as they are.
+_NOT_IN_SUBPATH = frozenset(",%$")
 
 
 def pin_of(application: str, path: str) -> str:
@@ -37,12 +43,22 @@ def _source_of(setting: syntax.Setting) -> str:
 
 
 class PathRewriter:
-    """Replaces paths with their volumes in the files of one release.  Rewriting a result again changes nothing."""
+    """Replaces paths with their volumes in the files of one release.  Rewriting a result again changes nothing.
+
+    A path inside one of them becomes a subpath of its volume, so that both mounts still show the same files.
+    """
 
     def __init__(self, application: str, paths: Collection[str], texts: Iterable[str]) -> None:
         mounted = {_source_of(setting) for text in texts for setting in syntax.read("", text).settings} - {""}
         #: the volume for each of the paths that the files mount
-        self.volumes = {path: host_paths.volume_of(application, path) for path in sorted(mounted.intersection(paths))}
+        self.volumes: dict[str, str] = {}
+        self._subpaths: dict[str, str] = {}
+        for path in sorted(mounted):
+            holder = host_paths.holder_of(path, paths)
+            subpath = path.removeprefix(holder).lstrip("/")
+            if holder and _NOT_IN_SUBPATH.isdisjoint(subpath):
+                self.volumes[path] = host_paths.volume_of(application, holder)
+                self._subpaths[path] = subpath
         self._successors: dict[str, list[str]] = {}  # by pin
         for path in sorted(mounted):  # several paths can have the same pin
             pin = pin_of(application, path)
@@ -64,11 +80,31 @@ class PathRewriter:
             return setting.value
         _, target, options, *_ = f"{setting.value}:".split(":")
         kept = [option for option in options.split(",") if option and option not in _OF_PATHS]
+        if subpath := self._subpaths[_source_of(setting)]:
+            kept = [*(option for option in kept if option in _OF_PARTS), f"subpath={subpath}"]
         # Unlike an empty directory, an empty volume would be filled with the files of the image.
         return f"{volume}:{target}:{','.join([*kept, 'nocopy'])}"
 
     def _with_successors(self, word: re.Match[str]) -> str:
         return " ".join(dict.fromkeys(self._successors.get(word[0], [word[0]])))
+
+
+def inner_paths(specs: Iterable[UnitSpec], volume: str) -> list[str]:
+    """Return the former host paths that these units mount as parts of a path's volume."""
+    mounts = (mount for spec in specs if spec.container is not None for mount in spec.container.mounts)
+    subpaths = {mount.get("VolumeOptions", {}).get("Subpath") for mount in mounts if mount.get("Source") == volume}
+    return sorted(f"{host_paths.path_of(volume)}/{subpath}" for subpath in subpaths if subpath)
+
+
+def nesting_obstacle(path: str, inner: Iterable[str], found: Mapping[str, Finding]) -> str:
+    """Return why a copy of a directory would lack one of the paths inside it, or an empty string."""
+    root = found[path].real_path if path in found else ""
+    for one in inner:
+        if one not in found:
+            return f"{one} is mounted too, and does not exist; create it first"
+        if root and found[one].real_path != root + one.removeprefix(path):
+            return f"{one} leads through a symbolic link; mount {found[one].real_path} instead"
+    return ""
 
 
 def stale_mounts(specs: Iterable[UnitSpec], paths: Collection[str]) -> Iterator[str]:
@@ -81,6 +117,8 @@ def stale_mounts(specs: Iterable[UnitSpec], paths: Collection[str]) -> Iterator[
                     remedy = f"write the mount as Volume={path}:TARGET"
                 else:
                     remedy = f"mount {path} itself, or a directory outside it"
+                if path.startswith(f"{mounted}/") and not host_paths.is_of_system(mounted):
+                    remedy += f". If neither is a volume yet, name {mounted} instead, which takes both"
                 yield (
                     f"{spec.name.full} mounts {mounted}, and would not see the data of {path} in the volume {volume}; "
                     f"{remedy}"

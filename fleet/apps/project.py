@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from .choices import ChoiceKey
 from .data_search import Search
+from .invocation import Invocation
 from .records import Reading
 
 #: Longest name of an application.  It is a label in the DNS, and a part of its units' names.
@@ -73,6 +74,8 @@ class Project(Struct, frozen=True):
     build_variables: dict[str, str] = {}
     #: the names of the networks in its Compose file that other projects may have too
     shared_networks: tuple[str, ...] = ()
+    #: the options with which its Compose files were read
+    invocation: Invocation | None = None
 
 
 def check_name(name: str) -> str:

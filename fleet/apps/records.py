@@ -10,6 +10,7 @@ from msgspec import Meta
 from ..causes import Cause, cause_of_old_message
 from ..ingress.maintenance_page import MaintenancePage
 from ..records import Record, RolloutPolicy, UnitRecord, key_of
+from .invocation import Invocation
 
 #: :class:`AppRecord` by application.
 APPS = b"/_argosy/apps/"
@@ -146,6 +147,7 @@ class PathConversion(Record, frozen=True):
     path: str
     machine: str
     pin: str  # the volume without data that has kept the units there; empty if they still need it
+    inner_pins: tuple[str, ...] = ()  # the same for the directories inside it
 
 
 class Release(Record, frozen=True, omit_defaults=True):
@@ -295,6 +297,7 @@ class Checkout(Record, frozen=True, omit_defaults=True):
     has_remote: bool = False
     digest: Annotated[str, Meta(max_length=64)] = ""  # of its Compose file
     has_own_name: bool = False  # it is not named after its folder
+    invocation: Invocation | None = None  # hosts before 0.7.0 drop it
 
 
 class RetiredContainer(Record, frozen=True):

@@ -35,8 +35,12 @@ def of_rebuild(rebuild: Rebuild) -> list[Problem]:
     ]
 
 
-def outdated_recovery_key(was_saved: bool) -> Problem:
-    """Return the problem of cluster backups whose key has never left the cluster."""
+def outdated_recovery_key(was_saved: bool, key: str = "") -> Problem:
+    """Return the problem of cluster backups whose key has never left the cluster.
+
+    The advised file is not in the current folder, from where it could be committed or built into an image.  It is named
+    after the ID in ``key``, so that it replaces no other key.
+    """
     reason = (
         "the key was rotated after it was last printed" if was_saved else "this cluster has no record of printing it"
     )
@@ -45,6 +49,6 @@ def outdated_recovery_key(was_saved: bool) -> Problem:
         id="recovery-key",
         summary="the recovery key that opens the cluster's backups has not been saved",
         reason=reason,
-        remedy="Save it outside the cluster, and apart from the repository",
-        fix=f"{argosy('secret', 'recovery-key')} > recovery.key",
+        remedy="Save it, and keep the file outside the cluster and apart from the repository",
+        fix=f"(umask 077; {argosy('secret', 'recovery-key')} > ~/argosy-recovery-{key[:8]}.key)",
     )

@@ -14,6 +14,7 @@ from ..records import MachineRecord, Role
 from ..updates import drift
 from ..version import is_older
 from .machines import REGAIN_QUORUM, RESTART_HOST
+from .production import REPOSITORY
 from .report import Check, Problem, some
 from .trouble import Kind, Severity, argosy, deploy_again, id_of
 
@@ -226,8 +227,7 @@ def no_backup(volume: str, machine: str, has_service: bool, app: str = "", is_re
         machine=machine,
         summary=f"volume {volume} has no regular backup" if has_service else f"volume {volume} has no backup",
         reason=risk if not has_service else "no backup schedule is active for it",
-        remedy="Set a password once (argosy secret set restic-password), and schedule backups to a repository "
-        "elsewhere",
+        remedy=f"Schedule backups; {REPOSITORY}",
         fix=argosy(*command, "REPOSITORY", "--every", "daily"),
     )
 
@@ -254,6 +254,7 @@ def no_health_check(unit: str, app: str) -> Problem:
     return Problem(
         check=Check.HEALTH_CHECKS,
         id=f"no-health-check/{unit}",
+        app=app,
         summary=f"{unit} has no health check",
         reason="if it hangs, it keeps getting requests, and an update that breaks it is not rolled back",
         remedy=f"Add {in_compose}HealthCheck= to [X-Argosy] in its file",
@@ -290,6 +291,7 @@ def no_memory_limit(units: Sequence[str], app: str) -> Problem:
     return Problem(
         check=Check.UNITS,
         id="no-memory-limit",
+        app=app,
         summary=f"no memory limit is set for {some(units)}",
         reason="a service that uses all of a machine's memory can stall the replicated storage there for minutes",
         remedy="Set mem_limit: in Compose or MemoryMax= in [Service], and leave 1G free on each storage machine",

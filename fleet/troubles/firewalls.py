@@ -25,14 +25,19 @@ def closed_ingress(machine: str, host: str, ports: Sequence[int], firewall: Fire
     )
 
 
-def open_database(unit: str, databases: Iterable[str], app: str) -> Problem:
-    """A container publishes the ports of these programs without naming an address."""
+def open_database(unit: str, databases: Iterable[str], app: str, closing: str = "") -> Problem:
+    """A container publishes the ports of these programs without naming an address.
+
+    ``closing`` is the deployment that closes them without an edit, if there is one.
+    """
+    remedy = "Remove the port from ports: or PublishPort=, or bind it to an address; use 0.0.0.0 if it should be public"
+    if closing:
+        remedy = "If it should be public, bind it to 0.0.0.0 in the file. Otherwise close it, from the project's folder"
     return Problem(
         check=Check.UNITS,
         id=f"open-database/{unit}",
         summary=f"{unit} publishes the port of {some(databases)} on all addresses",
         reason=BYPASS,
-        remedy="Remove the port from ports: or PublishPort=, or bind it to an address; use 0.0.0.0 if it should be "
-        "public",
-        fix=deploy_again(app),
+        remedy=remedy,
+        fix=closing or deploy_again(app),
     )

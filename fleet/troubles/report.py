@@ -8,6 +8,7 @@ from itertools import islice
 
 from msgspec import Struct
 
+from .costs import Cost, cost_of
 from .kinds import KINDS
 from .kinds import Check as Check  # noqa: PLC0414 - it is part of this module's interface
 from .trouble import TEXT_CHARS_MAX, Severity, Trouble, Troubles
@@ -43,6 +44,14 @@ class Problem(Struct, frozen=True, kw_only=True):
     fix_on: str = ""
     details: str = ""
     is_trouble: bool = False  # it is also in the list of troubles, which is updated more often than a report
+    app: str = ""
+    edit_file: str = ""  # the file in the project's folder that gets the lines of ``edit`` before ``fix`` is run
+    edit: str = ""
+
+    @property
+    def cost(self) -> Cost:
+        """What it would cost to ignore it."""
+        return cost_of(self.id, self.severity is Severity.CRITICAL)
 
 
 class Gap(Struct, frozen=True):
@@ -53,7 +62,7 @@ class Gap(Struct, frozen=True):
 
 
 class Report(Struct, frozen=True):
-    """The answer of the doctor; the critical problems come first."""
+    """The answer of the doctor; the most costly problems come first."""
 
     cluster: str
     checks: dict[Check, Outcome]
@@ -62,6 +71,7 @@ class Report(Struct, frozen=True):
     access_ends: float | None = None  # when the caller's role expires, in seconds since 1970
     notes: dict[Check, list[str]] = {}  # facts that are no problems
     not_enabled: list[str] = []  # features without a check of their own, which older clients would not know
+    missing: list[Problem] = []  # precautions for production, whose lack is no problem
 
 
 class Findings:
@@ -73,6 +83,7 @@ class Findings:
         self._made: dict[Check, Outcome] = {}
         self._notes: dict[Check, list[str]] = {}
         self._not_enabled: list[str] = []
+        self._missing: list[Problem] = []
 
     def add(self, problems: Iterable[Problem]) -> None:
         """Add problems; of two with the same id, the first counts."""
@@ -86,6 +97,10 @@ class Findings:
         self.add(found[:PROBLEMS_MAX])
         if len(found) > PROBLEMS_MAX:
             self.skip(check, f"only the first {PROBLEMS_MAX} problems are listed")
+
+    def miss(self, precautions: Iterable[Problem]) -> None:
+        """Add precautions that the cluster lacks for production."""
+        self._missing += precautions
 
     def note(self, check: Check, text: str) -> None:
         """Add a fact that is no problem."""
@@ -119,6 +134,7 @@ class Findings:
     def add_report(self, report: Report) -> None:
         """Add what a host has found."""
         self.add(report.problems)
+        self.miss(report.missing)
         self._notes |= report.notes
         self._not_enabled += report.not_enabled
         self._gaps |= dict.fromkeys(report.unchecked)
@@ -128,18 +144,19 @@ class Findings:
         """The report of some checks."""
         order = {check: rank for rank, check in enumerate(checks)}
         problems = [problem for problem in self._problems.values() if problem.check in order]
-        problems.sort(key=lambda problem: (problem.severity is not Severity.CRITICAL, order[problem.check]))
+        problems.sort(key=lambda problem: (problem.cost, order[problem.check]))
         gaps = sorted((gap for gap in self._gaps if gap.check in order), key=lambda gap: order[gap.check])
         outcomes = {check: self._made.get(check, Outcome.UNCHECKED) for check in order}
         outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
         outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}
         notes = {check: texts[:PROBLEMS_MAX] for check, texts in self._notes.items() if check in order}
-        return Report(cluster, outcomes, problems, gaps, notes=notes, not_enabled=self._not_enabled)
+        missing = sorted((one for one in self._missing if one.check in order), key=lambda one: one.cost)
+        return Report(cluster, outcomes, problems, gaps, notes=notes, not_enabled=self._not_enabled, missing=missing)
 
 
 def as_problem(trouble: Trouble) -> Problem:
     """A trouble as the report has it."""
-    fields = {name: getattr(trouble, name) for name in Problem.__struct_fields__ if name not in ("check", "is_trouble")}
+    fields = {name: getattr(trouble, name) for name in Problem.__struct_fields__ if name in Trouble.__struct_fields__}
     return Problem(check=CHECK_OF[trouble.kind], is_trouble=True, **fields)
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Collection, Iterable
 
 from ..unitfile.spec import UnitSpec
 
@@ -63,6 +64,16 @@ def normalized(path: str) -> str:
 def overlap(first: str, second: str) -> bool:
     """Whether one path is the other or contains it.  The root does not count: monitoring agents mount it."""
     return first == second or first.startswith(f"{second}/") or second.startswith(f"{first}/")
+
+
+def holder_of(path: str, directories: Iterable[str]) -> str:
+    """Return the innermost of the directories that is a path or contains it, or an empty string."""
+    return max((one for one in directories if f"{path}/".startswith(f"{one}/")), key=len, default="")
+
+
+def outermost(paths: Collection[str]) -> set[str]:
+    """Return the paths that are not inside another of them."""
+    return {path for path in paths if not holder_of(posixpath.dirname(path), set(paths) - {path})}
 
 
 def is_of_system(path: str) -> bool:

@@ -63,7 +63,9 @@ def search(engine: Engine, cluster: str, question: Question, base: Path | None =
         with suppress(Missing, FileNotFoundError, NotADirectoryError):
             if name.startswith("/"):
                 found[name] = _of_path(engine, name, mounts, is_of_project=name not in question.paths)
-                found[name] = replace(found[name], was_copied=base is not None and host_paths.was_copied(base, name))
+                was_copied = base is not None and host_paths.was_copied(base, name)
+                real_path = os.fsencode(os.path.realpath(name)).decode(errors="replace")
+                found[name] = replace(found[name], was_copied=was_copied, real_path=real_path)
             else:
                 found[name] = _of_volume(engine, name, mounts)
     for path in question.directories:

@@ -10,14 +10,14 @@ from itertools import chain
 
 from fleet.apps.backups import storage, tasks
 from fleet.apps.clones.records import CLONES
-from fleet.apps.records import APPS
+from fleet.apps.records import APPS, AppRecord
 from fleet.container.database_ports import exposed_database
 from fleet.ingress.claims import family
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import STORAGE_ID, UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from fleet.troubles import advice, firewalls, host_paths, unsafe_backups
+from fleet.troubles import advice, firewalls, host_paths, production, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
@@ -40,6 +40,8 @@ from .examiner import app_of
 TURN_UNITS = 2_000
 #: Seconds for parsing files; the rest counts as not checked.
 READ_S = 15.0
+#: The health command of a container whose author has decided against a check.
+_DISABLED = ["NONE"]
 _BACKUPS = key_of(UNITS, "backup")
 _MEMORY_SHARE = re.compile(r"^Memory(Max|Limit)=.*%", re.MULTILINE)
 _WITH_VOLUMES = re.compile(r"^WithVolumes=(.*)", re.MULTILINE)
@@ -58,6 +60,7 @@ class Services:
     backups: list[str] = field(default_factory=list)  # by their names; also those that are not started
     unlimited: set[str] = field(default_factory=set)  # services and templates without a memory limit
     open_databases: list[Problem] = field(default_factory=list)
+    without_restart: list[Problem] = field(default_factory=list)
 
 
 async def survey(call: Call) -> Services:
@@ -100,7 +103,11 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         return
     published = spec.container.publish if spec.container is not None else []
     if databases := {exposed_database(port.address, port.port) for port in published} - {""}:
-        found.open_databases.append(firewalls.open_database(family(unit), databases, app_of(fleet, unit)))
+        ports = {port.port for port in published if exposed_database(port.address, port.port)}
+        closing = _closing_command(fleet, spec, ports)
+        found.open_databases.append(firewalls.open_database(family(unit), databases, app_of(fleet, unit), closing))
+    if spec.is_compose_service and spec.restart == "no" and _is_running(fleet, unit):
+        found.without_restart.append(production.no_restart(family(unit), spec.application))
     if spec.type != "oneshot" and unit not in (*INGRESS_UNITS, *STORAGE_UNITS) and not _is_limited(spec, record):
         found.unlimited.add(family(unit))
     if (
@@ -113,7 +120,22 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         return
     if spec.container is not None and (spec.container.is_pod or _has_health(fleet, unit)):
         return
-    found.unchecked[family(unit)] = unit
+    if spec.container is None or spec.container.health_cmd != _DISABLED:
+        found.unchecked[family(unit)] = unit
+
+
+def _is_running(fleet: FleetMirror, unit: str) -> bool:
+    return any(state.sub == "running" for state in fleet.states_of(unit).values())
+
+
+def _closing_command(fleet: FleetMirror, spec: UnitSpec, ports: set[int]) -> str:
+    """Return the deployment that closes ports of a Compose service, or an empty string if its options are unknown."""
+    record = fleet.find(AppRecord, APPS, spec.application) if spec.is_compose_service else None
+    if record is None or record.checkout is None or record.checkout.invocation is None:
+        return ""
+    service = spec.name.prefix.removeprefix(f"{spec.application}-")
+    options = (word for port in sorted(ports) for word in ("--close-port", f"{service}={port}"))
+    return record.checkout.invocation.command(spec.application, *options)
 
 
 def _is_limited(spec: UnitSpec, record: UnitRecord) -> bool:

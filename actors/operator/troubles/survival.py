@@ -303,7 +303,7 @@ async def _of_ingress(call: Call) -> list[Obstacle]:
 
 
 async def unreplicated(call: Call) -> list[Problem]:
-    """The applications with local volumes that have not opted out; for clusters with storage."""
+    """The applications with local volumes that have not opted out."""
     fleet, found = call.fleet, []
     for app in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
         if (record := fleet.find(AppRecord, APPS, app)) is None or key_of(CLONES, app) in fleet.items(CLONES):
@@ -315,9 +315,10 @@ async def unreplicated(call: Call) -> list[Problem]:
                 Problem(
                     check=Check.UNITS,
                     id=f"not-replicated/{app}",
+                    app=app,
                     summary=f"{app} does not survive the loss of a machine",
                     reason=f"not replicated: {some(map(ties.shown, volumes))}",
-                    remedy="Declare each volume as local in the application's files, or replicate it",
+                    remedy="Declare each volume as local, with 'x-argosy: {storage: local}', or replicate it",
                     fix=argosy("volume", "replicate", min(volumes)),
                     details=argosy("app", "status", app),
                 )

@@ -13,7 +13,7 @@ from .. import choices
 from ..choices import Choice, Kind
 from ..project import scoped
 from . import protections
-from .files import Entrance, ServiceFile, Services, spelled, with_options
+from .files import Entrance, ServiceFile, Services, with_options
 from .transfer import Occasion, Transfer
 
 #: Routes by their subjects.  A subject has two if its TLS is passed through.

@@ -88,12 +88,17 @@ def key_problems(store: Store) -> list[Problem]:
     current, saved = store.live.get(CURRENT_KEY), store.live.get(RECOVERY_KEY_SAVED)
     if current is None or (saved is not None and saved.value.decode() == CurrentKey.load(current.value).key):
         return []
-    return [problems.outdated_recovery_key(was_saved=saved is not None)]
+    return [problems.outdated_recovery_key(was_saved=saved is not None, key=CurrentKey.load(current.value).key)]
+
+
+def is_scheduled(scheduled: set[str]) -> bool:
+    """Return whether the cluster's backup is among the services that timers start."""
+    return _UNIT in scheduled
 
 
 async def check(call: Call, findings: Findings, scheduled: set[str]) -> None:
     """Add the doctor's findings.  A backup that has failed is a trouble, which it has already."""
-    if _UNIT in scheduled:
+    if is_scheduled(scheduled):
         findings.add(await call.read(key_problems, linearizable=False))
     else:
         findings.not_enabled("cluster backup")

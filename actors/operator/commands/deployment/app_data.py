@@ -15,12 +15,13 @@ from fleet.apps.clones.records import CLONES
 from fleet.apps.data_search import Search
 from fleet.apps.records import Contents
 from fleet.apps.replication import Replicator, share_excess
+from fleet.container.devices import engine_problem
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import yielding_volume
 from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import GUARDS_DATA, is_older
+from fleet.version import GUARDS_DATA, NESTS_PATHS, is_older
 from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 from kernel.findings import Findings, Question
@@ -34,7 +35,7 @@ from ...verbs import volume as volume_verbs
 from ...verbs.volume import SearchArguments
 from ..unit.edits import MESSAGES_MAX, is_timer
 from ..volume.volumes import with_volumes
-from .path_volumes import refuse_other_units
+from .path_volumes import existing_volumes, refuse_other_units
 
 #: Seconds for which a search waits for a machine.
 SEARCH_S = 10.0
@@ -52,7 +53,7 @@ async def plan_data(
         search = None  # what it adopted would be deleted with it
     mounted = path_volumes.paths_of(name, (volume for spec in specs for volume in spec.volumes))
     for path in search.paths if search is not None else ():
-        if host_paths.normalized(path) not in mounted:
+        if not host_paths.holder_of(host_paths.normalized(path), mounted):
             raise BadRequest(f"--adopt-path: no service mounts {path[:200]}, or only one that runs on every machine")
     if search is not None:
         search = _checked(call, name, search)
@@ -74,6 +75,12 @@ async def plan_data(
     for copy in result.copies:
         if host_paths.is_copy_of_path(copy.volume, copy.source):
             await refuse_other_units(call, name, copy.source, fleet.find_machine(copy.machine))
+            await check_inner_paths(call, specs, copy.volume, fleet.find_machine(copy.machine))
+    if search is not None and search.paths:
+        filled = existing_volumes(fleet).union(copy.volume for copy in result.copies)
+        for volume in sorted({host_paths.volume_of(name, path) for path in mounted} - filled):
+            for path in path_volumes.inner_paths(specs, volume)[:1]:
+                result.refusals.append(f"{volume} would start empty, and lack {path}; create that on one machine first")
     if result.copies and (older := fleet.lacking(GUARDS_DATA)):
         result.refusals.append(
             f"copying Compose's volume {result.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
@@ -110,6 +117,23 @@ def _about_paths(name: str, specs: list[UnitSpec]) -> list[str]:
     """Return a note for each host path that a volume has replaced."""
     paths = path_volumes.paths_of(name, (volume for spec in specs for volume in spec.volumes))
     return [f"the volume {host_paths.volume_of(name, path)} is mounted instead of {path}" for path in sorted(paths)]
+
+
+async def check_inner_paths(call: Call, specs: Collection[UnitSpec], volume: str, machine: str) -> None:
+    """Raise :class:`Failed` unless the paths inside a machine's directory can be mounted from its copy."""
+    if not (inner := path_volumes.inner_paths(specs, volume)):
+        return
+    call.fleet.require(NESTS_PATHS)
+    path = host_paths.path_of(volume)
+    record = call.fleet.machines()[machine]
+    problem = f"{path} on {record.name} cannot become a volume"
+    if why := engine_problem(record.engine_version or "", has_subpath=True):
+        raise Failed(f"{problem}: {inner[0]} would be mounted as a part of it, but {why}; upgrade Docker")
+    survey = await survey_machines(call, Question(paths=(path, *inner)), among=[machine])
+    if machine not in survey.answers:
+        raise Failed(f"{problem}: the machine does not answer; see 'argosy doctor'")
+    if why := path_volumes.nesting_obstacle(path, inner, survey.answers[machine].found):
+        raise Failed(f"{problem}: {why}")
 
 
 def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:

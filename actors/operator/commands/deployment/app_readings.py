@@ -23,4 +23,7 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))
     has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
-    return Deployed(texts, record.reading_of(record.current), has_checkout, is_restricted, call.keeps_rights)
+    invocation = record.checkout.invocation if record.checkout is not None else None
+    return Deployed(
+        texts, record.reading_of(record.current), has_checkout, is_restricted, call.keeps_rights, invocation
+    )

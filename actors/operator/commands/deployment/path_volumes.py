@@ -61,7 +61,9 @@ def adopted_paths(call: Call, application: str, given: Collection[str]) -> set[s
     for path in given:
         if not path.startswith("/"):
             raise BadRequest(f"--adopt-path {path[:200]}: expected an absolute path; a relative one needs no option")
-    paths = set(map(host_paths.normalized, given)) - converted_paths(call.fleet, application) if given else set()
+    converted = converted_paths(call.fleet, application) if given else set()
+    outermost = host_paths.outermost(set(map(host_paths.normalized, given)))
+    paths = {path for path in outermost if not host_paths.holder_of(path, converted)}
     if not paths:
         return paths
     if call.keeps_rights:
@@ -70,10 +72,17 @@ def adopted_paths(call: Call, application: str, given: Collection[str]) -> set[s
     for path in sorted(paths):
         if why := host_paths.refusal(application, path):
             raise BadRequest(why)
+        refuse_converted_part(path, converted)
     for spec in _live_specs(call.fleet, application, "Volume=/"):
-        for path in paths.intersection(host_paths.mounted_by(spec)):
+        for path in (path for path in host_paths.mounted_by(spec) if host_paths.holder_of(path, paths)):
             raise Failed(f"--adopt-path: {spec.name.full} uses {path} already; run 'argosy volume replicate {path}'")
     return paths
+
+
+def refuse_converted_part(path: str, converted: Collection[str]) -> None:
+    """Raise :class:`Failed` if a copy of a directory would include one whose data has moved into a volume."""
+    if stale := [other for other in converted if other.startswith(f"{path}/")]:
+        raise Failed(f"{path} cannot become a volume, because {some(stale)} inside it is one already")
 
 
 async def with_volumes(call: Call, application: str, files: list[UnitFile], paths: Collection[str]) -> list[UnitFile]:

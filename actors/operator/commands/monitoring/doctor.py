@@ -37,6 +37,7 @@ from ...troubles import (
     old_containers,
     own_proxies,
     precautions,
+    production,
     refusing_routes,
     shared_names,
     survival,
@@ -199,6 +200,7 @@ async def _check_units(call: Call, findings: Findings) -> None:
     unsafe, unknown = await precautions.with_unsafe_backup(call, services)
     findings.made(Check.BACKUPS, problems + unsafe)
     await cluster_backups.check(call, findings, services.scheduled)
+    findings.miss(await production.missing(call, services, lacks_backups=bool(problems)))
     if unknown:
         findings.skip(
             Check.BACKUPS,

@@ -33,9 +33,9 @@ from ..admission import admit
 from ..app.app_records import catch_up, contents, find_app, unchanged
 from ..backup.app_exports import specs_of
 from ..deployment import app_contents, app_releases
-from ..deployment.app_data import survey_machines
+from ..deployment.app_data import check_inner_paths, survey_machines
 from ..deployment.app_releases import DataRestores
-from ..deployment.path_volumes import existing_volumes, refuse_other_units
+from ..deployment.path_volumes import converted_paths, existing_volumes, refuse_converted_part, refuse_other_units
 from . import volume_operations
 from .volumes import all_copies, running_on
 
@@ -74,6 +74,7 @@ async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
         return await volume_operations.show(call, OperationArguments(running.id))
     if why := host_paths.refusal(application, path):
         raise BadRequest(why)
+    refuse_converted_part(path, converted_paths(fleet, application))
     record = find_app(fleet, application)
     is_still_live = unchanged(fleet, APPS, application)  # the new release is made from the live one
     live = contents(fleet, application, record.current)
@@ -90,6 +91,7 @@ async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
     machine = _home(call, application, path, users[volume])
     await refuse_other_units(call, application, path, machine)
     await _check_directory(call, path, machine)
+    await check_inner_paths(call, specs, volume, machine)
 
     last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
     revision = last.mod if last is not None else 0
@@ -103,7 +105,9 @@ async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
     ]
     guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision), is_still_live]
     pin = path_volumes.pin_of(application, path)
-    conversion = PathConversion(path, machine, "" if any(pin in spec.volumes for spec in specs) else pin)
+    needed = {name for spec in specs for name in spec.volumes}
+    inner_pins = {path_volumes.pin_of(application, inner) for inner in path_volumes.inner_paths(specs, volume)}
+    conversion = PathConversion(path, machine, "" if pin in needed else pin, tuple(sorted(inner_pins - needed - {pin})))
     data = DataRestores(0, [operation], (guards, steps), conversion)
     await app_releases.begin_converted(call, application, files, new, data)
     return await volume_operations.show(call, OperationArguments(operation.id))
@@ -120,8 +124,10 @@ def _require_settled(call: Call, application: str, record: AppRecord, parts: lis
 
 def _home(call: Call, application: str, path: str, users: Sequence[UnitSpec]) -> str:
     """The id of the machine whose directory the units use."""
-    fleet, pin = call.fleet, path_volumes.pin_of(application, path)
-    machines = {machine for volume, machine in all_copies(fleet) if volume == pin}
+    fleet = call.fleet
+    inner = path_volumes.inner_paths(users, host_paths.volume_of(application, path))
+    pins = {path_volumes.pin_of(application, one) for one in (path, *inner)}
+    machines = {machine for volume, machine in all_copies(fleet) if volume in pins}
     machines.update(machine for spec in users for machine in fleet.placements_of(spec.name.full))
     if not machines:
         raise Failed(f"it is not known which machine has {path}; start the services of {application} first")

@@ -1,0 +1,74 @@
+"""Finds the precautions that a cluster with applications lacks; see ``fleet/troubles/production.py``."""
+
+from __future__ import annotations
+
+from fleet.apps.backups.tasks import BackupTask, backup_unit
+from fleet.apps.clones import isolation
+from fleet.apps.clones.records import CLONES
+from fleet.apps.records import APPS
+from fleet.apps.rehearsals.records import Purpose
+from fleet.cluster.voters import FIRST_VOTERS
+from fleet.notify.heartbeat import HEARTBEAT
+from fleet.notify.records import REPORTED
+from fleet.records import SECRETS, key_of, name_in
+from fleet.storage.cluster import CLUSTER
+from fleet.troubles import production
+from fleet.troubles.report import PROBLEMS_MAX, Problem
+from fleet.version import BACKS_UP_ITSELF, REPORTS_OUTAGES
+from fleet.volumes import backups
+
+from ..call import Call
+from ..commands.backup.app_exports import stored_specs
+from ..commands.app.app_records import rehearsals_of
+from ..commands.backup.cluster_backups import is_scheduled
+from . import survival
+from .precautions import Services
+
+_PASSWORD = key_of(SECRETS, backups.PASSWORD)
+
+
+async def missing(call: Call, services: Services, lacks_backups: bool) -> list[Problem]:
+    """Return the missing precautions.  ``lacks_backups`` says that a volume has no scheduled backup."""
+    fleet = call.fleet
+    keys = (_PASSWORD, REPORTED, HEARTBEAT)
+    present = await call.read(lambda store: {key for key in keys if key in store.live}, linearizable=False)
+    names = sorted(name_in(APPS, key) for key in fleet.items(APPS))
+    applications = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
+    found = [production.NO_PASSWORD] if _PASSWORD not in present and (applications or lacks_backups) else []
+    if not applications:
+        return found
+    saved = [name for name in applications if backup_unit(name) in services.scheduled]
+    if not is_scheduled(services.scheduled) and not fleet.lacking(BACKS_UP_ITSELF):
+        found.append(production.no_cluster_backup(_repository(call, saved)))
+    if REPORTED not in present:
+        found.append(production.NO_TARGET)
+    if HEARTBEAT not in present and not fleet.lacking(REPORTS_OUTAGES):
+        found.append(production.NO_HEARTBEAT)
+    states = ((machine.name, machine.distribution) for machine in fleet.machines().values())
+    if stale := [name for name, state in states if state is not None and not (state.is_managed or state.has_timer)]:
+        found.append(production.no_security_updates(stale))
+    if not fleet.items(CLUSTER) and len((await call.status()).voters) >= FIRST_VOTERS:
+        if unreplicated := await survival.unreplicated(call):
+            found.append(production.no_storage(problem.app for problem in unreplicated))
+    return found + services.without_restart[:PROBLEMS_MAX] + await _unverified(call, saved)
+
+
+def _repository(call: Call, applications: list[str]) -> str:
+    """Return the repository that all these applications use, if the caller may see it and it has no password."""
+    records = (call.fleet.unit(backup_unit(name)) for name in applications[:PROBLEMS_MAX])
+    tasks = (BackupTask.of_unit(record.content) for record in records if record is not None)
+    addresses = {task.repository for task in tasks if task is not None}
+    address = addresses.pop() if len(addresses) == 1 and call.is_administrator else ""
+    return address if backups.without_password(address) == address else ""
+
+
+async def _unverified(call: Call, applications: list[str]) -> list[Problem]:
+    """Leave out the applications that cannot be cloned, because their backups cannot be verified."""
+    found = []
+    unscheduled = [name for name in applications if Purpose.DRILL not in rehearsals_of(call.fleet, name).schedules]
+    for name in unscheduled[:PROBLEMS_MAX]:
+        if key_of(APPS, name) in call.fleet.items(APPS):
+            if not any(map(isolation.obstacle, await stored_specs(call, name))):
+                found.append(production.unverified_backups(name))
+        await call.actor.sleep(0)
+    return found

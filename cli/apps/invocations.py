@@ -1,0 +1,64 @@
+"""Records the options with which a Compose project is read."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from fleet.apps.invocation import Invocation
+
+#: The override files that Compose looks for, in its order of preference.
+_OVERRIDES = (
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+)
+#: The override file of a project whose files are named.  Compose's own may hold settings for development there.
+_NAMED_OVERRIDE = "compose.argosy.yaml"
+_CHOOSES_FILES = re.compile(rb"^\s*(export\s+)?COMPOSE_FILE\s*[=:]", re.MULTILINE)
+
+
+def invocation_of(
+    main: Path,
+    files: Sequence[Path],
+    env_files: Sequence[Path],
+    config: bytes,
+    *,
+    profiles: Sequence[str],
+    adopts_routes: bool,
+    is_named: bool,
+) -> Invocation | None:
+    """Return how to read a project again, or None if that cannot be recorded.  ``config`` is Compose's JSON output."""
+    folder = main.parent.resolve()
+    if not files and _has_files_in_variable(env_files or [folder / ".env"]):
+        return None
+
+    def relative(paths: Sequence[Path]) -> tuple[str, ...]:
+        return tuple(os.path.relpath(path.parent.resolve() / path.name, folder) for path in paths)
+
+    present = (name for name in _OVERRIDES if (folder / name).exists())
+    services = msgspec.json.decode(config).get("services") or {}
+    limited = (name for name, keys in services.items() if "limits" in keys.get("deploy", {}).get("resources", {}))
+    invocation = Invocation(
+        _NAMED_OVERRIDE if files else next(present, f"{main.stem}.override{main.suffix}"),
+        relative(files),
+        relative(env_files),
+        tuple(profiles),
+        adopts_routes,
+        is_named,
+        tuple(limited),
+    )
+    try:
+        return msgspec.json.decode(msgspec.json.encode(invocation), type=Invocation)
+    except (msgspec.ValidationError, UnicodeError):  # It exceeds the record's limits, or a path is not UTF-8.
+        return None
+
+
+def _has_files_in_variable(env_files: Sequence[Path]) -> bool:
+    texts = (path.read_bytes() for path in env_files if path.is_file())
+    return bool(os.environ.get("COMPOSE_FILE")) or any(map(_CHOOSES_FILES.search, texts))
