@@ -28,3 +28,28 @@ def test_the_report_counts_what_options_achieve_and_names_the_rest(tmp_path: Pat
     assert {"| can be cloned | 1 |", "| **could update themselves** with `--compare` | 1 |"} <= set(lines)
     assert "| could update themselves by their health checks | 0 |" in lines
     assert "| shop | `--route web=web.example.com,port=80 --adopt-path /opt/shop` |  |" in lines
+
+
+@pytest.mark.thorough
+def test_each_project_is_judged_with_its_own_options_whatever_its_folder_is_called(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("ARGOSY_COMPOSE", str(docker_compose.program()))
+    projects = {
+        "labels": {
+            "expose": ["80"],
+            "labels": {"traefik.enable": "true", "traefik.http.routers.a.rule": "Host(`a.test`)"},
+        },
+        "patterns": {
+            "network_mode": "bridge",
+            "ports": ["8080:80", "5432:5432", "1900:1900/udp"],
+            "volumes": ["/opt/shop:/data", "/opt/shop/logs:/logs"],
+        },
+        "game": {"ports": ["8080:80", "27015:27015/udp"]},
+    }
+    for name, service in projects.items():
+        (tmp_path / name / "docker").mkdir(parents=True)
+        (tmp_path / name / "docker/compose.yaml").write_text(
+            json.dumps({"services": {"web": {"image": "a", **service}}})
+        )
+    lines = CliRunner().invoke(main, [str(tmp_path)], catch_exceptions=False).output.splitlines()
+    assert {"| **get both** | 2 |", "| published-port | 1 |", "| labels/docker | `--adopt-routes` |  |"} <= set(lines)
+    assert lines[-1].endswith("--close-port web=1900/udp --close-port web=5432 --adopt-path /opt/shop` |  |")

@@ -21,7 +21,7 @@ from fleet.apps.rehearsals.records import Purpose
 from fleet.apps.replicas import instance_spec
 from fleet.compose.context import slug
 from fleet.compose.kinds import STACK
-from fleet.figures.series import KEPT_S, RECENT_S, Part
+from fleet.figures.series import KEPT_S, RECENT_S, Column
 from fleet.troubles import overrides
 from fleet.troubles.report import Problem, Report
 from fleet.troubles.trouble import deploy_again
@@ -41,6 +41,10 @@ _RESTART = "no-restart"
 _ALIAS = re.compile(r"^NetworkAlias=(\S+)$", re.MULTILINE)
 #: What is assumed of a project whose last deployment has recorded nothing.
 _UNKNOWN = Invocation("compose.override.yaml")
+
+
+class _Usage(msgspec.Struct):
+    series: dict[str, Column]
 
 
 def with_edits(session: ClientSession, report: Report) -> Report:
@@ -121,8 +125,8 @@ class _Override:
     def _memory_limit(self, unit: str, name: str, spec: UnitSpec) -> list[str]:
         peaks: list[float] = []
         for seconds in (KEPT_S, RECENT_S):  # The series of a whole day lacks the current minute.
-            part = msgspec.convert(self._session.try_call(figures.SERIES(unit, since=time.time() - seconds)), Part)
-            peaks += filter(None, part.series["memory_peak_bytes"])
+            usage = msgspec.convert(self._session.try_call(figures.SERIES(unit, since=time.time() - seconds)), _Usage)
+            peaks += filter(None, usage.series["memory_peak_bytes"])
         reading = self._deployed.reading
         is_under_deploy = name in self._invocation.with_deploy_limits or (reading is not None and reading.kind == STACK)
         return overrides.memory_limit(max(peaks), spec.memory, bool(spec.volumes), is_under_deploy) if peaks else []

@@ -75,7 +75,9 @@ class PathRewriter:
 
     def _value(self, setting: syntax.Setting) -> str:
         if (setting.section, setting.key) == ("X-Argosy", "WithVolumes"):
-            return re.sub(r"\S+", self._with_successors, setting.value)
+            words = setting.value.split()
+            new = [successor for word in words for successor in self._successors.get(word, [word])]
+            return setting.value if new == words else " ".join(dict.fromkeys(new))
         if (volume := self.volumes.get(_source_of(setting))) is None:
             return setting.value
         _, target, options, *_ = f"{setting.value}:".split(":")
@@ -84,9 +86,6 @@ class PathRewriter:
             kept = [*(option for option in kept if option in _OF_PARTS), f"subpath={subpath}"]
         # Unlike an empty directory, an empty volume would be filled with the files of the image.
         return f"{volume}:{target}:{','.join([*kept, 'nocopy'])}"
-
-    def _with_successors(self, word: re.Match[str]) -> str:
-        return " ".join(dict.fromkeys(self._successors.get(word[0], [word[0]])))
 
 
 def inner_paths(specs: Iterable[UnitSpec], volume: str) -> list[str]:

@@ -168,6 +168,25 @@ def test_hooks_subpaths_and_cdi_devices(workstation: Workstation) -> None:
 
 
 @pytest.mark.thorough
+def test_nested_host_paths_still_share_their_files_in_a_volume(workstation: Workstation, tmp_path: Path) -> None:
+    outer = tmp_path / "site"
+    inner = outer / "uploads"
+    outer.mkdir()
+    (tmp_path / "elsewhere").mkdir()
+    (tmp_path / "elsewhere/old").write_text("old\n")
+    inner.symlink_to(tmp_path / "elsewhere")
+    project = workstation.write("nested", {"volumes": [f"{outer}:/site", f"{inner}:/uploads"]})
+    command = ("app", "deploy", project, f"--adopt-path={outer}", f"--adopt-path={inner}")
+    assert f"{inner} leads through a symbolic link" in workstation.argosy(*command, status=1)
+    inner.unlink()
+    (tmp_path / "elsewhere").rename(inner)
+    workstation.argosy(*command)
+    assert workstation.inside("nested", "echo new > /uploads/new; cat /uploads/old /site/uploads/new") == "old\nnew\n"
+    assert not (inner / "new").exists()
+    workstation.argosy("app", "remove", "nested", "--volumes")
+
+
+@pytest.mark.thorough
 def test_the_subpath_of_a_replicated_volume_cannot_lead_out_of_it(workstation: Workstation, tmp_path: Path) -> None:
     (tmp_path / "inside").mkdir()
     (tmp_path / "inside/file").write_text("data")

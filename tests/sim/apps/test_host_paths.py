@@ -145,7 +145,7 @@ def test_no_deployment_or_rollback_returns_to_the_directory(shop: Site) -> None:
     shop.deploy()
     assert shop.mounted == [VOLUME] * 5
 
-    for other in (f"{PATH}/uploads", "/srv/shop"):
+    for other in (f"{PATH}/a,b", "/srv/shop"):
         shop.write(web=MOUNT, files=f"{other}:/files")
         assert f"mounts {other}, and would not see the data of {PATH}" in shop.run(1, "deploy")
 
@@ -235,13 +235,33 @@ def test_paths_that_are_not_the_applications_own_are_refused(shop: Site, tmp_pat
     shop.shell.ok("unit", "start", other)
     for path, why in {
         "/etc/shop": "is a system directory",
-        "/srv/a": "mounts /srv/a/b, and would not see the data",
+        "/srv/a/b": "name /srv/a instead, which takes both",
         "/srv/none": "/srv/none on m2 does not exist",
         "/srv/typo": "no application mounts /srv/typo",
         PATH: "is also used by report.service",
     }.items():
         assert why in shop.refused("volume", "replicate", path)
     assert len(shop.shell.ask("app.releases", {"name": "shop"})) == 1
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_running", [False, True])
+def test_nested_directories_become_one_volume(shop: Site, is_running: bool) -> None:
+    inner = f"{PATH}/uploads"
+    shop.write(web=MOUNT, files=f"{inner}:/files:z")
+    command = ("app", "deploy", str(shop.folder), "--adopt-path", inner, "--adopt-path", PATH)
+    if is_running:
+        shop.deploy()
+        command = ("volume", "replicate", PATH)
+    assert f"{inner} is mounted too, and does not exist" in shop.refused(*command)
+    shop.data["m2"][inner] = b"pictures"
+    with shop.patch.context() as patch:
+        patch.setattr("fleet.container.devices.SUBPATH_SINCE", 99)
+        assert "upgrade Docker" in shop.refused(*command)
+    shop.shell.ok(*command)
+    assert shop.volumes() == [VOLUME] and shop.data["m2"][VOLUME] == b"rows"
+    assert f"Volume={VOLUME}:/files:subpath=uploads,nocopy" in shop.shell.ok("unit", "cat", "shop-files")
+    assert "nothing to change" in shop.deploy() and "nothing to change" in shop.deploy("--adopt-path", inner)
 
 
 def test_doctor_reports_a_write_to_the_original(shop: Site) -> None:

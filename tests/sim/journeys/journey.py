@@ -28,6 +28,8 @@ LENGTH = 16
 _FAULT_SHARE = 0.2
 #: One of so many journeys has three machines, which cost three times as much as one.
 _THREE_MACHINES_EVERY = 9
+#: The seeds whose projects have plain files. Those of the mutants are among them.
+_PLAIN_SEEDS = range(17, 6000)
 
 
 @dataclass(frozen=True)
@@ -52,7 +54,12 @@ class Journey:
 
 def travel(seed: int) -> Journey:
     """Run the random journey of a seed."""
-    setting = Setting(seed, machines=1 if seed % _THREE_MACHINES_EVERY else 3, has_storage=bool(seed % 2))
+    setting = Setting(
+        seed,
+        machines=1 if seed % _THREE_MACHINES_EVERY else 3,
+        has_storage=bool(seed % 2),
+        has_awkward_files=seed not in _PLAIN_SEEDS,
+    )
     return _run(setting, lambda model: _draw_steps(Random(seed), model))
 
 

@@ -49,6 +49,7 @@ class Release:
     omits_extra: bool = False
     heals: bool = False
     publishes: bool = False  # the web server's port is certain to be open
+    closes_database: bool = False
 
     @property
     def stored_routes(self) -> dict[str, Route]:
@@ -73,7 +74,10 @@ class Release:
                 routes[name] = replace(route, is_stored=is_stored)
             elif route.is_protected or (name not in returning and returning != earlier.routes):
                 routes[name] = route  # It also stays in the place of a route that has been given away.
-        return replace(earlier, routes=routes, publishes=earlier.publishes and not routes)
+        closes_database = self.closes_database or earlier.closes_database
+        return replace(
+            earlier, routes=routes, closes_database=closes_database, publishes=earlier.publishes and not routes
+        )
 
     def _without_bypass(self, name: str, route: Route) -> dict[str, Route]:
         """Return a former route as it must come back, so that it opens nothing that no present route does."""
@@ -102,7 +106,13 @@ class Release:
         }
         restored = self.rolled_back_to(replace(saved, routes=from_file, omits_extra=self.omits_extra), taken)
         routes = restored.routes | self.stored_routes
-        return replace(restored, routes=routes, heals=self.heals, publishes=restored.publishes and not routes)
+        return replace(
+            restored,
+            routes=routes,
+            heals=self.heals,
+            closes_database=self.closes_database,
+            publishes=restored.publishes and not routes,
+        )
 
     def fitted(self, taken: Collection[str]) -> Release:
         """Mark the routes whose service it lacks, or whose host name another application has."""
@@ -144,6 +154,7 @@ class Model:
     """The shop, as its user knows it."""
 
     has_storage: bool
+    has_awkward_files: bool = False
     exists: bool = False
     #: the live release; after a removal, the last one if anything of it is remembered
     live: Release = field(default_factory=Release)

@@ -22,6 +22,8 @@ NEIGHBOUR = "shop2"
 WEB_NAMES = ("web", "front")
 #: The port that the web server publishes unless it has a route.
 PORT = 8080
+#: The port that the database publishes in an awkward file.
+DATABASE_PORT = 5432
 #: The names of routes.
 HOST = "shop.test"
 ADMIN_PATH = "/admin"
@@ -53,7 +55,9 @@ def image_of(version: int, flaw: str = "") -> str:
     return f"r.test/app:{version}-{flaw or 'good'}"
 
 
-def write_shop(folder: Path, image: str, web: str, routes: Sequence[str], is_confined: bool = False) -> None:
+def write_shop(
+    folder: Path, image: str, web: str, routes: Sequence[str], is_confined: bool = False, is_awkward: bool = False
+) -> None:
     """Write the shop's Compose file. It publishes the web server's port unless it has ``routes``."""
     services = {
         "db": {"image": DATABASE, "volumes": [f"rows:{ROWS}"], "healthcheck": _CHECK, **_SERVER},
@@ -67,13 +71,16 @@ def write_shop(folder: Path, image: str, web: str, routes: Sequence[str], is_con
             **_SERVER,
         },
     }
+    if is_awkward:
+        services["db"]["ports"] = [f"{DATABASE_PORT}:{DATABASE_PORT}"]
     if is_confined:  # Only administrators may give a container a port or a path of its machine.
         services[web] |= {"ports": [], "volumes": []}
     _write(folder / APP, services)
 
 
-def write_neighbour(folder: Path) -> None:
-    _write(folder / NEIGHBOUR, {"web": {"image": image_of(0), "volumes": [f"rows:{ROWS}"], **_SERVER}})
+def write_neighbour(folder: Path, is_awkward: bool = False) -> None:
+    network = {"network_mode": "bridge"} if is_awkward else {}
+    _write(folder / NEIGHBOUR, {"web": {"image": image_of(0), "volumes": [f"rows:{ROWS}"], **network, **_SERVER}})
 
 
 def _write(directory: Path, services: dict[str, Any]) -> None:
@@ -86,8 +93,8 @@ def cache_compose(patch: pytest.MonkeyPatch) -> None:
     config = compose._Program.config
 
     def cached(program: Any, options: list[str], arguments: list[str], given: bytes = b"") -> tuple[bytes, list[str]]:
-        text = (program.directory / "compose.yaml").read_text()
-        image = _IMAGE.findall(text)[0]
+        text = "".join(file.read_text() for file in sorted(program.directory.glob("compose*.yaml")))
+        image = next(iter(_IMAGE.findall(text)), "<image>")
         key = (program.directory.name, text.replace(image, ""), *options, *arguments, given)
         if key not in _outputs:
             output, warnings = config(program, options, arguments, given)

@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 from ..notify.pager import Pager
 from .model import Model, Release
-from .project import APP, NEIGHBOUR, PORT, ROUTE_NAMES, ROWS, WEB_NAMES
+from .project import APP, DATABASE_PORT, NEIGHBOUR, PORT, ROUTE_NAMES, ROWS, WEB_NAMES
 from .site import Site
 from .visitors import Response
 
@@ -67,6 +67,8 @@ def check_all(site: Site, model: Model) -> None:
 
 def check_protections(site: Site, model: Model, release: Release) -> None:
     """Check that nobody gets past the protections of a release. This also holds in the middle of a command."""
+    if release.closes_database:
+        require(not site.answers_on(DATABASE_PORT), Rule.PROTECTION, "the database's port is open again")
     for url, route in release.routes.items():
         if route.is_protected:
             require(not site.answers_on(PORT), Rule.PROTECTION, f"port {PORT} bypasses the protection of {url}")
@@ -108,6 +110,8 @@ def _check_services(site: Site, model: Model) -> None:
         require(images[live.web].startswith(live.image), Rule.SERVICES, f"{images[live.web]} runs, not {live.image}")
         require(site.answers_on(PORT) or not live.publishes, Rule.ANSWERS, f"port {PORT} is closed")
         require(not (site.answers_on(PORT) and live.closes_port), Rule.PROTECTION, f"port {PORT} is open again")
+        if model.has_awkward_files and not live.closes_database:
+            require(site.answers_on(DATABASE_PORT), Rule.ANSWERS, "the database's port is closed")
 
 
 def _check_url(site: Site, model: Model, url: str) -> None:

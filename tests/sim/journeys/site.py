@@ -61,6 +61,8 @@ class Setting:
     seed: int
     machines: int = 1
     has_storage: bool = False
+    #: The shop's file publishes its database, and the neighbour's asks for Docker's default bridge.
+    has_awkward_files: bool = False
 
 
 class Site(Yard):

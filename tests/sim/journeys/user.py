@@ -84,7 +84,7 @@ class User(ExitStack):
         super().__init__()
         self.folder = folder
         self.setting = setting
-        self.model = Model(setting.has_storage)
+        self.model = Model(setting.has_storage, setting.has_awkward_files)
         #: the machine that has the host path
         self.home = f"m{min(setting.machines, 2)}"
         #: each command or event, with its output
@@ -109,7 +109,7 @@ class User(ExitStack):
         site.publish(project.DATABASE)
         site.publish(project.image_of(0))
         site.ask("secret.set", {"name": "restic-password", "value": REPOSITORY_PASSWORD.encode()})
-        project.write_neighbour(self.folder)
+        project.write_neighbour(self.folder, self.setting.has_awkward_files)
         site.ok("app", "deploy", NEIGHBOUR, cwd=self.folder)
         site.containers.write(NEIGHBOUR, rules.NEIGHBOURS_TEXT)
 

@@ -34,6 +34,7 @@ class Deploy(Step, frozen=True):
     switches: str = ""
     no_route: str = ""
     toggles_extra: bool = False
+    toggles_database: bool = False  # closes its port, or opens it again
     renames: bool = False
     adopts: bool = False
     maintenance: bool = False
@@ -64,6 +65,7 @@ class Deploy(Step, frozen=True):
             switches=random.choice([",fail-open", ",abort-on-close"]) if route and chance(0.2) else "",
             no_route=random.choice(list(routes)) if routes and model.exists and chance(0.2) else "",
             toggles_extra=chance(0.2),
+            toggles_database=model.has_awkward_files and chance(0.2 if model.live.closes_database else 0.45),
             renames=chance(0.15),
             adopts=not model.is_adopted and not model.exists and chance(0.75),
             maintenance=model.exists and chance(0.85 if is_bad else 0.25),
@@ -97,7 +99,7 @@ class Deploy(Step, frozen=True):
         image = project.image_of(model.version, flaw)
         routes = [route.text(name) for name, route in sorted(model.file_routes.items())]
         user.site.publish(image)
-        project.write_shop(user.folder, image, model.web, routes)
+        project.write_shop(user.folder, image, model.web, routes, is_awkward=model.has_awkward_files)
         user.note(f"compose.yaml: {model.web} has {image} and {' '.join(routes) or 'a published port'}")
 
     def _adds_route(self, model: Model) -> bool:
@@ -128,7 +130,11 @@ class Deploy(Step, frozen=True):
         if self.toggles_extra:
             options += ["--omit" if omits else "--no-omit", "extra"]
         heals = model.live.heals or "--heal" in self.options
-        return Release(project.image_of(model.version, flaw), model.web, routes, omits, heals, not routes), options
+        closes = model.live.closes_database != self.toggles_database
+        if self.toggles_database:
+            options += ["--close-port" if closes else "--no-close-port", f"db={project.DATABASE_PORT}"]
+        image = project.image_of(model.version, flaw)
+        return Release(image, model.web, routes, omits, heals, not routes, closes), options
 
     def _deploy(self, user: User, flaw: str) -> Outcome:
         model = user.model
@@ -140,7 +146,7 @@ class Deploy(Step, frozen=True):
             options += ["--rehearse", *TEST]
         options += flags(maintenance=self.maintenance, backup=self.backup and model.has_repository)
         unchanged = {name: route for name, route in model.live.routes.items() if wanted.routes.get(name) == route}
-        user.guarded = Release(routes=unchanged)
+        user.guarded = Release(routes=unchanged, closes_database=model.live.closes_database and wanted.closes_database)
         if self.maintenance and not flaw and not model.is_held:
             user.stays_closed = False
         migrations = user.counts["migrations"]
@@ -298,7 +304,8 @@ class Remove(Step, frozen=True):
         fleet = user.site.fleet
         remove(user, APP, *flags(volumes=self.volumes))
         model.forget_releases()
-        if not (model.live.closes_port or model.live.omits_extra or model.live.heals or model.is_damaged):
+        live = model.live
+        if not (live.closes_port or live.closes_database or live.omits_extra or live.heals or model.is_damaged):
             model.live = Release()
         if not model.is_damaged:
             model.failure = None

@@ -1,0 +1,32 @@
+"""A user who does nothing but what ``argosy doctor`` prints, with the README's application."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+_README = Path(__file__).parents[1] / "README.md"
+#: More pieces of advice than any cluster needs.
+_STEPS_MAX = 16
+_EDIT = re.compile(r"^  Create (\S+) .*:\n((?:    .*\n)+)", re.MULTILINE)
+
+
+def readme_compose() -> str:
+    return re.findall(r"^```yaml\n(.*?)^```", _README.read_text(), re.MULTILINE | re.DOTALL)[0]
+
+
+def follow(doctor: Callable[[], str], run: Callable[[str], object], folder: Path, own: Mapping[str, str]) -> list[str]:
+    """Follow the first advice until none is left, and return its commands.  ``own`` fills in the placeholders."""
+    followed: list[str] = []
+    while "\n\n" in (output := doctor()):
+        print(output)
+        advice = output.partition("\n\n")[0]
+        command = advice.splitlines()[-1].strip()
+        assert command not in followed and len(followed) < _STEPS_MAX, output
+        if edit := _EDIT.search(advice):
+            (folder / edit[1]).write_text(textwrap.dedent(edit[2]))
+        run(re.sub(r"\b[A-Z_]{3,}\b", lambda placeholder: own[placeholder[0]], command))
+        followed.append(command)
+    return followed
