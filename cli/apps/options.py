@@ -11,7 +11,7 @@ from ..output import show
 from ..session import USAGE, die
 
 if TYPE_CHECKING:  # These are slow to import, and most ``app`` commands do not need them.
-    from fleet.apps.choices import Changes
+    from fleet.apps.choices import Changes, Choice
 
     from .data import AdoptOptions
 
@@ -32,6 +32,8 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
     included: tuple[str, ...] = ()
     healed: tuple[str, ...] = ()
     unhealed: tuple[str, ...] = ()
+    closed_ports: tuple[str, ...] = ()
+    opened_ports: tuple[str, ...] = ()
 
     def changes(self) -> Changes:
         """Return the changes to the stored choices, or exit with an error if two options contradict each other."""
@@ -50,10 +52,21 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
         removed += ((Kind.OMISSION.value, service) for service in self.included)
         added += (Choice(Kind.HEALING, service) for service in self.healed)
         removed += ((Kind.HEALING.value, service) for service in self.unhealed)
+        added += (_closed_port("--close-port", option) for option in self.closed_ports)
+        removed += (_closed_port("--no-close-port", option).key for option in self.opened_ports)
         keys = [*(choice.key for choice in set(added)), *set(removed)]
         for kind, subject in {key for key in keys if keys.count(key) > 1}:
             die(f"two options concern the {kind} {subject}; give only one", USAGE)
         return Changes(tuple(added), tuple(removed))
+
+
+def _closed_port(flag: str, option: str) -> Choice:
+    from fleet.apps import closed_ports
+
+    try:
+        return closed_ports.parse(option).choice
+    except ValueError as error:
+        die(f"{flag} {show.cell(option[:200])}: {error}", USAGE)
 
 
 class ConvertOptions(ProjectOptions, frozen=True, kw_only=True):

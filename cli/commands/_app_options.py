@@ -32,6 +32,13 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     text = "Create routes from Traefik labels, or remove the routes that were created from them."
     command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)
     for flag, name, metavar, text in (
+        ("--no-close-port", "opened_ports", "SERVICE=PORT", "Publish a port again that --close-port has closed."),
+        (
+            "--close-port",
+            "closed_ports",
+            "SERVICE=PORT",
+            "Stop publishing a container's port, like db=5432 or media=1900/udp, in this and later deployments.",
+        ),
         ("--no-heal", "unhealed", "SERVICE", "Undo --heal for a service."),
         ("--heal", "healed", "SERVICE", "Replace a service's container when it becomes unhealthy, from now on."),
         ("--no-omit", "included", "SERVICE", "Run a service again that --omit has left out."),

@@ -18,8 +18,8 @@ from fleet.version import BACKS_UP_ITSELF, REPORTS_OUTAGES
 from fleet.volumes import backups
 
 from ..call import Call
-from ..commands.backup.app_exports import stored_specs
 from ..commands.app.app_records import rehearsals_of
+from ..commands.backup.app_exports import stored_specs
 from ..commands.backup.cluster_backups import is_scheduled
 from . import survival
 from .precautions import Services

@@ -40,12 +40,12 @@ def test_the_printed_commands_lead_to_a_clean_report(tmp_path: Path) -> None:
         tmp_path,
         ARGOSY_CONTEXT=str(tmp_path / "h1/context.toml"),
         ARGOSY_COMPOSE=str(docker_compose.program()),
-        ARGOSY_TIMEOUT=str(RELEASE_S),
         HOME=str(tmp_path),
         PATH=f"{Path(argosy_command()).parent}:{os.environ['PATH']}",
     )
 
     def run(line: str) -> str:
+        line = line.replace("argosy ", f"argosy --timeout={RELEASE_S} ")
         command = site.client.command("sh", "-c", f"cd shop; {line}")
         done = subprocess.run(command, env=variables, input="", capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr

@@ -45,10 +45,10 @@ def test_a_restore_keeps_the_port_as_it_is_now(owner):
     while_open = owner.back_up()
     deploy(owner, CLOSE)
     while_closed = owner.back_up()
-    owner.run(f"app restore shop --backup {while_open}")
+    owner.run(f"app restore shop --snapshot {while_open}")
     assert not is_open(owner)
     deploy(owner, "--no-close-port db=5432/tcp")
-    owner.run(f"app restore shop --backup {while_closed}")
+    owner.run(f"app restore shop --snapshot {while_closed}")
     assert is_open(owner)
 
 

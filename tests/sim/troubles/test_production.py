@@ -33,15 +33,19 @@ def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
     installed = {"wget": (0, b""), "/bin/sh": (0, b"")}
     request = Site._request
 
-    def enter(handle, name, command, size, on_news):
+    def answer(handle, on_news, status, output):
         session = SimSession(())
-        if argv := getattr(command, "argv", ()):
-            session.code, output = installed.get(argv[0], (127, b""))
-        else:
-            output = msgspec.json.encode(Observation(True, (f"{SERVICES[handle._unit][0]}/tcp",)))
+        session.code = status
         session._output = [("stdout", output)]
         handle._owner.machine.later(0.01, on_news)
         return session
+
+    def enter(handle, name, command, size, on_news):
+        return answer(handle, on_news, *installed.get(command.argv[0], (127, b"")))
+
+    def observe(handle, request, size, on_news):
+        ports = (f"{SERVICES[handle._unit][0]}/tcp",)
+        return answer(handle, on_news, 0, msgspec.json.encode(Observation(True, ports)))
 
     def with_figures(site, session, verb, timeout=None, /, **args):
         if verb == "figures.series":
@@ -49,6 +53,7 @@ def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
         return request(site, session, verb, timeout, **args)
 
     monkeypatch.setattr(SimHandle, "enter", enter)
+    monkeypatch.setattr(SimHandle, "open_channel", observe)
     monkeypatch.setattr(Site, "_request", with_figures)
     return installed
 
