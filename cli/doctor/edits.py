@@ -148,4 +148,4 @@ class _Override:
 
     @cached_property
     def _can_rehearse(self) -> bool:
-        return not self._session.try_fetch(app_rehearsal.OBSTACLES.query(self._application, Purpose.DRILL))
+        return not self._session.try_fetch(app_rehearsal.OBSTACLES.query(self._application, purpose=Purpose.DRILL))

@@ -29,8 +29,8 @@ def of_task(copy: Copy, content: str, state: StateRecord, now: float) -> Trouble
         name=app,
         app=app,
         summary=f"the backup of the application {app} has failed",
-        remedy=f"If {app} was removed, run '{end}'. Otherwise fix the error in the backup's log, and run the backup "
-        "again",
+        remedy=f"'{argosy('unit', 'logs', copy.unit)}' shows the error. Only if {app} was removed, end its backups "
+        f"with '{end}'. Otherwise fix the error, and run the backup again",
     )
 
 

@@ -52,6 +52,8 @@ def alert_reason(run: Run) -> str:
 
 def about_proof(app: str, record: Rehearsals) -> str:
     """When a backup of an application was last shown to work."""
+    if record.proof is None and Purpose.DRILL in record.schedules:
+        return f"no backup of {app} has been verified yet; '{argosy('app', 'backup', app, '--verify', 'now')}' does so"
     if record.proof is None:
         return f"no backup of {app} has been verified; see '{argosy('app', 'backup', app, '--verify', 'weekly')}'"
     moment = datetime.fromtimestamp(record.proof.time, UTC)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from datetime import UTC, datetime
 
 from ..apps.backups.tasks import BackupTask
 from ..records import StateRecord
@@ -98,6 +99,14 @@ def _of_last_run(unit: str, which: str, states: Iterable[StateRecord]) -> Proble
         reason=f"its files were read while they changed, because {cause.reason}",
         remedy=cause.remedy,
         fix=argosy("unit", "logs", unit),
+    )
+
+
+def about_forgotten_run(unit: str, ended: float) -> str:
+    """Describe a successful backup whose machine no longer knows whether it was of one instant."""
+    moment = datetime.fromtimestamp(ended, UTC)
+    return (
+        f"{unit} succeeded on {moment:%Y-%m-%d at %H:%M} UTC; only the list of backups still shows whether it was safe"
     )
 
 

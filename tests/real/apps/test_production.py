@@ -59,6 +59,7 @@ def test_the_printed_commands_lead_to_a_clean_report(tmp_path: Path) -> None:
         stock_images.load(site[1].engine(), stock_images.POSTGRES)
         with in_network(site[1].process):
             hook = stack.enter_context(webhook())
+        site.ok("ingress", "enable")
         run("argosy app deploy . --route web=shop.test,tls=none")
         wait_until("the database", lambda: site.inside("shop-db", "pg_isready", "-h", "127.0.0.1").returncode == 0)
         assert accepts_connections()

@@ -128,3 +128,14 @@ def test_only_a_check_that_passes_is_suggested_with_the_options_of_the_last_depl
     assert not [one for one in findings(site) if one.endswith(".service")]
     last_line = site.ok("doctor", "--skip=quorum", "--skip=backups").splitlines()[-1]
     assert last_line == "no problems in what could be checked; 2 precautions are missing for production"
+
+
+@pytest.mark.thorough
+def test_a_backup_is_remembered_after_a_reboot(site, shop):
+    site.ok("app", "deploy", ".", cwd=shop)
+    site.ok("secret", "set", "restic-password", "--file", "../password", cwd=shop)
+    site.ok("app", "backup", "shop", backups.ADDRESS, "--every", "daily")
+    site.world.run(2)
+    site.cut_power(0, 2)
+    site.world.run(30)
+    assert "backup.shop.service succeeded on " in site.run("doctor").stdout

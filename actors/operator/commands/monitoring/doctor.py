@@ -13,11 +13,11 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.figures.values import SAMPLE_S
 from fleet.ingress.records import CONFIG
 from fleet.programs import HAPROXY, LEGO, Program
-from fleet.records import MachineRecord, name_in
+from fleet.records import DONE, JobEnd, MachineRecord, name_in
 from fleet.steering.dns import caveat
 from fleet.steering.records import DNS_SETTINGS, DnsSettings
 from fleet.storage.cluster import CLUSTER
-from fleet.troubles import advice, maintenance, rehearsals
+from fleet.troubles import advice, maintenance, rehearsals, unsafe_backups
 from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.open_keys import of_listeners
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
@@ -201,6 +201,10 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.BACKUPS, problems + unsafe)
     await cluster_backups.check(call, findings, services.scheduled)
     findings.miss(await production.missing(call, services, lacks_backups=bool(problems)))
+    for service in list(unknown):  # A reboot erases a machine's record of the run, but the cluster has its end.
+        if (end := call.fleet.find(JobEnd, DONE, service)) is not None and end.at:
+            unknown.remove(service)
+            findings.skip(Check.BACKUPS, unsafe_backups.about_forgotten_run(service, end.at))
     if unknown:
         findings.skip(
             Check.BACKUPS,
