@@ -257,7 +257,7 @@ def test_nested_directories_become_one_volume(shop: Site, is_running: bool) -> N
     shop.data["m2"][inner] = b"pictures"
     with shop.patch.context() as patch:
         patch.setattr("fleet.container.devices.SUBPATH_SINCE", 99)
-        assert "upgrade Docker" in shop.refused(*command)
+        assert "subpath needs Docker Engine 99" in shop.refused(*command)
     shop.shell.ok(*command)
     assert shop.volumes() == [VOLUME] and shop.data["m2"][VOLUME] == b"rows"
     assert f"Volume={VOLUME}:/files:subpath=uploads,nocopy" in shop.shell.ok("unit", "cat", "shop-files")
