@@ -91,6 +91,10 @@ class _Candidate(NamedTuple):
             return self.source
         return f"Compose's volume {self.source}" if self.project else f"the volume {self.source}"
 
+    def includes(self, source: str) -> bool:
+        """Return whether a container's mount has this data, or a part of a directory that is copied."""
+        return source == self.source or (self.is_directory and source.startswith(f"{self.source}/"))
+
 
 def new_uses(specs: Sequence[UnitSpec], live: Sequence[UnitSpec]) -> list[Use]:
     """The mounts of storage that the live release lacks."""
@@ -254,7 +258,7 @@ class Adopter:
         if data.project:
             return {data.project}
         answer = self._survey.answers[data.machine]
-        writers = [container for container in answer.returning if data.source in container.sources]
+        writers = [container for container in answer.returning if any(map(data.includes, container.sources))]
         projects = {container.project for container in writers}
         projects |= {mount.project for mount in answer.mounts if mount.source == data.source}
         own = projects.intersection(self._search.projects) if data.use.writes or data.is_directory else set()
