@@ -9,7 +9,7 @@ from functools import cache
 from types import SimpleNamespace
 from typing import Any
 
-from actors.agent.messages import AgentFollow, AgentPropose, AgentRange
+from actors.agent.messages import AgentFollow, AgentPropose, AgentRange, AgentReads
 from actors.agent.server import AgentServer
 from actors.operator.command import Command
 from actors.operator.control import Control
@@ -192,6 +192,7 @@ def agent_messages() -> list[bytes]:
         *(AgentPropose(command, 1000) for command in commands),
         AgentRange(PLACES + b"a1/", PLACES + b"a10", 0),
         AgentRange(SECRETS + b"one", None, 0),
+        AgentReads([(b"/_argosy/endpoints/web/", b"/_argosy/endpoints/web0")]),
         AgentFollow(1, ORDERS + b"a1", None, 1, 100),
         KeepAlive([1]),
         TimeToLive(1),

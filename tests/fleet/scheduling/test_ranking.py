@@ -71,3 +71,18 @@ def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monk
         return len(looks)
 
     assert 0 < ranked_among(600) == ranked_among(30)
+
+
+def test_an_empty_machine_that_refuses_does_not_make_a_placement_rank_all_others(monkeypatch):
+    state = Placements()
+    for number in range(30):
+        state.set_machine(Candidate(f"m{number}", f"m{number}", draining=not number))
+    ranked = []
+    facts = Candidate.facts
+    for number in range(40):
+        spec = _spec(f"web@{number}.service", "Spread=machine")
+        state.set_spec(spec.name.full, spec)
+        if number == 39:
+            monkeypatch.setattr(Candidate, "facts", property(lambda one: ranked.append(one.id) or facts.__get__(one)))
+        state.place(spec.name.full, placement.choose(spec, state).machine)
+    assert len(set(ranked)) == 2
