@@ -22,6 +22,8 @@ WATCHES_MAX = 100_000
 INDEX_DEPTH = 4
 #: The most recent revisions that are indexed: indexing them holds up all other work.
 INDEXED_REVISIONS = 10_000
+#: An index that lacks more revisions than this before a watch's start begins anew there, instead of catching up.
+_GAP_MAX: Final = 200
 #: Length of a key's head: its first bytes, by which most keys are known not to be watched.
 HEAD_BYTES: Final = 4
 
@@ -146,7 +148,7 @@ class HistoryIndex:
     def __init__(self) -> None:
         self._revisions: SortedDict[bytes, list[int]] = SortedDict()
         self._next = 0  # the first revision that is not indexed
-        self._first = 0
+        self._first = 0  # the first that is
 
     def revisions(self, store: Keyspace, key: bytes, end: bytes | None, start: int) -> list[int]:
         """The retained revisions from ``start`` on that may have changed a key of a range, in order.
@@ -156,7 +158,7 @@ class HistoryIndex:
         first = max(store.first_revision, store.revision - INDEXED_REVISIONS + 1)
         if start < first:
             raise StoreError("compacted", f"revision {start} is too old: read the keys again")
-        self._update(store, first)
+        self._update(store, first, min(start, store.revision + 1))
         above = {_directory(key, depth) for depth in range(INDEX_DEPTH + 1)}
         within = self._revisions.irange(key, end or None, inclusive=(True, False)) if end is not None else ()
         found: set[int] = set()
@@ -165,14 +167,30 @@ class HistoryIndex:
             found.update(revisions[bisect_left(revisions, start) :])
         return sorted(found)
 
-    def _update(self, store: Keyspace, first: int) -> None:
-        if first - self._first > store.revision - first:  # more than half of the index is outdated
+    def _update(self, store: Keyspace, first: int, start: int) -> None:
+        """Index the revisions from ``start`` on.  Those before ``first`` are no longer needed."""
+        is_outdated = first - self._first > store.revision - first  # more than half of it
+        if is_outdated or self._next < first or start - self._next > _GAP_MAX:
             self._revisions.clear()
-            self._next = self._first = first
-        for event in store.events_since(max(self._next, first)):
-            for directory in {_directory(change.key, INDEX_DEPTH) for change in event.changes}:
-                self._revisions.setdefault(directory, []).append(event.revision)
+            self._next = self._first = start
+        if start < self._first:
+            for directory, revisions in _by_directory(store, start, self._first).items():
+                self._revisions[directory] = revisions + self._revisions.get(directory, [])
+            self._first = start
+        for directory, revisions in _by_directory(store, self._next, store.revision + 1).items():
+            self._revisions.setdefault(directory, []).extend(revisions)
         self._next = store.revision + 1
+
+
+def _by_directory(store: Keyspace, start: int, end: int) -> dict[bytes, list[int]]:
+    """The revisions in [start, end) that changed each directory."""
+    found: dict[bytes, list[int]] = {}
+    for event in store.events_since(start):
+        if event.revision >= end:
+            break
+        for directory in {_directory(change.key, INDEX_DEPTH) for change in event.changes}:
+            found.setdefault(directory, []).append(event.revision)
+    return found
 
 
 def _directory(key: bytes, depth: int) -> bytes:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import math
+from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -63,6 +64,8 @@ DEBOUNCE_S = 0.02
 
 #: The maximum number of units that one round checks for whether they are stopping, so that a round stays short.
 _CHECKED_MAX = 5_000
+#: After applications with this many units in total, a round leaves the others to the next one.
+_ROUND_UNITS_MAX = 1_000
 #: A step costs time for each unit of its application. After one that had nothing to do, the application rests for this
 #: many seconds per unit, so that the starts of a large service are judged together instead of one by one.
 _REST_S_PER_UNIT = 0.003
@@ -131,6 +134,9 @@ class Releases(IndexedActor):
         self._verdicts = Verdicts()
         # The time before which each application gets no further step, unless its record changes.
         self._rests_until: dict[str, float] = {}
+        # The applications that the last round had no time for, and the number of units that the current one has seen.
+        self._deferred: deque[str] = deque()
+        self._round_units = 0
 
     def on_mirror_ready(self) -> None:
         """Rebuild the lists of applications that need attention, after a mirror has read the store afresh."""
@@ -237,9 +243,17 @@ class Releases(IndexedActor):
         now = self.now()
         self._rests_until = {name: until for name, until in self._rests_until.items() if until > now}
         again_s = min(self._rests_until.values(), default=math.inf) - now
-        steps = [self._advance(name, units) for name in sorted(self._deploying.keys() - self._rests_until.keys())]
+        if self._deferred:
+            again_s = 0.0  # The other applications may have changed since their turn.
+        else:
+            self._deferred.extend(sorted(self._deploying.keys() - self._rests_until.keys()))
+        steps = []
+        self._round_units = 0
+        while self._deferred and self._round_units < _ROUND_UNITS_MAX:
+            if (name := self._deferred.popleft()) in self._deploying:
+                steps.append(self._advance(name, units))
         steps += [self._watch_relapse(name, units) for name in sorted(self._relapsed)]
-        return Round([step for step in steps if step is not None], again_s)
+        return Round([step for step in steps if step is not None], 0.0 if self._deferred else again_s)
 
     def _unit_states(self) -> UnitStates:
         """Return a view of the mirrored units, from which the state of an application's parts is judged."""
@@ -291,8 +305,9 @@ class Releases(IndexedActor):
         pull_idle_s = self._fetches[name, newest.began].idle_s if images else math.inf
         facts = release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page, closed, pull_idle_s)
         step = release.step(record, facts)
+        unit_count = sum(len(part.runs) for part in seen.values())
+        self._round_units += unit_count + len(step.edits)
         if step.record == record and not step.edits and not step.proceeds:
-            unit_count = sum(len(part.runs) for part in seen.values())
             self._rests_until[name] = self.now() + min(unit_count * _REST_S_PER_UNIT, _REST_S_MAX)
             return None
 

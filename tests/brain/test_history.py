@@ -147,6 +147,17 @@ def test_the_index_for_agents_covers_only_recent_revisions(monkeypatch: pytest.M
         index.revisions(store, b"/k", None, 7)
 
 
+def test_the_index_for_agents_reads_only_as_far_back_as_a_watch_begins() -> None:
+    store = unlimited()
+    index = HistoryIndex()
+    for _ in range(2):
+        for _ in range(300):
+            store.apply(0, ["put", b"/k", b""])
+        for start in (store.revision - 2, store.revision - 5):
+            wanted = list(range(start, store.revision + 1))
+            assert index.revisions(store, b"/k", None, start) == index._revisions[b"/"] == wanted
+
+
 def test_a_transaction_that_may_write_reads_only_what_every_version_keeps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keyspace, "HISTORY_BYTES", 2000)
     store = unlimited()

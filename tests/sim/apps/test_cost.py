@@ -7,6 +7,7 @@ from collections import Counter
 
 import pytest
 
+from actors.leader import releases
 from actors.operator.commands.app import service_index
 from kernel.sim import Faults, World
 
@@ -101,3 +102,17 @@ def test_the_list_of_applications_judges_only_the_units_that_have_changed(monkey
         calls = _calls(stage, lambda: stage.fleet.do("app.list"))
         assert (calls["service_rows"], calls["UnitStates._judge"]) == (1, 1)
         assert [row["state"] for row in stage.fleet.do("app.list")] == ["running", "degraded"]
+
+
+def test_simultaneous_releases_take_turns_in_short_rounds(monkeypatch):
+    monkeypatch.setattr(releases, "_ROUND_UNITS_MAX", 1)
+    advance = releases.Releases._advance
+    rounds = []  # Each round has its own view of the units.
+    monkeypatch.setattr(releases.Releases, "_advance", lambda *args: rounds.append(args[2]) or advance(*args))
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        for name in ("blog", "shop", "wiki"):
+            _deploy(stage, name)
+        world.run(8)
+        assert [row["state"] for row in stage.fleet.do("app.list")] == ["running"] * 3
+        assert len(set(map(id, rounds))) == len(rounds)
