@@ -120,7 +120,7 @@ class StorageKeeper(LeaderActor):
     async def observe(self) -> None:
         """Survey the servers, erase members that have left, and look for their replacements."""
         cluster, began = self._cluster, self.now()
-        pause = HEALTHY_S if status_of(self._item(STATUS)).survives_a_loss else UNHEALTHY_S
+        pause = HEALTHY_S if status_of(self._item(STATUS)).is_complete else UNHEALTHY_S
         if cluster is None or not self.is_mirrored:
             return
         if cluster.members and began > self._compared_at + _CLOCKS_S:
@@ -238,7 +238,7 @@ class StorageKeeper(LeaderActor):
         status = judgement.status_of(cluster, self._survey, problems)
         if self._observed_at > self._changed_at:
             return status
-        return stored if status.survives_a_loss else judgement.feared(status, problems)
+        return stored if status.is_complete else judgement.feared(status, problems)
 
     def _next(self, cluster: StorageCluster, status: StorageStatus) -> StorageCluster:
         now = self._ports.clock.wall()

@@ -47,7 +47,7 @@ def doubted(cluster: StorageCluster, last: StorageStatus, problems: Mapping[str,
     """The last status until the next survey, unless that would be too good."""
     leaving = {one.machine: "it is leaving" for one in cluster.members if one.phase is Phase.REMOVING}
     members = tuple(replace(one, problem={**leaving, **problems}.get(one.machine, "")) for one in last.members)
-    if last.survives_a_loss and (reason := _problems(members)):
+    if last.is_complete and (reason := _problems(members)):
         copies = max(0, last.copies - sum(bool(one.problem) for one in members))
         return StorageStatus(Health.DEGRADED, reason, copies, 0, last.size, last.used, members)
     return last
@@ -74,8 +74,27 @@ def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, st
     fullest = max(members, key=lambda one: one.used / one.size, default=MemberStatus("", ""))
     is_clean = percent == 100 and copies >= COPIES and survey.copies_min >= COPIES_MIN
     health, reason = _health(cluster, survey, members, is_clean)
-    return StorageStatus(
+    status = StorageStatus(
         health, reason, copies, percent, fullest.size, fullest.used, members, copies_min=survey.copies_min
+    )
+    return _with_outdated(status, staying, survey)
+
+
+def _with_outdated(status: StorageStatus, members: Collection[Member], survey: Survey) -> StorageStatus:
+    """Degrade a status if the standby metadata servers are all too old to take over."""
+    outdated = tuple(one.name for one in members if one.daemon in survey.outdated_metadata_servers)
+    current = set(survey.metadata_servers).difference(survey.outdated_metadata_servers)
+    able = [one for one in members if one.daemon in current]
+    if not outdated or len(able) > 1 or status.health is Health.BLOCKED:
+        return status
+    state = f"cannot fail over from {able[0].name}" if able else "are unavailable"
+    reason = f"shared volumes {state}, because Ceph is too old on {', '.join(outdated)}; upgrade the distribution there"
+    return replace(
+        status,
+        health=Health.DEGRADED,
+        reason="; ".join(filter(None, (status.reason, reason))),
+        outdated=outdated,
+        sole_server=able[0].machine if able else "",
     )
 
 
@@ -154,9 +173,11 @@ def reboot_blocker(cluster: StorageCluster | None, status: StorageStatus, machin
     """Why a machine should not reboot now; empty if the storage does not mind."""
     if cluster is None or cluster.member(machine) is None:
         return ""
+    if machine == status.sole_server:
+        return status.reason
     lost = [f"{one.name}: {LOST}" for one in cluster.members if one.machine not in alive and one.machine != machine]
     is_only_fault = [(one.machine, one.is_up) for one in status.members if one.problem] == [(machine, False)]
     is_dispensable = is_only_fault and status.health is Health.DEGRADED and status.copies >= COPIES_MIN
-    if not lost and (status.survives_a_loss or is_dispensable):
+    if not lost and (status.is_complete or is_dispensable):
         return ""
     return f"not all copies of the storage are current: {'; '.join(lost) or status.reason}"

@@ -75,6 +75,7 @@ class Survey(Record, frozen=True):
     lacks_manager: bool = False
     failure: str = ""  # of the housekeeping
     copies_min: int = COPIES_MIN  # that a write needs; 1 after a recovery from the last copy
+    outdated_metadata_servers: tuple[str, ...] = ()  # they run, but their Ceph is too old to take over
 
 
 class StorageServers(Protocol):

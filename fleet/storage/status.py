@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from ..records import Record
-from .cluster import COPIES_MIN, STORAGE
+from .cluster import COPIES, COPIES_MIN, STORAGE
 
 #: :class:`StorageStatus`, which the leader writes when it changes.  Without the key, nothing has been seen.
 STATUS = STORAGE + b"status"
@@ -16,7 +16,7 @@ class Health(StrEnum):
 
     HEALTHY = "healthy"  # all copies are current
     REPAIRING = "repairing"  # all servers run, and copies are being brought up to date
-    DEGRADED = "degraded"  # a server is missing, or has damaged copies; writes go on
+    DEGRADED = "degraded"  # a server is missing or too old, or has damaged copies; writes go on
     BLOCKED = "blocked"  # writes wait: too few copies, or a disk that is full or stuck
     UNKNOWN = "unknown"  # the monitors do not answer
 
@@ -56,6 +56,17 @@ class StorageStatus(Record, frozen=True):
     ceph: int = 0  # the oldest major version that a new member may have; 0: not known
     has_aes256k: bool = False  # the type of its keys
     copies_min: int = COPIES_MIN  # that a write needs
+    #: The names of the members whose Ceph is too old for the shared volumes, if fewer than two others can serve those.
+    outdated: tuple[str, ...] = ()
+    #: In that case, the id of the only machine that can; empty if there is none.
+    sole_server: str = ""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all servers run and all copies are current, even if the shared volumes cannot fail over."""
+        is_current = self.repaired_percent == 100 and self.copies >= COPIES
+        is_only_outdated = bool(self.outdated) and is_current and not any(one.problem for one in self.members)
+        return self.survives_a_loss or (self.health is Health.DEGRADED and is_only_outdated)
 
     @property
     def has_one_copy(self) -> bool:

@@ -78,7 +78,7 @@ def of_storage(
         yield _stranded(cluster, left, gone)
     elif status.has_one_copy:
         yield _one_copy(cluster, status)
-    elif status.health in _OF_HEALTH:
+    elif status.health in _OF_HEALTH and not status.is_complete:
         severity, state, remedy = _OF_HEALTH[status.health]
         yield Trouble(
             id=id_of(Kind.STORAGE, "writes" if severity is Severity.CRITICAL else "copies"),  # so both are notified
@@ -91,6 +91,8 @@ def of_storage(
             remedy=remedy,
             fix=argosy("storage", "status"),
         )
+    if status.outdated:
+        yield _outdated(cluster, status)
     if status.size and status.used >= DISK_LOW * status.size:
         yield Trouble(
             id=id_of(Kind.STORAGE, "room"),
@@ -128,6 +130,24 @@ def _stranded(cluster: str, left: list[Member], gone: list[Member]) -> Trouble:
     recover = argosy("cluster", "recover", "--data-dir", "/var/lib/argosy", "--confirm", name, "--last-copy")
     remedy = f"Restore the backups on new machines with 'argosy cluster rebuild', or continue with the copy on {name}"
     return replace(trouble, remedy=remedy, fix=f"systemctl stop argosy; {recover}; systemctl start argosy", fix_on=name)
+
+
+def _outdated(cluster: str, status: StorageStatus) -> Trouble:
+    is_serving = bool(status.sole_server)
+    upgrade = f"the distribution of {' or '.join(status.outdated)}"
+    return Trouble(
+        id=id_of(Kind.STORAGE, "shared-failover" if is_serving else "shared-unavailable"),
+        kind=Kind.STORAGE,
+        severity=Severity.WARNING if is_serving else Severity.CRITICAL,
+        subject=Subject.CLUSTER,
+        name=cluster,
+        summary="shared volumes cannot fail over" if is_serving else "shared volumes are unavailable",
+        reason=status.reason,
+        remedy=f"Upgrade {upgrade}. First drain the machine"
+        if is_serving
+        else f"Start a machine that has the newer Ceph, or upgrade {upgrade}. For details",
+        fix=argosy("machine", "drain", status.outdated[0]) if is_serving else argosy("storage", "status"),
+    )
 
 
 def _one_copy(cluster: str, status: StorageStatus) -> Trouble:

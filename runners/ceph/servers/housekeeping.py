@@ -23,7 +23,7 @@ from kernel.errors import Failed
 
 from ...network.programs import find_program, run_program
 from .. import releases
-from . import manager
+from . import manager, metadata
 from .config import QUIET_MONITORS, TRIM_PAUSE
 from .connection import Ceph
 from .survey import OsdMap
@@ -99,6 +99,10 @@ class Housekeeper:
 
     def tend(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey) -> Survey:
         """Do what is due.  Returns the survey, with what keeps the housekeeping from working."""
+        try:
+            metadata.prefer_replaceable(ceph, setup.cluster.file_system)
+        except Failed as error:  # the next survey tries again
+            logger.warning("the storage's preferred metadata servers were not set: %s", error)
         damaged = [group.name for group in survey.groups if group.is_damaged]
         looks = [(disk.number, disk.is_up) for disk in survey.disks], damaged, survey.ceph, setup.is_settled
         if looks != self._checked or can_raise_minimum(survey) or time.monotonic() > self._checked_at + CHECK_S:

@@ -13,6 +13,7 @@ from fleet.storage.server_port import Disk, Group, Survey
 from kernel.errors import Failed
 
 from .connection import Ceph
+from .metadata import MetadataMap
 
 #: Seconds for which clean placement groups are not asked again, unless the map of the OSDs changes.
 CLEAN_S = 60.0
@@ -20,7 +21,6 @@ CLEAN_S = 60.0
 
 class _Daemon(Struct):
     name: str
-    state: str = ""
 
 
 class _MonitorMap(Struct):
@@ -53,19 +53,6 @@ class OsdMap(Struct):
     epoch: int
     osds: list[_Osd]
     pools: list[_Pool]
-
-
-class _MdsMap(Struct):
-    info: dict[str, _Daemon]
-
-
-class _FileSystem(Struct):
-    mdsmap: _MdsMap
-
-
-class _FileSystems(Struct):
-    standbys: list[_Daemon]
-    filesystems: list[_FileSystem]
 
 
 class _Usage(Struct):
@@ -105,14 +92,14 @@ class Surveyor:
     def survey(self, ceph: Ceph) -> Survey:
         """Raises :class:`Failed` if the monitors do not answer."""
         quorum, osd_map = ceph.read(_Quorum, "quorum_status"), ceph.read(OsdMap, "osd dump")
-        folders = ceph.read(_FileSystems, "fs dump")
-        ranked = [daemon for system in folders.filesystems for daemon in system.mdsmap.info.values()]
+        folders = ceph.read(MetadataMap, "fs dump")
         disks = tuple(_disk(ceph, osd) for osd in osd_map.osds)
         return Survey(
             monitors=tuple(monitor.name for monitor in quorum.monmap.mons),
             quorum=quorum.quorum_names,
-            metadata_servers=tuple(daemon.name for daemon in (*ranked, *folders.standbys)),
-            serves_folders=any(daemon.state == "up:active" for daemon in ranked),
+            metadata_servers=folders.names,
+            outdated_metadata_servers=folders.outdated,
+            serves_folders=folders.is_serving,
             disks=disks,
             groups=tuple(_with_culprits(group, disks) for group in self._groups(ceph, osd_map)),
             ceph=quorum.monmap.min_mon_release,

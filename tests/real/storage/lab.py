@@ -17,6 +17,7 @@ import pytest
 from cli.demo.lab.network import in_network
 from fleet.storage import judgement
 from fleet.storage.cluster import Member, Phase, StorageCluster
+from fleet.storage.packages import SERVER_PACKAGES
 from fleet.storage.server_keys import derive_key
 from fleet.storage.server_port import Setup, Survey
 from fleet.storage.status import StorageStatus
@@ -31,14 +32,14 @@ from ...waiting import wait_until
 from ..network.current_engine import unpacked
 
 GIB = 1 << 30
-_PACKAGES = ("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-common", "python3-rados", "python3-rbd", "python3-cephfs")
-_PROGRAMS = ("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-authtool", "monmaptool", "ceph", "rados", "python3")
+_PACKAGES = (*SERVER_PACKAGES, "ceph-common", "python3-rados", "python3-rbd", "python3-cephfs")
+_PROGRAMS = (*SERVER_PACKAGES, "ceph-authtool", "monmaptool", "ceph", "rados", "python3")
 _OFFLINE_TOOLS = ("ceph-objectstore-tool", "ceph-monstore-tool", "osdmaptool")
 
 
 def ceph_of(suite: str) -> Path:
     """Ceph of another release of Debian.  The first call downloads it, so it must be made outside a laboratory."""
-    return unpacked(f"ceph-{suite}", *_PACKAGES, suite=suite, whole=True)
+    return unpacked(f"ceph-servers-{suite}", *_PACKAGES, suite=suite, whole=True)
 
 
 class Lab:
@@ -59,7 +60,7 @@ class Lab:
     def use(self, suite: str) -> None:
         """From now on, programs and bindings are those of a suite of Debian."""
         root, wrappers = ceph_of(suite), self.folder / suite
-        wrappers.mkdir()
+        wrappers.mkdir(exist_ok=True)
         for name in (*_PROGRAMS, *_OFFLINE_TOOLS):
             inside = f'mount --bind {root}/usr /usr && exec /usr/bin/{name} "$@"'
             (wrappers / name).write_text(f"""#!/bin/sh\nexec unshare --mount sh -c '{inside}' - "$@"\n""")

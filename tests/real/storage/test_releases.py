@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from fleet.storage.server_keys import AES256K
+from fleet.storage.status import Health
 from kernel.replicated import StorageError, Stored
 from runners.ceph import releases
-from runners.ceph.servers import manager
+from runners.ceph.servers import machine, manager
 
-from .lab import Lab, ceph_of, laboratory
+from .lab import GIB, Lab, ceph_of, laboratory
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
 
@@ -52,6 +53,54 @@ def test_a_storage_follows_two_upgrades_of_the_distribution(tmp_path: Path) -> N
             assert (required(), lab.survey().ceph) == (before, version), "a member may still roll back"
             lab.tend(is_settled=True)
             assert required() == version
+
+
+def test_a_newer_metadata_server_is_the_last_resort(tmp_path: Path) -> None:
+    """Ceph 20 has features that 18 lacks.  Without preferences, the monitors choose the standby that started last."""
+
+    def servers() -> dict[str, dict]:
+        lab.tend()
+        dump = lab.read("fs dump")
+        return {one["name"]: one for one in (*dump["standbys"], *dump["filesystems"][0]["mdsmap"]["info"].values())}
+
+    def active() -> str:
+        return lab.until("an active server", lambda: [n for n, s in servers().items() if s["state"] == "up:active"])[0]
+
+    def start(number: int, suite: str) -> None:
+        lab.use(suite)
+        lab.start("mds", number)
+        lab.until("the server", lambda: f"s{number}" in servers())
+
+    def stop(number: int) -> None:
+        lab.kill("mds", number)
+        lab.until("its removal", lambda: machine.fail_metadata_server(lab.ceph, lab.cluster.members[number]) or True)
+
+    with laboratory(tmp_path, (2 * GIB,) * 3) as lab:
+        lab.use("trixie")
+        lab.create()
+        lab.await_clean()
+        for number, suite in enumerate(("trixie", "trixie", "forky")):
+            lab.files[number].create_metadata_server(lab.setup(number), lab.ceph)
+            start(number, suite)
+            assert active() == "s0"
+        lab.until("the preference", lambda: servers()["s1"]["join_fscid"] >= 0)
+        lab.until("a healthy storage", lambda: lab.status().survives_a_loss)
+        assert active() == "s0"
+        stop(0)
+        assert active() == "s1"
+        stop(1)
+        assert active() == "s2"
+
+        for number in (0, 1):
+            start(number, "trixie")
+        status = lab.until("all copies", lambda: (found := lab.status()).is_complete and found)
+        assert (status.health, status.outdated, status.sole_server) == (Health.DEGRADED, ("m0", "m1"), "m2")
+
+        stop(0)
+        start(0, "forky")
+        lab.until("a healthy storage", lambda: lab.status().survives_a_loss)
+        stop(2)
+        assert active() == "s0"
 
 
 @pytest.mark.parametrize("seed", [f"{AES256K}seed", "seed"], ids=["aes256k", "aes"])

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from actors.agent.rights import uses_secret
 from actors.operator.command import Command
@@ -98,6 +99,26 @@ def test_a_storage_that_holds_a_volume_is_not_disabled(site: Site) -> None:
     with pytest.raises(ArgosyError, match="still holds the volume rows"):
         site.ask("storage.disable")
     assert site.ask("storage.status")["state"] == "healthy"
+
+
+def test_standbys_that_are_too_old_are_reported_and_may_be_upgraded(site: Site) -> None:
+    def troubles() -> dict[str, str]:
+        found = site.fleet.do("troubles")["troubles"]
+        return {one["summary"]: one["severity"] for one in found if one["kind"] == "storage"}
+
+    outdated = ["s0", "s1"]
+    site.ceph.alter = lambda survey: replace(survey, outdated_metadata_servers=tuple(outdated))
+    assert "cannot fail over from m3, because Ceph is too old on m1, m2" in site.reach("degraded")["reason"]
+    site.wait(lambda: troubles() == {"shared volumes cannot fail over": "warning"})
+    with pytest.raises(ArgosyError, match="must not reboot: shared volumes cannot fail over"):
+        site.ask("machine.drain", machine="m3", within=3.0)
+    site.ask("machine.drain", machine="m1", within=3.0)
+    outdated.remove("s0")
+    site.reach("healthy")
+
+    outdated.append("s0")
+    site.machine("m3").crash()
+    site.wait(lambda: troubles().get("shared volumes are unavailable") == "critical", 60)
 
 
 def test_the_daemons_start_on_a_full_machine_and_reserve_memory(world: World) -> None:
