@@ -100,6 +100,11 @@ class StockMachine:
                     return int(child)
         return 0
 
+    @property
+    def process(self) -> Path:
+        """The directory of its systemd in ``/proc``, through which its files and its network are reached."""
+        return Path(f"/proc/{self.pid}")
+
     def power_off(self) -> None:
         """Kill all of its processes at once."""
         self.returns = False
