@@ -15,6 +15,8 @@ from cryptography.x509.oid import NameOID
 
 from runners.ingress.x509 import key_pem
 
+_SIGNS = x509.KeyUsage(True, False, False, False, False, True, True, False, False)  # data, certificates and CRLs
+
 
 @dataclass(frozen=True)
 class Pair:
@@ -51,7 +53,12 @@ def make(
         x509.random_serial_number(),
         *(moment.replace(tzinfo=None) + timedelta(days=day) for day in days),
     ).add_extension(x509.BasicConstraints(ca=not hosts, path_length=None), critical=True)
-    if hosts:
+    # Python 3.13 demands the identifiers of the keys, and an authority's key usage.
+    builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), False)
+    if not hosts:
+        builder = builder.add_extension(_SIGNS, critical=True)
+    else:
         names = [x509.DNSName(host) if isinstance(host, str) else host for host in hosts]
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     if extension is not None:

@@ -12,6 +12,7 @@ from urllib.parse import quote, urlsplit
 
 from actors.operator.command import Command
 from actors.operator.verbs import kv as kv_verbs
+from kernel.tls_trust import client_context
 from transport import tls
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -64,7 +65,7 @@ def http_keys(session: ClientSession) -> HttpKeys:
         return HttpKeys(session.endpoint)
     from transport import ca
 
-    context, identity = ssl.create_default_context(), session.identity()
+    context, identity = client_context(), session.identity()
     try:
         if identity is not None and ca.is_of_cluster(identity.certificate):  # an operator is not a user
             context.load_verify_locations(cadata=identity.authority.decode())

@@ -18,6 +18,7 @@ from urllib.parse import urlencode, urlsplit
 
 from fleet.unitfile.secrets import DEFAULT_REGISTRY
 from kernel.host_port import host_of, is_loopback
+from kernel.tls_trust import client_context
 
 #: Seconds to wait for a connection, and for each part of an answer.
 WAIT_S = 10.0
@@ -127,7 +128,7 @@ def _get(registry: str, url: str, authorization: str = "") -> _Response:
 
 def _tls(registry: str, is_local: bool) -> ssl.SSLContext:
     """Trusts what the engine trusts: the system's authorities, the registry's own, and any certificate on loopback."""
-    context = ssl.create_default_context()
+    context = client_context()
     if is_local:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     for file in sorted((AUTHORITIES / registry).glob("*.crt")):

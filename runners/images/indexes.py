@@ -28,6 +28,7 @@ from fleet.images import names
 from fleet.images.logins import Login
 from fleet.unitfile.secrets import DEFAULT_REGISTRY, registry_of
 from kernel.errors import Failed
+from kernel.tls_trust import client_context
 
 logger = logging.getLogger("argosy.images")
 
@@ -238,7 +239,7 @@ class _Client:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
             return context
-        context = ssl.create_default_context()
+        context = client_context()
         folder = _CERTIFICATES / urlsplit(self._source.url).netloc
         for authority in folder.glob("*.crt"):
             context.load_verify_locations(authority)

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from kernel.errors import Grpc
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
+from kernel.tls_trust import client_context
 
 from .http_pool import HttpPool
 
@@ -73,7 +74,7 @@ class EtcdClient(Etcd):
         self._pool.close()
 
     def _tls_context(self) -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=self._access.authority)
+        context = client_context(self._access.authority)
         context.hostname_checks_common_name = False  # only subject alternative names count, as for etcd's own clients
         if self._access.certificate:  # without a password, OpenSSL would prompt for that of an encrypted key
             context.load_cert_chain(self._access.certificate, self._access.key or None, password="")

@@ -1,0 +1,15 @@
+"""The settings with which a client verifies a server whose certificate the operator has made."""
+
+from __future__ import annotations
+
+import ssl
+
+
+def client_context(authorities: str | None = None) -> ssl.SSLContext:
+    """Return a context that verifies the chain and the name, against a file of authorities or the system's.
+
+    Python 3.13 would also demand extensions that private authorities often omit, and that Docker and etcd do without.
+    """
+    context = ssl.create_default_context(cafile=authorities)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
