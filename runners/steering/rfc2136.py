@@ -5,6 +5,7 @@ In Lexicon 3.25, it cannot list an existing record, takes a refused update for a
 
 from __future__ import annotations
 
+import socket
 from ipaddress import ip_address
 
 import dns.message
@@ -37,15 +38,24 @@ class Rfc2136(ddns.Provider):
         self.zone = self.domain
 
     def _run_query(self, message: dns.message.Message) -> dns.message.Message:
+        wire = self._exchange(message)
+        # Knot 3.4 does not sign a refusal, so its code is read before the signature is checked.
+        if dns.message.from_wire(wire, question_only=True).rcode() in (dns.rcode.REFUSED, dns.rcode.NOTAUTH):
+            raise AuthenticationError
         try:
-            response = dns.query.tcp(message, self._host, timeout=REQUEST_S, port=self._port)
+            response = dns.message.from_wire(wire, keyring=message.keyring, request_mac=message.mac)
         except (dns.tsig.PeerError, dns.tsig.BadSignature):
             raise AuthenticationError from None
-        if response.rcode() in (dns.rcode.REFUSED, dns.rcode.NOTAUTH):
-            raise AuthenticationError
+        if not message.is_response(response):
+            raise dns.query.BadResponse
         if response.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
             raise SteeringError(Obstacle.UNAVAILABLE, f"the DNS server answers {dns.rcode.to_text(response.rcode())}")
         return response
+
+    def _exchange(self, message: dns.message.Message) -> bytes:
+        with socket.create_connection((self._host, self._port), REQUEST_S) as server, server.makefile("rb") as answer:
+            server.sendall(message.to_wire(prepend_length=True))
+            return answer.read(int.from_bytes(answer.read(2)))
 
     def list_records(
         self, rtype: str | None = None, name: str | None = None, content: str | None = None
