@@ -77,9 +77,10 @@ debian-demo:
 
 debian-test:
 	@deploy/debian-packages haproxy keepalived prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
-		systemd dbus curl openssl pebble lego e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
+		systemd libnss-systemd dbus curl openssl pebble lego e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
 		squashfs-tools cryptsetup-bin fdisk dosfstools mtools nftables conntrack kmod lsof gcc libc6-dev musl-tools \
 		ceph-mon ceph-osd ceph-mds ceph-mgr ceph-common ceph-fuse qemu-block-extra qemu-system-common qemu-utils rsync knot $(if $(CI),,|| true)
+	@command -v docker >/dev/null || deploy/debian-packages docker-cli $(if $(CI),,|| true)
 
 debian-qemu: debian-test
 	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make $(MAKECMDGOALS)" >&2; exit 1; }

@@ -11,6 +11,7 @@ import os
 import shutil
 import subprocess
 import sys
+import uuid
 from pathlib import Path
 
 from .real.booted import ROOT
@@ -44,6 +45,7 @@ def _create(root: Path) -> None:
     """Make a fresh installation that installs packages from the mirror, and starts none of their services."""
     trees.run("cp", "-a", trees.tree(SUITE), root)
     (root / "etc/apt/sources.list").write_text(trees.source_of(SUITE) + "\n")
+    (root / "etc/machine-id").write_text(uuid.uuid4().hex + "\n")  # systemd-creds needs one.
     policy = root / "usr/sbin/policy-rc.d"
     policy.write_text("#!/bin/sh\nexit 101\n")
     policy.chmod(0o755)

@@ -10,6 +10,7 @@ import hashlib
 import os
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from fnmatch import fnmatch
 from pathlib import Path
 
@@ -38,24 +39,25 @@ def archive_path(packages: list[str]) -> Path:
     return cache_folder() / f"{hashlib.sha256(recipe).hexdigest()[:16]}.tar"
 
 
-def archive(packages: list[str]) -> Path:
+def archive(packages: list[str], apt_options: Sequence[str] = ()) -> Path:
     """The files of these packages and their dependencies, for ``docker import``."""
     target = archive_path(packages)
     if not target.exists():
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=target.parent) as name:
             scratch = Path(name)
-            _unpack(_download([*packages, "busybox"], scratch), scratch / "root")
+            _unpack(_download([*packages, "busybox"], scratch, apt_options), scratch / "root")
             _run("tar", "--create", "--file=image.tar", "--directory=root", ".", folder=scratch)
             (scratch / "image.tar").rename(target)
     return target
 
 
-def _download(packages: list[str], folder: Path) -> list[Path]:
+def _download(packages: list[str], folder: Path, apt_options: Sequence[str]) -> list[Path]:
     """Fetch what apt would install on a machine that has nothing."""
     (folder / "status").touch()
     settings = (f"Dir::State::status={folder}/status", f"Dir::Cache={folder}", "Dir::Cache::pkgcache=index")
-    apt = ("apt-get", "-qq", *(f"-o{one}" for one in (*settings, "Debug::NoLocking=1", "APT::Sandbox::User=root")))
+    options = [f"-o{one}" for one in (*settings, "Debug::NoLocking=1", "APT::Sandbox::User=root")]
+    apt = ("apt-get", "-qq", *apt_options, *options)
     try:
         listed = _run(*apt, "install", "--print-uris", "--no-install-recommends", *packages, folder=folder)
         names = [line.split()[1].partition("_")[0] for line in listed.splitlines() if line.startswith("'")]

@@ -26,6 +26,7 @@ from cli.provision import local_cluster
 from .. import real_etcd
 from ..answers import Answer
 from ..real.cluster import port_offset
+from ..real.network.current_engine import runs_on, unpacked
 from ..waiting import wait_until
 from . import suite
 from .environment import etcd_under_test
@@ -39,7 +40,9 @@ _UNDECIDED = "not_decided"
 
 
 def debian_program(name: str) -> Path:
-    """A program of Debian's etcd packages, and not the one of the same name that Argosy installs."""
+    """A program of Debian's etcd 3.4, and not the one of the same name that Argosy installs."""
+    if runs_on("trixie"):  # It has etcd 3.5, which answers some requests of the v2 API differently.
+        return unpacked("etcd-bookworm", "etcd-server", "etcd-client", suite="bookworm") / "usr/bin" / name
     folders = [f for f in os.get_exec_path() if not Path(f, "argosy-boot").exists()]
     found = shutil.which(name, path=os.pathsep.join([*folders, "/usr/bin"]))
     if found is None:

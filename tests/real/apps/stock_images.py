@@ -1,4 +1,4 @@
-"""Images of real servers that behave like those of Docker Hub, made from Debian's packages.
+"""Images of real servers that behave like those of Docker Hub, made from Debian 12's packages.
 
 They declare the same volumes, users, ports and stop signals, and their server is process 1.  Each has two names,
 such as ``postgres:15`` and ``localhost/postgres:15``, and the same id in every engine.
@@ -23,6 +23,9 @@ import docker
 
 from cli.demo import base_images
 
+from ..network.current_engine import apt_options, runs_on
+
+_SUITE = "bookworm"
 _PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin"
 _OWNER = 999
 #: Half of PostgreSQL's image is its compiler of queries.
@@ -129,12 +132,20 @@ def archive(image: Image) -> Path:
     return target
 
 
+def _base(image: Image) -> Path:
+    """The files of an image's packages.  Another release of Debian would have other versions of the servers."""
+    if runs_on(_SUITE):
+        return base_images.archive(image.packages.split())
+    with tempfile.TemporaryDirectory() as lists:
+        return base_images.archive(image.packages.split(), apt_options(Path(lists), _SUITE))
+
+
 def _write_layer(image: Image, file: IO[bytes]) -> None:
     accounts = {
         "./etc/passwd": f"{image.user}:x:{_OWNER}:{_OWNER}::/:/bin/sh\n",
         "./etc/group": f"{image.user}:x:{_OWNER}:\n",
     }
-    with tarfile.open(base_images.archive(image.packages.split())) as base, tarfile.open(None, "w", file) as layer:
+    with tarfile.open(_base(image)) as base, tarfile.open(None, "w", file) as layer:
         for member in base:
             content = base.extractfile(member) if member.isfile() else None
             is_replaced = member.linkname.endswith("pg_wrapper") or member.name.removeprefix("./") in image.folders

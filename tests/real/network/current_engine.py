@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import platform
 import subprocess
 import tempfile
 from pathlib import Path
@@ -16,6 +17,11 @@ def search_path() -> str:
     """The directories of its programs."""
     root = unpacked("current-engine", "docker.io", "containerd")
     return f"{root}/usr/sbin:{root}/usr/bin"
+
+
+def runs_on(suite: str) -> bool:
+    """Whether this machine has that release of Debian."""
+    return platform.freedesktop_os_release().get("VERSION_CODENAME") == suite
 
 
 def unpacked(name: str, *packages: str, suite: str = "unstable", whole: bool = False) -> Path:
@@ -36,8 +42,8 @@ def unpacked(name: str, *packages: str, suite: str = "unstable", whole: bool = F
     return root
 
 
-def _download(folder: Path, suite: str, *packages: str, whole: bool) -> list[Path]:
-    """Fetch packages from the mirror that apt uses here, with lists of their own."""
+def apt_options(folder: Path, suite: str) -> list[str]:
+    """Fetch the lists of a suite from the mirror that apt uses here, and return the options that select them."""
     mirrors = _run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
     assert mirrors, "apt knows no mirror of Debian; as root: apt-get update"
     (folder / "lists" / "partial").mkdir(parents=True)
@@ -51,6 +57,11 @@ def _download(folder: Path, suite: str, *packages: str, whole: bool) -> list[Pat
     }
     options = [f"-o{key}={value}" for key, value in settings.items()]
     _run("apt-get", *options, "update", "--error-on=any")
+    return options
+
+
+def _download(folder: Path, suite: str, *packages: str, whole: bool) -> list[Path]:
+    options = apt_options(folder, suite)
     if whole:
         (folder / "status").touch()
         empty = (f"-oDir::State::status={folder}/status", "-oDebug::NoLocking=1")
