@@ -186,7 +186,10 @@ def test_a_machine_joins_by_its_user_data(founder: DebianMachine, machine: Debia
 
 def allow_ssh(client: DebianMachine, server: DebianMachine, shared: Path) -> None:
     """Start sshd on one machine, and let root of another one log in."""
-    install(server, shared, "openssh-server")
+    if Path("/usr/sbin/sshd").exists():  # The server shares this machine's programs, but not its settings.
+        server.ok("sh", "-ec", "mkdir -p /etc/ssh; touch /etc/ssh/sshd_config; ssh-keygen -A")
+    else:
+        install(server, shared, "openssh-server")
     client.ok("sh", "-c", "mkdir -m 700 /root/.ssh || exit 0; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519")
     keys = client.ok("cat", "/root/.ssh/id_ed25519.pub")
     server.ok("sh", "-c", 'mkdir -m 700 /root/.ssh; echo "$1" > /root/.ssh/authorized_keys', "sh", keys)

@@ -28,7 +28,7 @@ mount -t tmpfs tmpfs /run/systemd
 export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1
 exec systemd-nspawn --boot --directory="$disk/root" --network-namespace-path=/run/netns/$space \
   --register=no --keep-unit --console=pipe --link-journal=no --resolv-conf=off --timezone=off \
-  --capability=CAP_NET_ADMIN,CAP_IPC_LOCK --system-call-filter='@keyring bpf' \
+  --capability=CAP_NET_ADMIN,CAP_IPC_LOCK --system-call-filter='@keyring bpf pidfd_getfd' \
   --bind="$disk/docker:/var/lib/docker" --bind="$disk/containerd:/var/lib/containerd" "$@"
 """
 _REMOVE_GROUP = f"{_GROUPS}; find /sys/fs/cgroup/$1 -depth -type d -delete"
