@@ -120,7 +120,7 @@ OPTIONS = {
     "volume localize": (model.VolumeSettings, "name", "machine"),
     "app deploy": (
         model.AppSettings,
-        "name removed_routes omitted included healed unhealed adopt_path",
+        "name removed_routes omitted included healed unhealed closed_ports opened_ports adopt_path",
         """
         path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
         maintenance tests allow_incompatible_data adopt_again verbose
@@ -230,4 +230,4 @@ def test_the_planner_uses_every_verb_that_is_listed_as_applied():
 
 def test_every_kind_of_stored_choice_is_exported_or_left_out():
     """A deployment finds the networks of other applications by itself."""
-    assert set(Kind) == {Kind.ROUTE, Kind.OMISSION, Kind.HEALING} | {Kind.NETWORK}
+    assert set(Kind) == {Kind.ROUTE, Kind.OMISSION, Kind.HEALING, Kind.CLOSED_PORT} | {Kind.NETWORK}
