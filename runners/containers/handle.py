@@ -55,7 +55,8 @@ from .start import ContainerStart, LeaseOver
 from .watch import ContainerWatch, drain
 
 T = TypeVar("T")
-#: Seconds a command inside a container may take.
+#: Seconds in which the engine must answer each request about a command inside a container.  This does not limit the
+#: command itself, because docker-py waits for its output without a timeout.
 INSIDE_S_MAX = 300.0
 
 
