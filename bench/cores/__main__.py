@@ -23,6 +23,7 @@ from ..sampling import Sampler
 from .charges import Charges
 from .fleet import Fleet, Layout, peak_gib
 from .scenarios import SCENARIOS, Figures
+from .timeline import Timeline
 
 
 def _arguments() -> argparse.Namespace:
@@ -75,7 +76,9 @@ def main() -> None:
     layout = Layout(size.machines, options.light, ingresses, options.shared)
     garbage_collector.tune()
     with tempfile.TemporaryDirectory(prefix="argosy-cores-") as folder:
-        fleet = Fleet(layout, _charges(options.charges), Path(folder), lambda line: print(line, file=sys.stderr))
+        fleet = Fleet(
+            Timeline(), layout, _charges(options.charges), Path(folder), lambda line: print(line, file=sys.stderr)
+        )
         fleet.start()
         sampler = Sampler(lambda: _role(fleet))
         if options.profile:

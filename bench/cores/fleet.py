@@ -59,10 +59,12 @@ class Layout(NamedTuple):
 class Fleet:
     """The hosts, and the applications that were deployed."""
 
-    def __init__(self, layout: Layout, charges: Charges, folder: Path, say: Callable[[str], None]) -> None:
+    def __init__(
+        self, timeline: Timeline, layout: Layout, charges: Charges, folder: Path, say: Callable[[str], None]
+    ) -> None:
         self.layout = layout
         self.say = say
-        self.timeline = Timeline()
+        self.timeline = timeline
         world = TimelineWorld(self.timeline)
         self.ledger = Ledger(world)
         self.applications: dict[str, Application] = {}

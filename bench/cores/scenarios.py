@@ -81,7 +81,7 @@ def _start(fleet: Fleet, meter: Meter, size: Size, starting_max: int) -> Figures
     return meter.end(size.containers)
 
 
-def _lose(fleet: Fleet, meter: Meter, victims: Sequence[Host]) -> Figures:
+def lose(fleet: Fleet, meter: Meter, victims: Sequence[Host]) -> Figures:
     """Cut the power of machines, and wait until their units run elsewhere, and names and routes have followed."""
     fleet.timeline.run(_CALM_S)
     homes = fleet.ledger.homes
@@ -122,9 +122,9 @@ def compose(fleet: Fleet, size: Size, starting_max: int) -> Steps:
     meter = Meter(fleet)
     yield "idle", meter.idle
     yield "start", _start(fleet, meter, size, starting_max)
-    yield "machine", _lose(fleet, meter, [_backend_machine(fleet)])
-    yield "tenth", _lose(fleet, meter, _tenth(fleet))
-    yield "leader", _lose(fleet, meter, [fleet.leader, _backend_machine(fleet)])
+    yield "machine", lose(fleet, meter, [_backend_machine(fleet)])
+    yield "tenth", lose(fleet, meter, _tenth(fleet))
+    yield "leader", lose(fleet, meter, [fleet.leader, _backend_machine(fleet)])
     yield "safety", _safety(fleet)
 
 
@@ -135,7 +135,7 @@ def plain(fleet: Fleet, size: Size, starting_max: int) -> Steps:
     meter.begin()
     fleet.start_units(size.containers)
     yield "start", meter.end(size.containers)
-    yield "tenth", _lose(fleet, meter, _tenth(fleet))
+    yield "tenth", lose(fleet, meter, _tenth(fleet))
     yield "safety", _safety(fleet)
 
 

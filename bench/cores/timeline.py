@@ -27,7 +27,9 @@ _AHEAD_S = 0.0002
 class Timeline:
     """Calls actions in the order of their virtual times."""
 
-    def __init__(self) -> None:
+    def __init__(self, cpu_time: Callable[[], float] = thread_time) -> None:
+        """``cpu_time`` is the clock by which work is charged."""
+        self.cpu_time = cpu_time
         #: The time for which the current action was planned.
         self.now = _START_S
         #: The loop whose turn it is.
@@ -110,9 +112,9 @@ class Thread:
 
     def measure(self, action: Action) -> float:
         """Run an action outside any turn, charge its CPU time to this thread, and return when that ends."""
-        began = thread_time()
+        began = self.timeline.cpu_time()
         action()
-        return self.work(thread_time() - began)
+        return self.work(self.timeline.cpu_time() - began)
 
 
 class Loop(Thread):
@@ -134,7 +136,7 @@ class Loop(Thread):
         """Return the time as this loop's actors see it. It never goes back."""
         timeline = self.timeline
         if timeline.running is self:
-            return timeline.now + (thread_time() - self._began_cpu) * self._slowdown
+            return timeline.now + (timeline.cpu_time() - self._began_cpu) * self._slowdown
         return max(timeline.now, self.busy_until)
 
     def charge(self, cpu_s: float) -> None:
@@ -174,7 +176,7 @@ class Loop(Thread):
         timeline = self.timeline
         timeline.running = self
         self._slowdown = self.processor.slowdown(self, timeline.now)
-        self._began_cpu = thread_time()
+        self._began_cpu = timeline.cpu_time()
         spent_s = 0.0
         while self._ready and spent_s < _AHEAD_S:
             batch = self._ready
@@ -184,7 +186,7 @@ class Loop(Thread):
             for flush in self.flushes:
                 flush()
             self.flushes.clear()
-            spent_s = thread_time() - self._began_cpu
+            spent_s = timeline.cpu_time() - self._began_cpu
         timeline.running = None
         self.used_s += spent_s
         self.longest_turn_s = max(self.longest_turn_s, spent_s)
