@@ -5,6 +5,7 @@ Voters see the same writes as with supervisors: a claim before each start, then 
 
 from __future__ import annotations
 
+import itertools
 from typing import Any, ClassVar
 
 from actors.machine import Machine
@@ -14,6 +15,8 @@ from runners.sim.ledger import ProcessLedger
 
 #: Seconds until a claim that failed is repeated.
 RETRY_S = 1.0
+#: The process id of a machine's first unit.
+_FIRST_PID = 1_000
 
 
 class _Unit:
@@ -37,6 +40,7 @@ class BareMachine(Machine):
 
     def on_start(self) -> None:
         self._without_lease: list[str] = []  # the units that wait for the lease, as supervisors do
+        self._pids = itertools.count(_FIRST_PID)
         super().on_start()
 
     def _lease_changed(self) -> None:
@@ -61,7 +65,7 @@ class BareMachine(Machine):
                 may_start = False
             if may_start:
                 self.books.started(unit, self._identity.name, placement.fence)
-                self._states.report(_running(placement, token_hash, now))
+                self._states.report(_running(placement, token_hash, now, next(self._pids)))
                 return
             await self.sleep(RETRY_S)
 
@@ -76,7 +80,7 @@ class BareMachine(Machine):
             self.books.ended(unit, self._identity.name)
 
 
-def _running(placement: Placement, token_hash: str, now: float) -> StateRecord:
+def _running(placement: Placement, token_hash: str, now: float, pid: int) -> StateRecord:
     return StateRecord(
         unit=placement.unit,
         load_state="loaded",
@@ -88,8 +92,10 @@ def _running(placement: Placement, token_hash: str, now: float) -> StateRecord:
         hash=placement.hash,
         run=placement.run,
         fence=placement.fence,
-        pid=1000,
+        pid=pid,
         ports={},
         since=round(now, 3),
         token_hash=token_hash,
+        began=0.0,  # A supervisor's record spells out these two defaults.
+        stop_timeout=0.0,
     )
