@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from actors.machine import Machine
 from bench.cores import scenarios
 from bench.cores.charges import Charges, Cost
 from bench.cores.fleet import Fleet, Layout
@@ -60,7 +61,7 @@ def test_a_fleet_has_the_stated_number_of_light_agents(light):
 
 
 def recorded(folder, layout, work):
-    """Run work on a fleet, and lose a machine. Return the fleet, and the frames between agents and voters."""
+    """Run work on a fleet, and lose two machines. Return the fleet, and the frames between agents and voters."""
     folder.mkdir()
     frames = defaultdict(list)
 
@@ -75,14 +76,18 @@ def recorded(folder, layout, work):
         for host in fleet.hosts:
             host.links.send = partial(send, host.links.send, host.id)
         work(fleet)
-        assert scenarios.lose(fleet, scenarios.Meter(fleet), fleet.agents[:1])["lost"] > 0
+        assert scenarios.lose(fleet, scenarios.Meter(fleet), [fleet.leader, fleet.agents[0]])["lost"] > 0
         fleet.timeline.run(1.0)
         assert fleet.lapses() == 0
         assert fleet.ledger.doubled == 0
     return fleet, frames
 
 
-def test_light_agents_with_containers_send_and_receive_the_frames_of_full_ones(tmp_path):
+def test_light_agents_with_containers_send_and_receive_the_frames_of_full_ones(tmp_path, monkeypatch):
+    # Skipped timers shift others by up to a millisecond, which reorders frames. The next test covers the skipping.
+    monkeypatch.setattr("bench.cores.hosts.LightMachine", Machine)
+    monkeypatch.setattr("bench.cores.links.Links.when_silent", lambda *_: False)
+
     def deploy(fleet):
         fleet.deploy({"shop": Application(7)}, 100)
         fleet.await_traffic()
@@ -94,6 +99,25 @@ def test_light_agents_with_containers_send_and_receive_the_frames_of_full_ones(t
     light, light_frames = recorded(tmp_path / "light", Layout(AGENTS, AGENTS, 1), deploy)
     assert light_frames == full_frames
     assert 0 < known_names(light) < known_names(full)
+
+
+def test_light_agents_renew_as_often_as_full_ones_and_leave_a_dead_voter_as_soon(tmp_path):
+    def observe(light):
+        folder = tmp_path / str(light)
+        folder.mkdir()
+        with large_rules(), closing(Fleet(still_timeline(), Layout(AGENTS, light), CHARGES, folder, print)) as fleet:
+            fleet.start()
+            fleet.timeline.run(10.2)
+            requests = fleet.requests()
+            voters = fleet.agents[0].actors.raft.view
+            dead = voters.asked
+            fleet.lose(voter for voter in fleet.voters if voter.id == dead)
+            fleet.until("another voter", lambda: voters.asked != dead)
+            return requests, fleet.timeline.now
+
+    full = observe(0)
+    assert full[0]["KeepAlive"] > 5 * AGENTS
+    assert observe(AGENTS) == full
 
 
 def records_in(value):

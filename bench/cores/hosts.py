@@ -27,7 +27,7 @@ from ..bare_units import BareMachine
 from ..hollow_ports import HollowContainers, HollowMeter, HollowNames, HollowProcesses, HollowProxy
 from .charges import Charges
 from .devices import ChargedArchive, ChargedDisk, ChargedNetwork
-from .light import LightAgent
+from .light import LightAgent, LightBareMachine, LightMachine
 from .links import Links
 from .timeline import Loop, Thread, TimelineWorld
 
@@ -135,10 +135,10 @@ class AgentHost(Host):
         if self._around.has_containers:
             containers = HollowContainers(self._machine, self._workloads, self.ports.names)
             self.ports = replace(self.ports, containers=containers, bridge=SimBridge())
-            light_actors = {"Agent": LightAgent}
+            light_actors = {"Agent": LightAgent, "Machine": LightMachine}
         else:
             BareMachine.books = self._around.ledger
-            light_actors = {"Machine": BareMachine}
+            light_actors = {"Agent": LightAgent, "Machine": LightBareMachine}
         with patch.dict(vars(host_actors), light_actors if is_light else {}):  # boot_agent has no other way in.
             self.actors = boot_agent(self._environment(), self.identity, seeds)
         self.links.on_link = self.actors.router.link_changed

@@ -23,6 +23,8 @@ class Links(Net):
         #: Sees each frame when it arrives, even if the loop is busy.
         self.tap: Callable[[str, bytes], None] | None = None
         self.on_link: Callable[[str, bool], None] = lambda machine, is_up: None
+        #: Each is called when this machine loses power.
+        self._on_loss: list[Callable[[], None]] = []
         self._everyone = everyone
         self._sender = sender
         self._loop = loop
@@ -100,6 +102,15 @@ class Links(Net):
             return math.inf
         return 0.0 if other._lost_at is None else self._loop.clock() - other._lost_at
 
+    def when_silent(self, action: Callable[[], None]) -> bool:
+        """Call for each peer that loses power. Return False instead if one has lost it already."""
+        peers = [self._everyone[machine] for machine in self._peers]
+        if any(peer._lost_at is not None for peer in peers):
+            return False
+        for peer in peers:
+            peer._on_loss.append(action)
+        return True
+
     def knock(self, address: str) -> None:
         self._loop.charge(self._charges.knock_s)
         other = self._everyone.get(address)
@@ -115,6 +126,8 @@ class Links(Net):
         """End all links. A silent machine's links time out; otherwise they are reset, and knocks are refused."""
         self._lost_at = self._timeline.now
         self._refuses_knocks = not is_silent
+        for action in self._on_loss:
+            action()
         self._timeline.at(self._lost_at + (SILENT_S if is_silent else 0.0), self._close)
 
     def _close(self) -> None:

@@ -11,7 +11,7 @@ import itertools
 from collections.abc import Callable
 from functools import partial
 from heapq import heappop, heappush
-from time import thread_time
+from time import perf_counter, thread_time
 
 from kernel.dispatch import LoopDispatcher
 from kernel.sim import SimTimer, World
@@ -22,12 +22,32 @@ Action = Callable[[], None]
 _START_S = 1_000.0
 #: Seconds for which a loop runs its own further callbacks before the other hosts catch up with it.
 _AHEAD_S = 0.0002
+#: Real seconds after which the CPU clock is read again.
+_EXTRAPOLATED_S = 0.0002
+
+
+class CpuClock:
+    """The CPU time of this thread. Reading it is a system call, so the real clock bridges short intervals."""
+
+    def __init__(self) -> None:
+        self._offset = 0.0
+        self._valid_until = 0.0
+        self._last = 0.0
+
+    def read(self) -> float:
+        """Return the seconds, which never go back."""
+        now = perf_counter()
+        if now > self._valid_until:
+            self._offset = max(thread_time(), self._last) - now
+            self._valid_until = now + _EXTRAPOLATED_S
+        self._last = now + self._offset
+        return self._last
 
 
 class Timeline:
     """Calls actions in the order of their virtual times."""
 
-    def __init__(self, cpu_time: Callable[[], float] = thread_time) -> None:
+    def __init__(self, cpu_time: Callable[[], float] = CpuClock().read) -> None:
         """``cpu_time`` is the clock by which work is charged."""
         self.cpu_time = cpu_time
         #: The time for which the current action was planned.
