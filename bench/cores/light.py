@@ -56,9 +56,10 @@ class LightAgent(Agent):
 
     def _deliver(self, watch: int, events: list[Event]) -> None:
         if events and self._follows[watch].message.key.startswith(MEMBERS):
-            progress = Event(events[-1].revision, (), None)
-            events = [event for event in events if event.changes and self._own in event.changes[0].key]
-            events.append(progress)
+            events = [
+                Event(event.revision, tuple([change for change in event.changes if self._own in change.key]), None)
+                for event in events
+            ]
         self._deliver_all(watch, events)
 
 
