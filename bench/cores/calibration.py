@@ -95,7 +95,7 @@ def _knock_s() -> float:
 
 
 async def _disk(folder: Path) -> tuple[Cost, Cost]:
-    """Return the CPU time and the median duration of a synced append to the log."""
+    """Return the CPU time and the lower quartile of the duration of a synced append to the log."""
     loop = asyncio.get_running_loop()
     disk = RealDisk(loop, folder)
 
@@ -114,7 +114,7 @@ async def _disk(folder: Path) -> tuple[Cost, Cost]:
         began = time.process_time()
         times = [await perform(("write", "log", n * size, bytes(size)), ("sync", "log")) for n in range(_REPETITIONS)]
         cpu_s.append((time.process_time() - began) / _REPETITIONS)
-        took_s.append(statistics.median(times))
+        took_s.append(statistics.quantiles(times)[0])  # Slower ones may have waited for a processor.
     disk.close()
     return _line(*cpu_s), _line(*took_s)
 

@@ -14,6 +14,8 @@ from actors.operator.command import Command
 from brain import commands, snapshot
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import AGENTS, ALIVE, AgentRecord, key_of
+from kernel.actor import AskTimeout
+from kernel.errors import ArgosyError
 from kernel.future import Future
 
 from ..hollow_apps import EDGE, FIRST_INGRESS, Application, deploy_arguments
@@ -34,6 +36,8 @@ _OPERATORS = 16
 #: The plain units that one command starts, and how often a command may fail.
 _BATCH = 1_000
 _ATTEMPTS = 10
+#: Virtual seconds before a deployment is tried again.
+_RETRY_S = 1.0
 _UNIT = "[Service]\nExecStart=/bin/serve\n"
 #: The cores of a shared computer, and the processes among which a hollow fleet divides its agents there.
 _SHARED_CORES = 2
@@ -220,9 +224,18 @@ class Fleet:
         self.until("the units", advance)
 
     def begin_deployment(self, name: str, application: Application) -> None:
-        """Deploy an application without waiting for its containers."""
+        """Deploy an application without waiting for its containers. A command that fails is repeated."""
         self.applications[name] = application
-        self.ask("app.deploy", **deploy_arguments(name, application))
+        arguments = deploy_arguments(name, application)
+        for attempt in range(1, _ATTEMPTS + 1):
+            try:
+                self.ask("app.deploy", **arguments)
+                return
+            except (ArgosyError, AskTimeout) as error:
+                if attempt == _ATTEMPTS:
+                    raise
+                self.say(f"app deploy {name}: {error}")
+                self.timeline.run(_RETRY_S)
 
     def deploy(self, applications: Mapping[str, Application], starting_max: int) -> None:
         """Deploy applications and wait for them. None begins while ``starting_max`` containers are being deployed."""
@@ -240,7 +253,10 @@ class Fleet:
         self.until("the last deployments", lambda: not starting())
 
     def _is_deploying(self, name: str) -> bool:
-        record = AppRecord.load(self.leader.replica.store.live[key_of(APPS, name)].value)
+        item = self.leader.replica.store.live.get(key_of(APPS, name))
+        if item is None:  # During an election, that voter may be behind.
+            return True
+        record = AppRecord.load(item.value)
         if record.deployment is None and record.releases[-1].failure:
             raise RuntimeError(f"the deployment of {name} has failed: {record.releases[-1].failure}")
         return record.deployment is not None
