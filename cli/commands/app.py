@@ -50,6 +50,9 @@ _RELEASE_COLUMNS: show.Columns = [
     ("CHANGES", lambda row: ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())),
     ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning") or _rehearsed(row)),
 ]
+_verbose_option = click.option(
+    "--verbose", "-v", is_flag=True, help="Show all notes, the diffs of the unit files, and every step."
+)
 
 
 def _origin(release: dict[str, Any]) -> str:
@@ -176,7 +179,7 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 )
 @tests_option
 @incompatible_data_option
-@click.option("--verbose", "-v", is_flag=True, help="Show all notes, the diffs of the unit files, and every step.")
+@_verbose_option
 @no_block_option
 @as_json_option
 @pass_session
@@ -239,6 +242,7 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
 @no_keep_option
 @old_routes_option
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation before replacing data.")
+@_verbose_option
 @no_block_option
 @as_json_option
 @pass_session
@@ -254,6 +258,7 @@ def app_rollback(
     no_keep: bool = False,
     yes: bool = False,
     old_routes: bool = False,
+    verbose: bool = False,
 ) -> None:
     """Roll back to an earlier release, without running its jobs.
 
@@ -272,13 +277,13 @@ def app_rollback(
         begun = begin_with_data(
             session, DataRollbackArguments(name, to, before, leave, no_keep, old_routes=old_routes), yes
         )
-        report = PlanReport(convert(begun, AppPlan), Detail.of_options(as_json))
+        report = PlanReport(convert(begun, AppPlan), Detail.of_options(as_json, verbose))
         report.extra["data"] = begun["data"]
     elif before or leave or no_keep:
         die("--before, --leave and --no-keep need --data", USAGE)
     else:
         plan = session.fetch(app_verbs.ROLLBACK.query(name, to=to, old_routes=old_routes))
-        report = PlanReport(plan, Detail.of_options(as_json))
+        report = PlanReport(plan, Detail.of_options(as_json, verbose))
     if report.plan.rows:
         report.print_changes()
         follow_release(session, report, no_block)

@@ -92,7 +92,7 @@ def fill_volumes(
         elif (size := _measure(folder, volume, dry_run)) is not None:
             once = "" if volume in synced else ", once"
             text = f"{folder} ({format_size(size)}) is imported into the new volume {volume}{once}"
-            notes.append(Note("", text, topic=volume))
+            notes.append(Note("", text))
             sizes[volume] = size
     if sizes and not dry_run:
         for volume, size in sizes.items():

@@ -10,7 +10,7 @@ _SYNONYMS = (("list", "ls"), ("remove", "delete", "del", "rm"), ("status", "show
 #: Aliases that hold in one group only, by their path.
 _ALIASES = {"node": "machine", "app ps": "status", "app up": "deploy"}
 #: Each key stands for its value, in every command that has only the latter.
-_OPTION_ALIASES = {"--tail": "--lines", "--follow": "--watch", "--dry-run": "--plan", "-y": "--yes"}
+_OPTION_ALIASES = {"--tail": "--lines", "--follow": "--watch", "-y": "--yes"}
 #: The same for single commands. Elsewhere, ``-f`` would be Docker's ``--filter``.
 _COMMAND_OPTION_ALIASES = {"ingress logs -f": "--watch"}
 
@@ -48,6 +48,7 @@ _EQUIVALENTS = {
     "app deploy -p": "Use --name.",
     "app deploy --project-name": "Use --name.",
     "app update --dry-run": "Use --check.",
+    "unit apply --dry-run": "'argosy unit plan' shows what would change.",
     "unit remove": "'argosy unit destroy' stops a unit and deletes its file.",
     "secret create": "Use 'argosy secret set', which also replaces an existing secret.",
     "image remove": "'argosy image prune' removes the images that nothing uses.",

@@ -44,7 +44,6 @@ def run(line):
         ("secret remove key", "secret delete key"),
         ("node status m1", "machine show m1"),
         ("ingress logs -f", "ingress logs --watch"),
-        ("unit apply . --dry-run", "unit apply . --plan"),
     ],
 )
 def test_a_familiar_form_is_accepted(typed, meant):
@@ -82,6 +81,7 @@ def test_a_global_option_after_the_command_takes_effect():
     ("line", "advice"),
     [
         ("app deploy . --dry-run", "argosy app plan"),
+        ("unit apply --dry-run one two", "argosy unit plan"),
         ("app up -d", "--no-block"),
         ("app down shop", "argosy app stop"),
         ("volume rm data", "argosy volume forget --help"),
@@ -104,6 +104,13 @@ def test_every_equivalent_is_shown_and_exists():
     for line, advice in familiar._EQUIVALENTS.items():
         assert advice in run(line).output
         assert not [named for named in re.findall("'(argosy [^']+)'", advice) if unknown(named)]
+
+
+def test_an_alias_of_an_option_takes_as_many_values_as_in_docker():
+    for name, command in commands(cli):
+        counts = value_counts(command)
+        for alias, option in familiar._OPTION_ALIASES.items():
+            assert counts.get(option) in (None, int(alias == "--tail")), f"{name} {alias}"
 
 
 def test_durations_take_units_or_bare_numbers():

@@ -185,8 +185,8 @@ def test_an_error_shows_them_too(command: str) -> None:
 def test_the_diff_of_a_release_has_its_own_colours_and_no_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("NO_COLOR", raising=False)
     row = {"unit": "u", "change": "update", "machine": "m", "reason": "", "diff": [f"+{HOSTILE}"]}
-    plan = {"app": "shop", "release": 2, "changes": True, "warnings": [], "rows": [row]}
-    said = run(["app", "rollback", "shop", "--no-block"], terminal=True, answers=ANSWERS | {"app.rollback": plan})
+    plan = {"app": "shop", "release": 2, "changes": 1, "warnings": [], "rows": [row]}
+    said = run(["app", "rollback", "shop", "--no-block", "-v"], terminal=True, answers=ANSWERS | {"app.rollback": plan})
     assert f"\x1b[32m+{SHOWN}\x1b[0m" in said
 
 

@@ -40,7 +40,8 @@ def test_a_clone_has_the_data_takes_a_preview_and_stays_sealed(billing: Project)
     assert "clone of billing, expires in" in app(site, "list")
 
     preview = billing.run(0, "deploy", "--clone=trial", VERSION="2", MIGRATION="alter table invoices drop customer")
-    assert not re.search(r"trial-db\S* +update", preview)
+    changed = " ".join(line.partition(": ")[0] for line in preview.splitlines())
+    assert "web" in changed and not re.search(r"\bdb\b", changed), preview
     assert trial.shell("web", outside).returncode
     assert sql(site, "billing", "select customer from invoices where id = 1") == "first"
     assert "ALTER TABLE" in app(site, "logs", "trial", "migrate")

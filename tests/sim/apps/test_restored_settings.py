@@ -208,7 +208,7 @@ def test_a_converted_path_stays_a_volume_in_a_new_cluster_that_has_the_directory
     with clusters.new(has_storage=True) as new:
         repository.restore(*options)
         new.write(web={"volumes": [MOUNT], "image": NEW_IMAGE})
-        assert f"the volume {VOLUME} is mounted instead of {PATH}" in new.deploy()
+        assert f"the volume {VOLUME} is mounted instead of {PATH}" in new.deploy("--verbose")
         assert {VOLUME in source for source in new.mounted} == {True} and new.stored() == b"newer rows"
         assert new.data["m2"][PATH] == b"rows"
 

@@ -142,12 +142,13 @@ def test_missing_backups_are_named_when_the_schedule_is_set_and_before_a_rehears
     theatre.publish("2")
     said = theatre.app("deploy", "--pull", "--rehearse")
     assert said.index("the data cannot be rolled back") < said.index("starting the live release")
-    assert said.count("the data cannot be rolled back") == 1
+    assert "the data cannot be rolled back" in said.splitlines()[-2]
 
 
 def test_a_rehearsal_says_which_service_it_waits_for(theatre):
     theatre.write(web=container().replace("monitor 2s", "monitor 20s"))
-    assert "deploying the new release to the clone: waiting for web (updating" in theatre.app("deploy", "--rehearse")
+    said = theatre.app("deploy", "--rehearse", "--verbose")
+    assert "deploying the new release to the clone: waiting for web (updating" in said
 
 
 def test_an_application_with_a_pod_is_cloned(theatre):

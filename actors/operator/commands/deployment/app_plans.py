@@ -41,10 +41,7 @@ async def plan_of(
         part, change, stored = draft.new.parts.get(name), draft.changes.get(name), fleet.unit(name)
         rows[name] = row = PlanRow(name, change or "none")
         if part is not None and change is not None:
-            if part.replicas is not None and part.replicas != draft.seen[name].replicas:
-                row.reason = f"{part.replicas} instances"
-            elif part.is_job:
-                row.reason = "a job" if part.units and not is_rollback else "a job that is not run now"
+            row.reason = _usual_reason(draft, name, is_rollback)
             if change is Change.UPDATE and stored is not None:
                 reread = [f"! {one}" for one in partitions.changes(name, stored.content, part.content)]
                 row.diff = [*reread, *diff.lines(unmarked(stored.content), unmarked(part.content))][:DIFF_LINES_MAX]
@@ -104,8 +101,18 @@ async def plan_of(
     )
 
 
+def _usual_reason(draft: Draft, name: str, is_rollback: bool) -> str:
+    """Return the detail of a changed file's row, unless one of its units has to move or finds no machine."""
+    part = draft.new.parts[name]
+    if part.replicas is not None and part.replicas != draft.seen[name].replicas:
+        return f"{part.replicas} instances"
+    if part.is_job:
+        return "a job" if part.units and not is_rollback else "a job that is not run now"
+    return ""
+
+
 async def with_summary(
-    call: Call, draft: Draft, plan: AppPlan, reading: Reading | None, search: Search | None
+    call: Call, draft: Draft, plan: AppPlan, reading: Reading | None, search: Search | None, is_rollback: bool = False
 ) -> AppPlan:
     """Add what a client needs to say little: the changes in the project's terms, and which notes are old or false."""
     if reading is None and search is None and draft.record is not None:  # The files come from an earlier release.
@@ -116,7 +123,7 @@ async def with_summary(
     pace = Pace(call.actor)
     summary = []
     for row in (row for row in plan.rows if row.unit in draft.changes):
-        change = _change_of(call, draft, row, is_compose)
+        change = _change_of(call, draft, row, is_compose, is_rollback)
         summary.append(replace(change, service=written.get(change.service, change.service)))
         if row.change == Change.UPDATE:
             await pace.spend(2 * len(draft.new.parts[row.unit].content))
@@ -125,7 +132,7 @@ async def with_summary(
     )
 
 
-def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool) -> ServiceChange:
+def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool, is_rollback: bool) -> ServiceChange:
     """Describe what a release does with the file in one row of its plan."""
     service = differences.service_of(draft.name, row.unit)
     part = draft.new.parts.get(row.unit)
@@ -146,7 +153,11 @@ def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool) -> Serv
     replicas = draft.seen[row.unit].replicas
     if part.replicas is not None and part.replicas != replicas:
         details.append(f"replicas {replicas or 0} -> {part.replicas}")
-    return ServiceChange(service, details or ["runs again" if part.is_job else "starts again"], changes_routes)
+    if not details and part.is_job:
+        details.append("runs again" if part.units and not is_rollback else "does not run again")
+    if row.reason != _usual_reason(draft, row.unit, is_rollback):
+        details.append(row.reason)
+    return ServiceChange(service, details or ["starts again"], changes_routes)
 
 
 async def _known_notes(call: Call, draft: Draft) -> list[str]:

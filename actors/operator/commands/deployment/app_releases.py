@@ -302,7 +302,7 @@ async def _begin(
         answer = await plan_of(
             call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
-        answer = await with_summary(call, draft, answer, reading, search)
+        answer = await with_summary(call, draft, answer, reading, search, bool(restores))
         rehearsed = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
         if not draft.is_new and data is not None:
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")

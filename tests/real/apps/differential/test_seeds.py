@@ -31,7 +31,7 @@ class Twins:
 
     def release(self, number: int) -> list[Difference]:
         """Deploy both, and let them write; returns the new differences that the plan has not named."""
-        plan = self._project.deploy("--name", self._project.name)
+        plan = self._project.deploy("--name", self._project.name, "--verbose")
         print(plan)
         self._compose("up", "--build", "--wait", "--remove-orphans")
         with suppress(Timeout):  # a new server needs a moment to listen, and an old one to go

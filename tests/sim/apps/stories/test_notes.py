@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
+from cli.files.imports import fill_volumes
 from cli.session import ClientSession
+from fleet.apps.notes import digest_of
 
 from .desk import open_desk
 
@@ -57,6 +61,32 @@ def test_many_sites_are_listed_only_when_a_route_changes(desk):
     desk.edit("app:1", "app:2")
     output = desk.run("app deploy .")
     assert output.count("https://") == 1 and "and 4 more, 4 with a problem" in output
+
+
+def test_a_change_that_moves_a_service_says_so(desk):
+    desk.run("app deploy .")
+    machine = desk.json("app status shop")["instances"][-1]["machine"]
+    other = "m2" if machine == "m1" else "m1"
+    desk.edit("{update_config", f"{{placement: {{constraints: [node.hostname == {other}]}}, update_config")
+    assert f"deploy.placement added; leaves {machine}: " in desk.run("app deploy . --no-block")
+
+
+def test_a_job_is_not_said_to_run_in_a_rollback(desk):
+    desk.edit("[db]", "{migrate: {condition: service_completed_successfully}}")
+    desk.edit("  worker:", "  migrate: {image: 'r.test/app:3'}\n  worker:")
+    desk.run("app deploy .")
+    desk.edit("db:1", "app:2")
+    desk.run("app deploy .")
+    assert "migrate: does not run again\n" in desk.run("app rollback shop --data --yes")
+
+
+def test_a_folder_that_is_imported_again_is_news(tmp_path):
+    (tmp_path / "row").write_text("1")
+    session = Mock(**{"call.return_value": []})
+    (imported,) = fill_volumes(session, [], {"shop.rows": tmp_path}, dry_run=True)
+    session.call.return_value = [{"volume": "shop.rows", "state": "used", "machine": "m1"}]
+    (skipped,) = fill_volumes(session, [], {"shop.rows": tmp_path}, dry_run=True)
+    assert digest_of(imported) != digest_of(skipped)
 
 
 def test_a_pipe_is_told_about_a_slow_step(desk):
