@@ -34,7 +34,7 @@ from fleet.version import VERSION
 from .compose_includes import Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
-from .invocations import invocation_of
+from .invocations import OVERRIDES, invocation_of
 
 #: The files that Compose looks for in a folder, in its order of preference.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -50,6 +50,9 @@ _HOW_TO_GET = (
 _LOGGED = re.compile(r'time="[^"]*" level=\w+ msg=(".*"|\S+)')
 #: The warnings of Compose that do not matter for a deployment.
 _HARMLESS = re.compile(r"`version` is obsolete")
+#: What may give a project a profile: the key, a key or variable that brings in other files, or an escape sequence or
+#: an encoding that could hide one of these.
+_SIGNS_OF_PROFILES = re.compile(rb"profiles|include|extends|COMPOSE_|!!binary|\\[xuU\r\n]|\0")
 
 
 class _Mount(msgspec.Struct):
@@ -163,11 +166,14 @@ def read_translator(
     if name:
         options += ["--project-name", check_name(name)]
     options += [f"--profile={profile}" for profile in profiles]
+    inputs = [*named_files] or [directory / default for default in (*FILE_NAMES, *OVERRIDES)]
+    needs_listing = _may_have_profiles([*inputs, *env_files, directory / ".env"])
     with ThreadPoolExecutor() as pool:  # Each run of Compose is slow, so they run in parallel.
         default_name = pool.submit(lambda: _default_project_name(program, file_options) if name else "")
-        runs = (["--format", "json"], ["--no-path-resolution"], ["--profiles"])
-        (config, warnings), (written, _), (listed, _) = pool.map(lambda run: program.config(options, run), runs)
-    known_profiles = listed.decode().split()
+        listed = pool.submit(lambda: program.config(options, ["--profiles"])[0] if needs_listing else b"")
+        runs = (["--format", "json"], ["--no-path-resolution"])
+        (config, warnings), (written, _) = pool.map(lambda run: program.config(options, run), runs)
+    known_profiles = listed.result().decode().split()
     active_profiles = _active_profiles(config)
     _check_profiles(file, profiles, known_profiles)
     document, variables = _read_missing_from_json(program, config, written)
@@ -225,6 +231,17 @@ def read_translator(
         )
 
     return translated
+
+
+def _may_have_profiles(inputs: Sequence[Path]) -> bool:
+    """Return False only if a project with these files certainly has no profile, which saves a run of Compose."""
+    if os.environ.get("COMPOSE_FILE") or os.environ.get("COMPOSE_ENV_FILES"):
+        return True
+    try:
+        present = (path for path in inputs if path.exists())
+        return any(not path.is_file() or _SIGNS_OF_PROFILES.search(path.read_bytes()) for path in present)
+    except OSError:
+        return True
 
 
 def _check_profiles(file: Path, requested: Sequence[str], known: list[str]) -> None:

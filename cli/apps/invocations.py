@@ -12,7 +12,7 @@ import msgspec
 from fleet.apps.invocation import Invocation
 
 #: The override files that Compose looks for, in its order of preference.
-_OVERRIDES = (
+OVERRIDES = (
     "compose.override.yml",
     "compose.override.yaml",
     "docker-compose.override.yml",
@@ -41,7 +41,7 @@ def invocation_of(
     def relative(paths: Sequence[Path]) -> tuple[str, ...]:
         return tuple(os.path.relpath(path.parent.resolve() / path.name, folder) for path in paths)
 
-    present = (name for name in _OVERRIDES if (folder / name).exists())
+    present = (name for name in OVERRIDES if (folder / name).exists())
     services = msgspec.json.decode(config).get("services") or {}
     limited = (name for name, keys in services.items() if "limits" in keys.get("deploy", {}).get("resources", {}))
     invocation = Invocation(

@@ -13,7 +13,6 @@ from pathlib import Path
 import msgspec
 
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.choices import Changes, Kind
 from fleet.apps.deployed import FIRST_TRANSLATION, SECOND_TRANSLATION
@@ -186,6 +185,8 @@ def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
     The caller has given neither ``--adopt-routes`` nor ``--no-adopt-routes``, and a forgotten option must not take a
     site down.
     """
+    from actors.operator.verbs import ingress as ingress_verbs  # It is slow to import, and few projects get here.
+
     offered = set(project.offered_routes)
     for row in session.call(ingress_verbs.LIST())["routes"]:
         if row["route"] in offered and row["service"].partition(".")[2] == project.name:

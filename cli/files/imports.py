@@ -12,7 +12,6 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from actors.blobs.kinds import VOLUME
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import volume as volume_verbs
@@ -195,6 +194,8 @@ def _send(
     show: Callable[[int], None] = lambda _: None,
 ) -> None:
     """Send a folder as a tar stream, and end the stream only if tar has read all of it, unchanged."""
+    from actors.blobs.kinds import VOLUME  # It loads cryptography, which most deployments do not need.
+
     command = ["tar", "--create", "--numeric-owner", "--file=-", "."]
     variables = os.environ | {"COPYFILE_DISABLE": "1"}  # macOS would add a file ._NAME for extended attributes
     ticket, offset, seconds = "", 0, max(session.timeout, 2 * VOLUME.timeout_s)

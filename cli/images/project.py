@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -22,7 +23,9 @@ from fleet.unitfile.secrets import registry_of
 from ..session import FAILED, ClientSession, die, warn
 from . import docker
 from .platforms import DefaultPlatform
-from .push import Outcome, push_from_engine
+
+if TYPE_CHECKING:
+    from .push import Outcome
 
 #: Seconds that the cluster has to find the digest of one image.
 RESOLVE_S = 30.0
@@ -167,6 +170,8 @@ def _borrow(
 
 
 def _push(session: ClientSession, subject: str, source: str, tag: str, dry_run: bool) -> Outcome:
+    from .push import push_from_engine  # It is slow to import, and images from a registry do not need it.
+
     outcome = push_from_engine(session, source, tag, dry_run, shows_progress=True)
     if outcome.sent:
         warn(f"{subject}: pushed as {outcome.image}; sent {format_size(outcome.sent)} of {format_size(outcome.size)}")

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 from ..container import assembly, hooks, seal, service
 from ..container.section import ContainerSpec, mounted_at, volumes_by_target
-from ..scheduling import placement
 from ..volumes import of_images, usage, writers
 from . import files, routes, syntax
 from .draft import Draft
@@ -169,9 +168,12 @@ def _placement_problems(spec: UnitSpec) -> Problems:
         problems.append(("Global", "cannot be combined with MachineOf or Replaces"))
     if spec.conflicts and spec.replaces:
         problems.append(("Replaces", "cannot be combined with Conflicts"))
-    for peer in spec.machine_of:
-        if placement.matching(excluded, peer):
-            problems.append(("MachineOf", f"names {peer}, which Conflicts= or Replaces= matches"))
+    if spec.machine_of and excluded:
+        from ..scheduling.placement import matching  # A client would otherwise load the scheduler for every file.
+
+        for peer in spec.machine_of:
+            if matching(excluded, peer):
+                problems.append(("MachineOf", f"names {peer}, which Conflicts= or Replaces= matches"))
     if is_single and spec.replicas is not None:
         problems.append(("Replicas", "is for templates (NAME@.service): other units have only one instance"))
     if is_single and spec.update.order == "start-first":

@@ -7,8 +7,7 @@ import posixpath
 from msgspec import Struct
 
 from ..unitfile.spec import UnitSpec
-from .backup_jobs import PROGRAM
-from .usage import STATE_ROOT, contains, used
+from .usage import BACKUP_PROGRAM, STATE_ROOT, contains, used
 
 
 class Writer(Struct, frozen=True):
@@ -27,7 +26,7 @@ def of(spec: UnitSpec, volume: str, is_up: bool, failed_migration: int = 0) -> W
 
 def writes_to(spec: UnitSpec, volume: str) -> bool:
     """Whether a unit can change a volume.  In a container that mounts no path, WithVolumes= only places it."""
-    if any(command.words[0] == PROGRAM for command in spec.exec_start):
+    if any(command.words[0] == BACKUP_PROGRAM for command in spec.exec_start):
         return False
     sources = list(_sources(spec).values())
     if spec.container is None or spec.directories.get("state") or any(source.startswith("/") for source in sources):

@@ -11,8 +11,11 @@ import pytest
 from click.testing import CliRunner
 
 from brain import raft
+from cli.apps.compose import read_compose
 from cli.main import COMMANDS, cli
 from fleet.version import VERSION
+
+from .. import docker_compose
 
 #: All listings.
 LISTINGS = (
@@ -112,6 +115,41 @@ def test_a_command_loads_what_it_needs(arguments: str, not_imported: tuple[str, 
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "loaded"
+
+
+def test_a_deployment_loads_little_and_has_compose_read_the_project_twice(tmp_path, monkeypatch):
+    monkeypatch.setenv("ARGOSY_COMPOSE", str(docker_compose.program()))
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web, x-argosy: {route: shop.test}}}")
+    program = (
+        "import pathlib, sys, cli.main, cli.commands.app, cli.commands._app_output, cli.apps.preparation\n"
+        "sys.addaudithook(lambda event, args: event == 'subprocess.Popen' and print(f' {args[1][1]} '))\n"
+        f"cli.apps.loading.load(pathlib.Path({str(tmp_path)!r}), '')\n"
+        "print(*sys.modules)"
+    )
+    words = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert words.count("config") == 2
+    libraries = {"asyncio", "cryptography", "docker", "pykka", "rich", "tarfile", "zstandard"}
+    of_hosts = {"fleet.ingress.proxy", "fleet.scheduling.placement", "fleet.volumes.backup_jobs"}
+    assert not (libraries | of_hosts).intersection(words)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("compose.override.yaml", "services: {tool: {image: tool, profiles: [debug]}}"),
+        ("compose.override.yaml", r'services: {tool: {image: tool, "pro\x66iles": [debug]}}'),
+        ("compose.override.yaml", "include: [tools.yaml]"),
+        ("compose.override.yaml", "services: {tool: {extends: {file: tools.yaml, service: tool}}}"),
+        (".env", "COMPOSE_FILE=compose.yaml:tools.yaml"),
+    ],
+)
+def test_compose_is_still_asked_for_profiles_wherever_they_may_be(tmp_path, monkeypatch, file, text):
+    monkeypatch.setenv("ARGOSY_COMPOSE", str(docker_compose.program()))
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web}}")
+    (tmp_path / "tools.yaml").write_text("services: {tool: {image: tool, profiles: [debug]}}")
+    (tmp_path / file).write_text(text)
+    assert any(note.text.endswith("--profile: debug") for note in read_compose(tmp_path).notes)
 
 
 def test_the_version_says_whether_the_program_is_compiled() -> None:
