@@ -116,6 +116,6 @@ class Desk:
 
 
 @contextmanager
-def open_desk(folder: Path, has_terminal: bool = False, has_storage: bool = False) -> Iterator[Desk]:
-    with open_site(folder, Setting(seed=1, has_storage=has_storage)) as site:
+def open_desk(folder: Path, has_terminal: bool = False, has_storage: bool = False, machines: int = 1) -> Iterator[Desk]:
+    with open_site(folder, Setting(seed=1, machines=machines, has_storage=has_storage)) as site:
         yield Desk(site, folder / "shop", has_terminal)

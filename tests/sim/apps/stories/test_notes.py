@@ -63,12 +63,12 @@ def test_many_sites_are_listed_only_when_a_route_changes(desk):
     assert output.count("https://") == 1 and "and 4 more, 4 with a problem" in output
 
 
-def test_a_change_that_moves_a_service_says_so(desk):
-    desk.run("app deploy .")
-    machine = desk.json("app status shop")["instances"][-1]["machine"]
-    other = "m2" if machine == "m1" else "m1"
-    desk.edit("{update_config", f"{{placement: {{constraints: [node.hostname == {other}]}}, update_config")
-    assert f"deploy.placement added; leaves {machine}: " in desk.run("app deploy . --no-block")
+def test_a_change_that_moves_a_service_says_so(tmp_path):
+    with open_desk(tmp_path, machines=3) as desk:
+        desk.edit("[db]\n    deploy: {", "[db]\n    deploy: {placement: {constraints: [node.hostname == m1]}, ")
+        desk.run("app deploy .")
+        desk.edit("== m1", "== m2")
+        assert "web: deploy.placement changed; leaves m1: " in desk.run("app deploy . --no-block")
 
 
 def test_a_job_is_not_said_to_run_in_a_rollback(desk):
