@@ -33,7 +33,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("units", type=int, help="containers, or plain units")
     parser.add_argument("applications", type=int, nargs="?", default=1)
     parser.add_argument("--light", type=int, default=0, help="the number of light agents")
-    parser.add_argument("--starting", type=int, default=2_000, help="containers whose deployments may be in progress")
+    parser.add_argument("--starting", type=int, default=3_000, help="containers whose deployments may be in progress")
     parser.add_argument("--shared", action="store_true", help="let all hosts share two cores")
     parser.add_argument("--charges", help="the charges as JSON; by default they are measured")
     parser.add_argument("--profile", metavar="PATH", help="write the folded stacks of each step to PATH.STEP")
