@@ -277,6 +277,7 @@ def test_no_file_is_unused() -> None:
     """Each module is imported by another one, or is an entry point."""
     entry_points = {
         "actors.network._retired",
+        "cli.apps._retired",
         "argosy.__main__",
         "cli.main",
         "cli.etcd",

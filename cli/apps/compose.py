@@ -152,11 +152,7 @@ def read_translator(
     are those of :func:`read_compose`.
     """
     named_files = [*files] if path.is_dir() else [path, *files]
-    file = named_files[0] if named_files else compose_file(path)
-    if file is None:
-        raise ProjectError(f"{path}: there is no Compose file ({', '.join(FILE_NAMES)})")
-    if file.name.lower().endswith(FILE_SUFFIXES):
-        raise ProjectError(f"{path}: expected a Compose file, or a whole folder of unit files")
+    file = _main_file(path, named_files)
     directory = file.parent.resolve()
     compose = find_program()
     command = [*compose, *(f"--env-file={given_file.resolve()}" for given_file in env_files)]
@@ -174,7 +170,6 @@ def read_translator(
         runs = (["--format", "json"], ["--no-path-resolution"])
         (config, warnings), (written, _) = pool.map(lambda run: program.config(options, run), runs)
     known_profiles = listed.result().decode().split()
-    active_profiles = _active_profiles(config)
     _check_profiles(file, profiles, known_profiles)
     document, variables = _read_missing_from_json(program, config, written)
     services = document.services
@@ -187,7 +182,7 @@ def read_translator(
         {key: service.extension for key, service in services.items() if service.extension is not None},
         _relative_binds(mounts),
         variables,
-        sorted({*known_profiles} - active_profiles),
+        sorted({*known_profiles} - _active_profiles(config)),
         [*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ())],
         True,
         {key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None},
@@ -242,6 +237,16 @@ def _may_have_profiles(inputs: Sequence[Path]) -> bool:
         return any(not path.is_file() or _SIGNS_OF_PROFILES.search(path.read_bytes()) for path in present)
     except OSError:
         return True
+
+
+def _main_file(path: Path, named_files: Sequence[Path]) -> Path:
+    """Return the file that Compose reads first, or raise :class:`ProjectError` if there is none."""
+    file = named_files[0] if named_files else compose_file(path)
+    if file is None:
+        raise ProjectError(f"{path}: there is no Compose file ({', '.join(FILE_NAMES)})")
+    if file.name.lower().endswith(FILE_SUFFIXES):
+        raise ProjectError(f"{path}: expected a Compose file, or a whole folder of unit files")
+    return file
 
 
 def _check_profiles(file: Path, requested: Sequence[str], known: list[str]) -> None:

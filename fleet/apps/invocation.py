@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Annotated
 
 from msgspec import Meta
 
 from ..records import Record
-from ..troubles.trouble import argosy
 
 _Word = Annotated[str, Meta(max_length=200)]
 _Words = Annotated[tuple[_Word, ...], Meta(max_length=20)]
@@ -39,4 +39,4 @@ class Invocation(Record, frozen=True, omit_defaults=True):
             words += (word for value in values for word in (flag, value))
         if self.adopts_routes:
             words.append("--adopt-routes")
-        return argosy("app", "deploy", ".", *words, *options)
+        return shlex.join(("argosy", "app", "deploy", ".", *words, *options))

@@ -311,9 +311,8 @@ async def _begin(
             if ends_remembering and not draft.changes:
                 await call.transaction([unchanged(call.fleet, APPS, name)], [commands.delete(key_of(REMEMBERED, name))])
             return answer
-        refusal = draft.snapshot_refusal if answer.snapshots and not restores else ""
-        if refusal:
-            raise Failed(refusal)
+        if answer.snapshots and not restores and draft.snapshot_refusal:
+            raise Failed(draft.snapshot_refusal)
 
         entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal, provenance)
         entry = _with_origin(call.fleet, name, entry, request, clone, data)
