@@ -143,7 +143,20 @@ def _reverse(table: Table, client: Client, address: str) -> Meaning:
         if any(instance.has_own_address and instance.address == address for instance in service.instances):
             return Found(services=(name,), pointer=f"{_label(address)}.{name}{_SUFFIX}")
     unread = neighbours - table.services.keys()
+    if unread and (suffixes := _suffixes_at(table, client, address)):
+        # Many servers look up each client.  That must not make them follow every application of a shared network.
+        unread &= {name for name in neighbours if name.endswith(suffixes)} or neighbours
     return Unknown(min(unread)) if unread and _may_be_neighbour(table, IPv4Address(address)) else Absent()
+
+
+def _suffixes_at(table: Table, client: Client, address: str) -> tuple[str, ...]:
+    """Return how the names of services end in the applications that have a container at an address."""
+    return tuple(
+        f".{application}"
+        for network in _networks(table, client)
+        for application, aliases in network.by_application.items()
+        if any(address in addresses for addresses in aliases.values())
+    )
 
 
 def _may_be_neighbour(table: Table, address: IPv4Address) -> bool:

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from fleet.network import attachments, isolation, translation
 from fleet.network.alias_index import AliasIndex, Member
 from fleet.network.differences import difference
-from fleet.network.names_table import Change, Instance, NetworkNames, Scope, Service
+from fleet.network.lookup import Absent, Unknown, look_up
+from fleet.network.names_table import Change, Client, Instance, NetworkNames, Scope, Service, Table
 from fleet.network.port import NetworkError
 from fleet.network.records import Mode, NetworkConfig
 from runners.resolver.protocol import Saved, TableEncoder
@@ -94,3 +95,14 @@ def test_the_address_that_was_released_last_is_reused_last() -> None:
         assert taken[-1] == expected
     with pytest.raises(NetworkError, match="addresses_max"):
         attachments.longest_unused(SUBNET, True, taken, taken[-1], released)
+
+
+def test_a_reverse_lookup_in_a_shared_network_reads_only_the_application_of_that_address() -> None:
+    names = NetworkNames({"web": ("web.blog", "web.shop")}, {}, {"shop": {"shop-job-1": ("10.128.1.2",)}})
+    table = Table(Scope(SUBNET, (CONFIG.container_range, CONFIG.service_range)), {}, {"shared": names})
+    client = Client(("shared",))
+    assert look_up(table, client, "2.1.128.10.in-addr.arpa") == Unknown("web.shop")
+    table.services["web.shop"] = Service(VIRTUAL)
+    assert look_up(table, client, "2.1.128.10.in-addr.arpa") == Absent()
+    names.by_application["my"] = {"db": ("10.128.1.4",)}  # The plain unit my-db only seems to have an application.
+    assert look_up(table, client, "4.1.128.10.in-addr.arpa") == Unknown("web.blog")
