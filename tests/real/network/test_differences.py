@@ -17,7 +17,7 @@ from fleet.network import isolation, seal, translation
 from fleet.network.differences import Stamp
 from fleet.network.names_table import Instance, Service, ServicePort
 from fleet.network.port import NetworkError
-from runners.network import sealed_namespace
+from runners.network import firewall, sealed_namespace
 
 from ...sim.seeds import repeats
 from ...waiting import PATIENCE_S
@@ -114,6 +114,20 @@ def test_connections_are_shared_as_after_a_full_reload(steps) -> None:
             nft(stamp.add_to(translation.changes(before, after, pools)))
             assert shares(router, after) == wanted
         assert nft("list ruleset").count("map service-") == len(pools)
+
+
+def test_a_table_with_a_pool_can_be_restored_and_is_missed_when_flushed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An administrator's saved ruleset is one transaction, so a rule that nft cannot read back would void it all."""
+    monkeypatch.setattr(translation, "POOLED_FROM", 3)
+    services = {VIRTUAL[0]: service_of(VIRTUAL[0], "0 1 2")}
+    with routing() as router:
+        nft(translation.whole_table(SUBNET, CONFIG.service_range, services.values(), {}))
+        expected = shares(router, services)
+        nft(f"flush ruleset\n{nft('list ruleset')}")
+        assert shares(router, services) == expected
+        assert not firewall.lost_tables({translation.TABLE})
+        nft(f"flush table ip {translation.TABLE}")
+        assert firewall.lost_tables({translation.TABLE})
 
 
 def reachable() -> set[str]:
