@@ -100,7 +100,17 @@ def backend_name(route: str) -> str:
 
 def server_name(server: Server) -> str:
     """The name changes with the address, so that a server is only ever added or removed."""
-    return f"{server.instance}:{short_digest((join_host_port(server.host, server.port) + server.protocol).encode())}"
+    traits = join_host_port(server.host, server.port) + server.protocol + ("+" if server.is_substitute else "")
+    return f"{server.instance}:{short_digest(traits.encode())}"
+
+
+def substitutes(servers: Mapping[str, frozenset[Server]]) -> dict[str, frozenset[Server]]:
+    """Return a substitute for each route's lost server, which is always its only one.
+
+    A lost server is down until its next check.  A shared check may be minutes away, and no command brings it forward.
+    """
+    single = ((route, server) for route, some in servers.items() if len(some) == 1 for server in some)
+    return {route: frozenset({server._replace(is_substitute=True)}) for route, server in single if server.is_lost}
 
 
 def instance_of(name: str) -> str:
@@ -129,7 +139,7 @@ def certificate_name(host: str, pem: bytes) -> str:
 
 def _definition(server: Server, sharing: int) -> str:
     interval_s = math.ceil(sharing / ROUTE_CHECKS_PER_S)
-    checks = _SHARED_CHECKS.format(interval_s) if interval_s > _CHECK_S else _CHECKS
+    checks = _SHARED_CHECKS.format(interval_s) if interval_s > _CHECK_S and not server.is_substitute else _CHECKS
     address = join_host_port(server.host, server.port)
     return f"{server_name(server)} {address} {checks} {_POOL}{_PROTOCOLS[server.protocol]}"
 

@@ -45,6 +45,8 @@ class Server(NamedTuple):
     protocol: str = ""  # as in the options of a route
     #: its machine has no lease: it gets requests only after it has passed another check
     is_lost: bool = False
+    #: it takes the place of the instance's usual server under another name, and does not share its checks
+    is_substitute: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -149,7 +149,10 @@ class Driver:
         """The servers for a configuration with these markers, and the backends from which some are withheld."""
         withheld = enforcement.withheld(wanted, self._markers, markers)
         rest = {route: wanted.servers[route] - some for route, some in withheld.items() if some}
-        return self._addresses.backends({**wanted.servers, **rest}), set(map(haproxy.backend_name, rest))
+        servers = {**wanted.servers, **rest}
+        if wanted.shares_checks:
+            servers |= haproxy.substitutes(servers)
+        return self._addresses.backends(servers), set(map(haproxy.backend_name, rest))
 
     def _fall_back(self, error: ProxyError) -> None:
         if isinstance(error, NotRunning):

@@ -110,3 +110,17 @@ def test_a_replacement_at_the_same_address_does_not_inherit_a_passed_check(tmp_p
         ingress.servers[ROUTE] = servers
         ingress.apply()
         assert not ingress.accepting(ROUTE)
+
+
+def test_the_last_instance_is_checked_at_once_when_its_machine_loses_its_lease(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(haproxy, "ROUTE_CHECKS_PER_S", 0.0001)
+    with ExitStack() as stack:
+        ingress = Ingress(tmp_path, stack)
+        ingress.shares_checks = True
+        ingress.route(ROUTE, "web")
+        wait_until("the first check", lambda: ingress.accepting(ROUTE))
+        (server,) = ingress.servers[ROUTE]
+        for is_lost in (True, False, True):
+            ingress.servers[ROUTE] = frozenset({server._replace(is_lost=is_lost)})
+            ingress.apply()
+            wait_until("the instance is used", lambda: ingress.statistics().routes[ROUTE].servers_up == 1)
