@@ -58,14 +58,7 @@ def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptio
 def checkout_of(project: Project) -> Checkout:
     """Where a project comes from."""
     origin = origin_of([Path(project.directory)], named=False)
-    return Checkout(
-        origin.place,
-        origin.lineage,
-        origin.kind == REMOTE,
-        project.digest,
-        project.has_own_name,
-        invocation=project.invocation,
-    )
+    return Checkout(origin.place, origin.lineage, origin.kind == REMOTE, project.digest, project.has_own_name)
 
 
 def copy_volumes(session: ClientSession, files: list[UnitFile], copies: list[Copy]) -> None:

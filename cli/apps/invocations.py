@@ -20,6 +20,8 @@ OVERRIDES = (
 )
 #: The override file of a project whose files are named.  Compose's own may hold settings for development there.
 _NAMED_OVERRIDE = "compose.argosy.yaml"
+#: Variables that act like options. The shell in which the advice is followed may lack them.
+_OPTION_VARIABLES = ("COMPOSE_PROFILES", "COMPOSE_ENV_FILES", "COMPOSE_PROJECT_NAME")
 _CHOOSES_FILES = re.compile(rb"^\s*(export\s+)?COMPOSE_FILE\s*[=:]", re.MULTILINE)
 
 
@@ -35,6 +37,8 @@ def invocation_of(
 ) -> Invocation | None:
     """Return how to read a project again, or None if that cannot be recorded.  ``config`` is Compose's JSON output."""
     folder = main.parent.resolve()
+    if any(map(os.environ.get, _OPTION_VARIABLES)):
+        return None
     if not files and _has_files_in_variable(env_files or [folder / ".env"]):
         return None
 
@@ -44,18 +48,18 @@ def invocation_of(
     present = (name for name in OVERRIDES if (folder / name).exists())
     services = msgspec.json.decode(config).get("services") or {}
     limited = (name for name, keys in services.items() if "limits" in keys.get("deploy", {}).get("resources", {}))
-    invocation = Invocation(
-        _NAMED_OVERRIDE if files else next(present, f"{main.stem}.override{main.suffix}"),
-        relative(files),
-        relative(env_files),
-        tuple(profiles),
-        adopts_routes,
-        is_named,
-        tuple(limited),
-    )
     try:
+        invocation = Invocation(
+            _NAMED_OVERRIDE if files else next(present, f"{main.stem}.override{main.suffix}"),
+            relative(files),
+            relative(env_files),
+            tuple(profiles),
+            adopts_routes,
+            is_named,
+            tuple(limited),
+        )
         return msgspec.json.decode(msgspec.json.encode(invocation), type=Invocation)
-    except (msgspec.ValidationError, UnicodeError):  # It exceeds the record's limits, or a path is not UTF-8.
+    except (msgspec.ValidationError, ValueError):  # It exceeds the record's limits, or a path is not UTF-8.
         return None
 
 

@@ -274,7 +274,7 @@ def prepare_release(
             checkout,
             reading=project.reading,
             dropped_choices=project.dropped_choices,
-            provenance=Provenance(commit, digests_of(lasting)),
+            provenance=Provenance(commit, digests_of(lasting), project.invocation),
         )
 
     # Without secrets or data to copy, nothing has to wait for a trial plan.

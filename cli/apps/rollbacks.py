@@ -22,11 +22,12 @@ ANSWER_S = 300.0
 
 
 def begin_with_data(session: ClientSession, request: DataRollbackArguments, yes: bool) -> dict[str, Any]:
-    """Say what a rollback with data loses, and begin exactly that one; returns the plan of its release."""
+    """Say what a rollback with data undoes, and begin exactly that one; returns the plan of its release."""
     found = msgspec.convert(session.call(app_verbs.PLAN_DATA_ROLLBACK.of(request), ANSWER_S), DataRollback)
     name, source = request.name, f"backup {found.backup[:8]}" if found.backup else f"before release {found.undoes}"
     warn(f"this will stop {name}, and return it to release {found.release} with the data from {source}")
-    warn(f"all writes since {show.stamp(found.time)} to {', '.join(found.copies)} will be lost")
+    fate = "lost" if request.no_keep else "undone, and the present data set aside"
+    warn(f"all writes since {show.stamp(found.time)} to {', '.join(found.copies)} will be {fate}")
     for line in (*(f"left out: {one}" for one in found.left_out), *found.warnings):
         warn(show.cell(line))
     if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):

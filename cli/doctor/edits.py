@@ -39,11 +39,12 @@ _HEALTH = "no-health-check"
 _MEMORY = "no-memory-limit"
 _RESTART = "no-restart"
 _ALIAS = re.compile(r"^NetworkAlias=(\S+)$", re.MULTILINE)
-#: What is assumed of a project whose last deployment has recorded nothing.
+#: What is assumed of a project whose live release has recorded nothing.
 _UNKNOWN = Invocation("compose.override.yaml")
 
 
 class _Usage(msgspec.Struct):
+    step_s: int
     series: dict[str, Column]
 
 
@@ -107,7 +108,7 @@ class _Override:
             how = "deploy with that file and your usual options"
             fix = " ".join([deploy_again(application), *options])
         else:
-            how = "deploy from the project's folder"
+            how = "deploy from the project's folder, with your usual variables"
             fix = self._invocation.command(application, *options, with_override=True)
         return replace(
             problem,
@@ -124,12 +125,17 @@ class _Override:
 
     def _memory_limit(self, unit: str, name: str, spec: UnitSpec) -> list[str]:
         peaks: list[float] = []
+        measured_s = 0
         for seconds in (KEPT_S, RECENT_S):  # The series of a whole day lacks the current minute.
             usage = msgspec.convert(self._session.try_call(figures.SERIES(unit, since=time.time() - seconds)), _Usage)
-            peaks += filter(None, usage.series["memory_peak_bytes"])
+            steps = [peak for peak in usage.series["memory_peak_bytes"] if peak]
+            peaks += steps
+            measured_s = max(measured_s, len(steps) * usage.step_s)
+        if not peaks:
+            return []
         reading = self._deployed.reading
         is_under_deploy = name in self._invocation.with_deploy_limits or (reading is not None and reading.kind == STACK)
-        return overrides.memory_limit(max(peaks), spec.memory, bool(spec.volumes), is_under_deploy) if peaks else []
+        return overrides.memory_limit(max(peaks), measured_s, spec.memory, bool(spec.volumes), is_under_deploy)
 
     def _health_check(self, service: str) -> list[str]:
         if service not in self._subjects:

@@ -89,7 +89,8 @@ def missing(lost: LostCluster, target: Target, skipped: Collection[str]) -> Iter
     for (name, _), problem in zip(grants, losses.void_grants(grants, shows_names=True), strict=True):
         yield MissingPart(f"the credentials of {name}", problem.fix)
     if not target.is_key_saved:
-        yield MissingPart("a copy of this cluster's new recovery key", "argosy secret recovery-key > recovery.key")
+        # The old key's file is needed to repeat the rebuild, so it must not be replaced.
+        yield MissingPart("a copy of this cluster's new recovery key", "argosy secret recovery-key > new-recovery.key")
 
 
 def closed(session: ClientSession, applications: Collection[str]) -> Iterator[MissingPart]:

@@ -29,7 +29,7 @@ class Deployed(Struct, frozen=True):
     is_restricted: bool = False
     #: whether the caller is no administrator
     keeps_rights: bool = False
-    #: the options of its last deployment, if they are known
+    #: the options with which it was deployed, if they are known
     invocation: Invocation | None = None
 
     @property

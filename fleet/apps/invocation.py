@@ -1,4 +1,4 @@
-"""How a Compose project was last deployed, so that advice can give the whole command.  Pure."""
+"""How a release of a Compose project was deployed, so that advice can give the whole command.  Pure."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from ..records import Record
 
 _Word = Annotated[str, Meta(max_length=200)]
 _Words = Annotated[tuple[_Word, ...], Meta(max_length=20)]
+#: The most characters of all words together, because the history has a record for each release.
+_CHARS_MAX = 1000
 
 
 class Invocation(Record, frozen=True, omit_defaults=True):
@@ -25,6 +27,10 @@ class Invocation(Record, frozen=True, omit_defaults=True):
     is_named: bool = False
     #: The services with ``deploy.resources.limits``, beside which Compose refuses ``mem_limit``.
     with_deploy_limits: _Words = ()
+
+    def __post_init__(self) -> None:
+        if sum(map(len, (*self.files, *self.env_files, *self.profiles, *self.with_deploy_limits))) > _CHARS_MAX:
+            raise ValueError(f"the options have more than {_CHARS_MAX} characters")
 
     def command(self, application: str, *options: str, with_override: bool = False) -> str:
         """Return the command that deploys the project from its folder.

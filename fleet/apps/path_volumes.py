@@ -106,6 +106,26 @@ def nesting_obstacle(path: str, inner: Iterable[str], found: Mapping[str, Findin
     return ""
 
 
+def stale_parts(inner: Mapping[str, Finding], volumes: Iterable[str]) -> Iterator[str]:
+    """Yield a refusal for each inner path whose later writes are in one of these existing volumes."""
+    for volume in sorted(volumes):
+        if (path := host_paths.path_of(volume)) in inner and inner[path].was_copied:
+            yield (
+                f"{path} was copied into {volume} earlier, and lacks what was written to that; "
+                "--adopt-again copies the older data all the same"
+            )
+
+
+def new_parts(specs: Collection[UnitSpec], live: Collection[UnitSpec]) -> Iterator[str]:
+    """Yield a warning for each inner path that is first mounted after its directory has become a volume."""
+    for volume in sorted({volume for spec in live for volume in spec.volumes if host_paths.path_of(volume)}):
+        for path in sorted(set(inner_paths(specs, volume)).difference(inner_paths(live, volume))):
+            yield (
+                f"{path} is mounted from the volume {volume}, not from the machine; its service cannot start unless "
+                "it exists in that volume, where 'argosy app exec' can create it"
+            )
+
+
 def stale_mounts(specs: Iterable[UnitSpec], paths: Collection[str]) -> Iterator[str]:
     """Why units must not be deployed while these paths are volumes: each would see the original directory."""
     for spec in specs if paths else ():

@@ -139,6 +139,7 @@ class Provenance(Record, frozen=True, omit_defaults=True):
     commit: Commit | None = None
     #: The digests of its notes, separated by spaces; see ``fleet/apps/notes.py``.
     notes: Annotated[str, Meta(max_length=NOTE_DIGESTS_CHARS_MAX)] = ""
+    invocation: Invocation | None = None
 
 
 class PathConversion(Record, frozen=True):
@@ -297,7 +298,6 @@ class Checkout(Record, frozen=True, omit_defaults=True):
     has_remote: bool = False
     digest: Annotated[str, Meta(max_length=64)] = ""  # of its Compose file
     has_own_name: bool = False  # it is not named after its folder
-    invocation: Invocation | None = None  # hosts before 0.7.0 drop it
 
 
 class RetiredContainer(Record, frozen=True):
@@ -362,6 +362,12 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     def damaged_by(self) -> int:
         """As :attr:`failed_migration`, but 0 once the data has been restored."""
         return 0 if self.window is None or self.window.is_restored else self.failed_migration
+
+    @property
+    def invocation(self) -> Invocation | None:
+        """The options with which the live release was deployed, if they are known."""
+        provenance = self.provenance_of(self.current)
+        return provenance.invocation if provenance is not None else None
 
     def find_release(self, number: int) -> Release | None:
         """The entry of a release, if the history still has it."""

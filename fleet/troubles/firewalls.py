@@ -32,7 +32,10 @@ def open_database(unit: str, databases: Iterable[str], app: str, closing: str = 
     """
     remedy = "Remove the port from ports: or PublishPort=, or bind it to an address; use 0.0.0.0 if it should be public"
     if closing:
-        remedy = "If it should be public, bind it to 0.0.0.0 in the file. Otherwise close it, from the project's folder"
+        remedy = (
+            "If any client uses the machine's port, bind it to an address in the file, or to 0.0.0.0 for all. "
+            "Otherwise close it from the project's folder, which restarts the service"
+        )
     return Problem(
         check=Check.UNITS,
         id=f"open-database/{unit}",

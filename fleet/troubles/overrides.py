@@ -36,7 +36,7 @@ _PLAIN_PATH = re.compile(r"[\w./~-]+", re.ASCII)
 #: A name that YAML reads as a string without quotes.
 _PLAIN_NAME = re.compile(r"(?!(y|n|yes|no|on|off|true|false|null)$)[a-z][\w.-]*", re.ASCII | re.IGNORECASE)
 
-RESTART = ("restart: unless-stopped",)
+RESTART = ("# Leave this line out if the service is meant to end.", "restart: unless-stopped")
 NO_CHECK = (
     "# Argosy knows no check that this image can run. Write your own, or keep this line to do without.",
     "healthcheck: {disable: true}",
@@ -57,27 +57,32 @@ def candidates(ports: Collection[int], requests: Sequence[PageRequest]) -> Itera
 
 
 def _of_site(port: int, path: str) -> Iterator[Test]:
-    """None of these uses a proxy, and only wget follows redirects."""
+    """None of these uses a proxy, and only wget follows redirects.
+
+    All accept a status below 500, because a later login or rate limit must not take the site out of service.
+    """
     url = f"http://{_HERE}:{port}{path}"
-    for flags in ("-fsS", "-sS"):  # The front page may need a login or another host name.
-        yield ("CMD", "curl", flags, "--noproxy", "*", "-o", "/dev/null", url)
+    yield ("CMD-SHELL", f"curl -sS --noproxy '*' -o /dev/null -w '%{{http_code}}' {url} | grep '^[1-4]'")
+    yield ("CMD", "curl", "-sS", "--noproxy", "*", "-o", "/dev/null", url)  # The image may have no shell.
     python = (
         f"import http.client as h; c = h.HTTPConnection('{_HERE}', {port}); c.request('GET', '{path}'); "
         "r = c.getresponse(); r.read(); exit(r.status >= 500)"
     )
     yield ("CMD", "python3", "-c", python)
     yield ("CMD", "node", "-e", f"require('http').get('{url}', r => process.exit(+(r.statusCode >= 500)))")
-    yield ("CMD", "wget", "-q", "-S", "-Y", "off", "-O", "/dev/null", url)
+    yield ("CMD-SHELL", f"wget -q -S -Y off -O /dev/null {url} 2>&1 | grep 'HTTP/1.. [1-4]'")
 
 
 def argv_of(test: Test) -> tuple[str, ...]:
-    """Return the command that the engine runs for a check."""
-    return ("/bin/sh", "-c", *test[1:]) if test[0] == "CMD-SHELL" else test[1:]
+    """Return the command that tries a check.  Even that of a pipeline exits with 127 if its program is missing."""
+    if test[0] != "CMD-SHELL":
+        return test[1:]
+    return ("/bin/sh", "-c", f"command -v {test[1].split()[0]} >/dev/null || exit 127; {test[1]}")
 
 
 def was_redirected(output: bytes) -> bool:
     """Return whether wget has followed a redirect.  That may lead to the ingress, which waits for the check."""
-    return re.search(rb"^\s*location:", output, re.IGNORECASE | re.MULTILINE) is not None
+    return re.search(rb"HTTP/1\.\d 3", output) is not None
 
 
 def health_check(test: Test) -> list[str]:
@@ -85,12 +90,15 @@ def health_check(test: Test) -> list[str]:
     return ["healthcheck:", f"  test: {json.dumps(test).replace('$', '$$')}", *(f"  {line}" for line in _TIMINGS)]
 
 
-def memory_limit(peak: float, reserved: int, has_data: bool, is_under_deploy: bool) -> list[str]:
-    """Return the lines of a service for a limit well above its peak.  Both amounts are in bytes."""
+def memory_limit(peak: float, measured_s: int, reserved: int, has_data: bool, is_under_deploy: bool) -> list[str]:
+    """Return the lines of a service for a limit well above its peak.  Amounts of memory are in bytes."""
     wanted = max(_HEADROOM * peak / _MIB, reserved / _MIB, _LIMIT_WITH_DATA_MIN if has_data else _LIMIT_MIN)
     limit = f"{math.ceil(wanted / _LIMIT_STEP) * _LIMIT_STEP}m"
+    hours = measured_s // 3600
+    period = f"{hours} hours" if hours > 1 else f"{max(2, measured_s // 60)} minutes"
     return [
-        f"# It has used up to {math.ceil(peak / _MIB)} MiB in the last day. Raise the limit if you expect more load.",
+        f"# It has used up to {math.ceil(peak / _MIB)} MiB in about {period}.",
+        "# It is killed at the limit, so raise that if you expect more load.",
         f"deploy: {{resources: {{limits: {{memory: {limit}}}}}}}" if is_under_deploy else f"mem_limit: {limit}",
     ]
 

@@ -71,7 +71,8 @@ def no_security_updates(machines: Iterable[str]) -> Problem:
         id="no-security-updates",
         summary=f"security updates are not installed automatically on {some(machines)}",
         reason="known vulnerabilities stay open until somebody updates by hand",
-        remedy="Let Argosy update and reboot one machine at a time",
+        remedy="A service that cannot fail over is down during a reboot, so first choose the hours with 'argosy "
+        "release policy --window'. Then let Argosy update and reboot one machine at a time",
         fix=argosy("machine", "updates", "enable"),
     )
 

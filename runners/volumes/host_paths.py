@@ -111,6 +111,11 @@ def was_copied(base: Path, path: str) -> bool:
     return _stamp_file(base, path).exists()
 
 
+def copied_with(base: Path, path: str) -> list[str]:
+    """Return the copied directories that are a path or contain it, the innermost first."""
+    return [directory for directory in (path, *map(str, Path(path).parents)) if was_copied(base, directory)]
+
+
 def has_changed(base: Path, path: str) -> bool:
     """Whether a directory was copied on this machine, and has changed since."""
     return was_copied(base, path) and _stamp_file(base, path).read_text() != stamp_of(path)

@@ -63,9 +63,8 @@ def search(engine: Engine, cluster: str, question: Question, base: Path | None =
         with suppress(Missing, FileNotFoundError, NotADirectoryError):
             if name.startswith("/"):
                 found[name] = _of_path(engine, name, mounts, is_of_project=name not in question.paths)
-                was_copied = base is not None and host_paths.was_copied(base, name)
                 real_path = os.fsencode(os.path.realpath(name)).decode(errors="replace")
-                found[name] = replace(found[name], was_copied=was_copied, real_path=real_path)
+                found[name] = replace(found[name], real_path=real_path)
             else:
                 found[name] = _of_volume(engine, name, mounts)
     for path in question.directories:
@@ -81,8 +80,15 @@ def search(engine: Engine, cluster: str, question: Question, base: Path | None =
     returning = tuple(_returning(engine, containers)) if question.returning else ()
     if base is None:
         return Findings(found, of_projects, others, returning)
-    found = {name: replace(finding, copies=host_paths.copies_of(base, name)) for name, finding in found.items()}
+    found = {name: _with_copies(base, name, finding) for name, finding in found.items()}
     return Findings(found, of_projects, others, returning, missing_among(base, question.paths))
+
+
+def _with_copies(base: Path, name: str, finding: Finding) -> Finding:
+    """Add the earlier copies.  Those of a directory also have the later writes to the paths inside it."""
+    directories = host_paths.copied_with(base, name) if name.startswith("/") else []
+    copies = (volume for source in (name, *directories) for volume in host_paths.copies_of(base, source))
+    return replace(finding, was_copied=bool(directories), copies=tuple(dict.fromkeys(copies)))
 
 
 def _returning(engine: Engine, containers: list[dict[str, Any]]) -> Iterator[ComposeContainer]:
@@ -158,7 +164,6 @@ def _of_directory(engine: Engine, path: str, mounts: list[_Mount], base: Path | 
             users,
             stamp=stamp_of(path),
             obstacle=host_paths.obstacle(path, base),
-            was_copied=base is not None and host_paths.was_copied(base, path),
             has_changed=base is not None and host_paths.has_changed(base, path),
         )
     except PermissionError:

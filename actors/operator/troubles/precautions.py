@@ -131,11 +131,11 @@ def _is_running(fleet: FleetMirror, unit: str) -> bool:
 def _closing_command(fleet: FleetMirror, spec: UnitSpec, ports: set[int]) -> str:
     """Return the deployment that closes ports of a Compose service, or an empty string if its options are unknown."""
     record = fleet.find(AppRecord, APPS, spec.application) if spec.is_compose_service else None
-    if record is None or record.checkout is None or record.checkout.invocation is None:
+    if record is None or record.invocation is None:
         return ""
     service = spec.name.prefix.removeprefix(f"{spec.application}-")
     options = (word for port in sorted(ports) for word in ("--close-port", f"{service}={port}"))
-    return record.checkout.invocation.command(spec.application, *options)
+    return record.invocation.command(spec.application, *options)
 
 
 def _is_limited(spec: UnitSpec, record: UnitRecord) -> bool:

@@ -318,7 +318,8 @@ async def unreplicated(call: Call) -> list[Problem]:
                     app=app,
                     summary=f"{app} does not survive the loss of a machine",
                     reason=f"not replicated: {some(map(ties.shown, volumes))}",
-                    remedy="Declare each volume as local, with 'x-argosy: {storage: local}', or replicate it",
+                    remedy="Declare each volume as local, with 'x-argosy: {storage: local}', or replicate it, "
+                    "which stops its services for the last part of the copy",
                     fix=argosy("volume", "replicate", min(volumes)),
                     details=argosy("app", "status", app),
                 )

@@ -73,7 +73,7 @@ def test_the_printed_commands_lead_to_a_clean_report(tmp_path: Path) -> None:
         followed = follow(lambda: run(f"{doctor} || true"), run, shop, own)
         assert "argosy app deploy . --rehearse" in followed and run(doctor).splitlines()[-1].startswith("no problems")
         override = (shop / "compose.override.yaml").read_text()
-        assert "pg_isready" in override and '"wget"' in override
+        assert "pg_isready" in override and "wget" in override
         assert hook.posts and hook.gets and not accepts_connections()
         assert [key.stat().st_mode & 0o777 for key in tmp_path.glob("argosy-recovery-*.key")] == [0o600]
         assert run(f"curl -s --noproxy '*' -H 'Host: shop.test' http://{site[1].address}/") == "open\n"

@@ -12,9 +12,11 @@ from typing import Any
 
 import pytest
 
+from kernel.findings import Question
 from kernel.ports import Room, VolumeError
 from runners.volumes import host_paths, port
 from runners.volumes.port import MachineVolumes
+from runners.volumes.search import search
 
 pytestmark = pytest.mark.skipif(shutil.which("rsync") is None, reason="apt-get install rsync")
 
@@ -79,3 +81,13 @@ def test_files_and_system_directories_are_refused(volumes: MachineVolumes, tmp_p
     for name, why in (("opt/data/base/rows", "not a directory"), ("opt/link", "system"), ("host", "Argosy's own")):
         with pytest.raises(VolumeError, match=why):
             volumes.measure_path(str(tmp_path / name))
+
+
+def test_a_path_inside_a_copied_directory_is_known_to_be_stale(volumes: MachineVolumes, tmp_path: Path) -> None:
+    volumes.copy_path(VOLUME, "op", str(tmp_path / "opt/data"), "", False, "")
+    host_paths.note_target(tmp_path / "host", str(tmp_path / "opt/data"), VOLUME)
+    (tmp_path / "opt/database").mkdir()
+    client = SimpleNamespace(containers=lambda **_: [], volumes=lambda: {"Volumes": []})
+    question = Question(paths=(str(tmp_path / "opt/data/base"), str(tmp_path / "opt/database")))
+    found = search(SimpleNamespace(call=lambda _, work: work(client)), "cluster", question, tmp_path / "host").found
+    assert [(one.was_copied, one.copies) for one in found.values()] == [(True, (VOLUME,)), (False, ())]

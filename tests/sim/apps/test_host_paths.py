@@ -264,6 +264,29 @@ def test_nested_directories_become_one_volume(shop: Site, is_running: bool) -> N
     assert "nothing to change" in shop.deploy() and "nothing to change" in shop.deploy("--adopt-path", inner)
 
 
+@pytest.mark.thorough
+def test_a_later_inner_path_is_not_taken_from_the_machine_without_a_warning(shop: Site) -> None:
+    shop.start()
+    shop.convert()
+    shop.write(web=f"{MOUNT} {PATH}/uploads:/files")
+    assert f"warning: {PATH}/uploads is mounted from the volume {VOLUME}" in shop.deploy()
+    shop.write(web={"volumes": [MOUNT, f"{PATH}/uploads:/files"], "image": NEW_IMAGE})
+    assert "is mounted from the volume" not in shop.deploy()
+
+
+@pytest.mark.thorough
+def test_an_inner_path_whose_data_has_moved_on_is_copied_only_on_request(shop: Site) -> None:
+    shop.start()
+    shop.convert()
+    shop.shell.ok("app", "remove", "shop")
+    shop.data["m2"]["/srv/shop"] = b"all"
+    shop.write(web=f"{MOUNT} /srv/shop:/all")
+    options = ("--name", "store", "--adopt-path", "/srv/shop")
+    assert f"{PATH} was copied into {VOLUME} earlier" in shop.refusal(*options)
+    shop.deploy(*options, "--adopt-again")
+    assert shop.data["m2"]["store.path.srv.shop"] == b"all"
+
+
 def test_doctor_reports_a_write_to_the_original(shop: Site) -> None:
     shop.start()
     shop.convert()

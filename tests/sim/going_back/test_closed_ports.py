@@ -74,3 +74,17 @@ def test_it_outlasts_edits_of_the_file_and_a_removal(owner):
     assert not is_open(owner)
     deploy(owner, "--no-close-port db=5432", name="last")
     assert is_open(owner)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("newer_backup", ["application", "cluster"])
+def test_it_outlasts_a_rebuild_if_either_backup_has_it(owner, newer_backup):
+    deploy(owner)
+    owner.back_up()
+    owner.back_up_cluster()
+    deploy(owner, CLOSE)
+    {"application": owner.back_up, "cluster": owner.back_up_cluster}[newer_backup]()
+    owner.lose_cluster()
+    assert "pending" not in owner.rebuild() and not is_open(owner)
+    deploy(owner)
+    assert not is_open(owner)

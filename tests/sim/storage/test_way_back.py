@@ -135,6 +135,7 @@ def test_one_command_undoes_a_release_that_migrates_and_fails_and_another_undoes
     result = case.roll_back()
     assert result.exit_code == 0 and case.runs("1", b"good"), result.output
     assert "from before release 2" in result.output and "all writes since Nov 1" in result.output
+    assert "will be undone" in result.output and "will be lost" not in result.output
     assert "'argosy app rollback shop --data --before 4' brings it back" in result.output
     assert case.problems() == []
     case.write(b"newer")
@@ -233,7 +234,8 @@ def test_snapshots_before_new_images_yield_and_displace_none_before_a_job(case: 
     refused = case.roll_back("--before", "2")
     assert "nothing was stopped" in refused.output and "--no-keep" in refused.output
     case.write(b"bad")
-    assert case.roll_back("--before", "2", "--no-keep").exit_code == 0 and case.runs("1", b"good")
+    result = case.roll_back("--before", "2", "--no-keep")
+    assert result.exit_code == 0 and case.runs("1", b"good") and "will be lost" in result.output
 
 
 def test_they_yield_to_a_backup_and_the_copy_from_a_restore_only_to_a_volume_that_fills_up(case: Case) -> None:

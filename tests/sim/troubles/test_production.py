@@ -30,7 +30,7 @@ OWN = {"PASSWORD_FILE": "../password", "REPOSITORY": backups.ADDRESS, "URL": TAR
 @pytest.fixture
 def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
     """The exit status and output of each program in the images.  Containers also get open ports and figures."""
-    installed = {"wget": (0, b""), "/bin/sh": (0, b"")}
+    installed = {"wget": (0, b""), "pg_isready": (0, b"")}
     request = Site._request
 
     def answer(handle, on_news, status, output):
@@ -41,7 +41,8 @@ def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
         return session
 
     def enter(handle, name, command, size, on_news):
-        return answer(handle, on_news, *installed.get(command.argv[0], (127, b"")))
+        words = " ".join(command.argv).split()
+        return answer(handle, on_news, *next((installed[word] for word in words if word in installed), (127, b"")))
 
     def observe(handle, request, size, on_news):
         ports = (f"{SERVICES[handle._unit][0]}/tcp",)
@@ -49,7 +50,7 @@ def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
 
     def with_figures(site, session, verb, timeout=None, /, **args):
         if verb == "figures.series":
-            return {"series": {"memory_peak_bytes": [None, SERVICES[args["unit"]][1], MIB]}, "disks": []}
+            return {"series": {"memory_peak_bytes": [None, SERVICES[args["unit"]][1], MIB]}, "step_s": 300}
         return request(site, session, verb, timeout, **args)
 
     monkeypatch.setattr(SimHandle, "enter", enter)
@@ -104,7 +105,8 @@ def test_the_printed_commands_lead_to_a_clean_report(site, shop):
         "argosy app backup shop --verify weekly",
     ]
     override = (shop / "compose.override.yaml").read_text()
-    assert override.count("mem_limit: 1024m") == 2 and "pg_isready" in override and '"wget"' in override
+    assert override.count("mem_limit: 1024m") == 2 and "pg_isready" in override and "wget" in override
+    assert "300 MiB in about 10 minutes" in override
     assert site.ok("doctor").endswith("\nno problems in what could be checked\n")
     assert "Survives the loss of any one machine: yes" in site.ok("app", "status", "shop")
 
@@ -115,7 +117,7 @@ def test_only_a_check_that_passes_is_suggested_with_the_options_of_the_last_depl
 
     (shop / "compose.yaml").write_text((shop / "compose.yaml").read_text().replace("    restart: always\n", "", 1))
     site.ok(*"app deploy shop/compose.yaml --env-file shop/.env --route web=a.test".split(), cwd=shop.parent)
-    for answer in ((1, b""), (0, b"  HTTP/1.1 302 Found\n  Location: https://a.test/\n")):
+    for answer in ((1, b""), (0, b"  HTTP/1.1 302 Found\n")):
         programs["wget"] = answer
         assert not web()["edit"]
     del programs["wget"]
@@ -139,3 +141,21 @@ def test_a_backup_is_remembered_after_a_reboot(site, shop):
     site.cut_power(0, 2)
     site.world.run(30)
     assert "backup.shop.service succeeded on " in site.run("doctor").stdout
+
+
+@pytest.mark.thorough
+def test_the_advised_deployment_repeats_the_live_release(site, shop, monkeypatch):
+    def advice() -> dict[str, str]:
+        return findings(site)["no-health-check/shop-web.service"]
+
+    (shop / "staging.yaml").write_text("services: {web: {environment: {STAGE: test}}}\n")
+    site.ok("app", "deploy", ".", "--route", "web=a.test", cwd=shop)
+    site.ok("app", "deploy", "compose.yaml", "--file", "staging.yaml", cwd=shop)
+    site.ok("app", "rollback", "shop")
+    assert advice()["fix"] == "argosy app deploy . --rehearse"
+    site.fleet.data["m1"]["shop.data"] = b"rows"
+    site.ok("app", "clone", "shop", "trial")
+    assert site.ask("app.deployed", {"name": "trial"})["invocation"] is None
+    monkeypatch.setenv("COMPOSE_PROFILES", "workers")
+    site.ok("app", "deploy", "compose.yaml", "--file", "staging.yaml", cwd=shop)
+    assert "your usual options" in advice()["remedy"]

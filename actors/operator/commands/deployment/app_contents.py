@@ -11,7 +11,7 @@ from fleet.apps.project import ProjectError
 from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
 from fleet.apps.restart_with import as_submitted, stamped
 from fleet.unitfile import first_versions, names, parser
-from fleet.version import HAS_APPLICATIONS
+from fleet.version import HAS_APPLICATIONS, VERSION
 from fleet.volumes import host_paths
 from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed
@@ -149,7 +149,7 @@ def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -
     for choice in choices.forgotten(live.texts(), new.texts(), args.dropped_choices):
         raise BadRequest(
             f"'{choice.kind} {choice.subject}' is stored with {args.name}, and this release would lose it. Deploy the "
-            f"Compose file with Argosy 0.6.0 or later, which keeps it; a folder of unit files needs {choice.line}"
+            f"Compose file with Argosy {VERSION} or later, which keeps it; a folder of unit files needs {choice.line}"
         )
 
 

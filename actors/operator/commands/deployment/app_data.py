@@ -24,7 +24,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.version import GUARDS_DATA, NESTS_PATHS, is_older
 from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
-from kernel.findings import Findings, Question
+from kernel.findings import Finding, Findings, Question
 
 from ....leader.storage_ledger import put_volume
 from ....pace import Pace
@@ -75,7 +75,10 @@ async def plan_data(
     for copy in result.copies:
         if host_paths.is_copy_of_path(copy.volume, copy.source):
             await refuse_other_units(call, name, copy.source, fleet.find_machine(copy.machine))
-            await check_inner_paths(call, specs, copy.volume, fleet.find_machine(copy.machine))
+            inner = await check_inner_paths(call, specs, copy.volume, fleet.find_machine(copy.machine))
+            if search is not None and not search.copies_again:
+                result.refusals += path_volumes.stale_parts(inner, existing_volumes(fleet))
+    result.warnings += path_volumes.new_parts(specs, live)
     if search is not None and search.paths:
         filled = existing_volumes(fleet).union(copy.volume for copy in result.copies)
         for volume in sorted({host_paths.volume_of(name, path) for path in mounted} - filled):
@@ -119,10 +122,10 @@ def _about_paths(name: str, specs: list[UnitSpec]) -> list[str]:
     return [f"the volume {host_paths.volume_of(name, path)} is mounted instead of {path}" for path in sorted(paths)]
 
 
-async def check_inner_paths(call: Call, specs: Collection[UnitSpec], volume: str, machine: str) -> None:
-    """Raise :class:`Failed` unless the paths inside a machine's directory can be mounted from its copy."""
+async def check_inner_paths(call: Call, specs: Collection[UnitSpec], volume: str, machine: str) -> dict[str, Finding]:
+    """Examine the mounted paths inside a machine's directory; raises :class:`Failed` unless its copy can serve them."""
     if not (inner := path_volumes.inner_paths(specs, volume)):
-        return
+        return {}
     call.fleet.require(NESTS_PATHS)
     path = host_paths.path_of(volume)
     record = call.fleet.machines()[machine]
@@ -134,6 +137,7 @@ async def check_inner_paths(call: Call, specs: Collection[UnitSpec], volume: str
         raise Failed(f"{problem}: the machine does not answer; see 'argosy doctor'")
     if why := path_volumes.nesting_obstacle(path, inner, survey.answers[machine].found):
         raise Failed(f"{problem}: {why}")
+    return {one: survey.answers[machine].found[one] for one in inner}
 
 
 def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:

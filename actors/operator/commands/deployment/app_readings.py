@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from fleet.apps.clones.records import CLONES
 from fleet.apps.deployed import Deployed, is_confined
 from fleet.apps.records import APPS, AppRecord
+from fleet.records import key_of
 
 from ....pace import Pace
 from ...call import Call
@@ -23,7 +25,8 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))
     has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
-    invocation = record.checkout.invocation if record.checkout is not None else None
+    # The options of a clone's release would deploy its source.
+    invocation = None if key_of(CLONES, args.name) in call.fleet.items(CLONES) else record.invocation
     return Deployed(
         texts, record.reading_of(record.current), has_checkout, is_restricted, call.keeps_rights, invocation
     )
