@@ -51,6 +51,8 @@ MEMBERS = {
 }
 #: By the module's old path, then today's function.  If the module has moved, only importing that path adds the wrapper.
 PARAMETERS = {
+    "actors.operator.commands.routes": {"list_routes": "_=args"},
+    "actors.operator.commands.services": {"list_services": "_=args"},
     "brain.auth": {"dump": "book=state"},
     "cli.adding": {"install": "tell=report"},
     "cli.inviting": {"labels_of": "words=pairs"},

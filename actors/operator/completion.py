@@ -37,14 +37,19 @@ class Completion:
 
     @cached_property
     def _timed(self) -> set[str]:
-        """The services that timers start."""
-        stored, found = self._fleet.stored_units(), set()
-        for timer in stored.timers:
-            try:
-                found.add(stored.canonical(parser.load_timer(timer, stored[timer].record.content).unit))
-            except ValueError:
-                continue
-        return found
+        return timed_services(self._fleet)
+
+
+def timed_services(fleet: FleetMirror) -> set[str]:
+    """Return the services that timers start."""
+    stored = fleet.stored_units()
+    found = set()
+    for timer in stored.timers:
+        try:
+            found.add(stored.canonical(parser.load_timer(timer, stored[timer].record.content).unit))
+        except ValueError:
+            continue
+    return found
 
 
 def _is_oneshot(unit: str, record: UnitRecord) -> bool:

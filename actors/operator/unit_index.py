@@ -11,12 +11,14 @@ from typing import NamedTuple
 
 from sortedcontainers import SortedList
 
+from fleet.apps.records import owner_of
 from fleet.cluster.stalls import STALLS
 from fleet.records import DONE, PLACES, STATES, TIMERS, UNITS, name_in, names_in
 from fleet.severity import UNIT_STATES
 
 from ..pace import emptying
 from ..replica.window import scan
+from .completion import timed_services
 from .fleet_mirror import FleetMirror
 
 #: Seconds for which the index follows changes after its last use.
@@ -44,6 +46,8 @@ class UnitIndex:
     def __init__(self, fleet: FleetMirror) -> None:
         self._fleet = fleet
         self.entries: dict[str, Entry] = {}
+        #: The services that timers start, as of the last :meth:`use`. They count as completed once they have exited.
+        self.timed: set[str] = set()
         self.reset()
 
     def reset(self) -> None:
@@ -54,6 +58,7 @@ class UnitIndex:
         self._unread: Iterator[bytes] | None = None
         self._unread_count = 0  # an estimate: units come and go while they are read
         self._changed: set[str] = set()
+        self._has_read_timers = False
         self._used: float | None = None
         self._fleet.in_steps(emptying([old]))
 
@@ -63,6 +68,11 @@ class UnitIndex:
             items = self._fleet.items(UNITS)
             self._unread, self._unread_count = scan(items), len(items)
         self._used = self._fleet.wall()
+        if not self._has_read_timers:
+            self._has_read_timers = True
+            differing = self.timed ^ timed_services(self._fleet)
+            self.timed ^= differing
+            self._changed.update(unit for unit in differing if unit in self.entries)
 
     @property
     def pending(self) -> int:
@@ -81,8 +91,17 @@ class UnitIndex:
             return
         unit = names_in(prefix, key)[1] if prefix in (PLACES, STATES) else name_in(prefix, key)
         self._changed.add(unit)
-        if unit.endswith(".timer"):  # a timer's service that has exited counts as completed
-            self._changed.add(unit.removesuffix(".timer") + ".service")
+        if prefix == UNITS and unit.endswith(".timer"):
+            self._has_read_timers = False
+        if prefix == UNITS and "@." in unit and self._concerns_application(unit):
+            self._changed.update(self._fleet.instances(unit))
+
+    def _concerns_application(self, template: str) -> bool:
+        """Return whether a template has an application, or may have had one. Its instances inherit that."""
+        record = self._fleet.unit(template)
+        if record is not None and owner_of(record):
+            return True
+        return any(template.startswith(f"{app}-") for app in self.by_app)
 
     def read_next(self, entry_of: Callable[[str], Entry | None]) -> None:
         """Bring one pending unit up to date; ``entry_of`` gives None for one that is not listed."""
@@ -101,6 +120,8 @@ class UnitIndex:
             self.by_state[old.state].remove(unit)
             if old.app:
                 self.by_app[old.app].remove(unit)
+                if not self.by_app[old.app]:
+                    del self.by_app[old.app]
         if new is not None:
             self.entries[unit] = new
             self.by_state[new.state].add(unit)

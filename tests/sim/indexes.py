@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from actors.fleet_indexes import FleetIndexes
@@ -18,10 +19,13 @@ from actors.operator import fleet_view
 from actors.operator.commands.app.app_records import unit_states
 from actors.operator.commands.app.service_index import ServiceIndex
 from actors.operator.commands.app.service_rows import service_rows
+from actors.operator.commands.monitoring import pages
 from actors.operator.control import Control
 from actors.operator.fleet_mirror import FleetMirror
 from actors.operator.route_index import RouteIndex
+from actors.operator.service_counts import ServiceCounts
 from actors.operator.troubles.index import TroubleIndex
+from actors.operator.unit_index import UnitIndex
 from actors.pace import Pace
 from actors.record_index import RecordIndex
 from actors.store_client import StoreClient
@@ -139,6 +143,8 @@ def _of_commands(fleet: FleetMirror) -> Iterator[Comparison]:
         kept, anew = ([(row.unit, row.state, row.units, row.healthy) for row in rows] for rows in both)
         yield f"services of {name}", kept, anew
     yield "routes", _routes(fleet.index(RouteIndex)), _routes(RouteIndex(fleet))
+    yield "counts", _counts(fleet.index(ServiceCounts)), _counts(ServiceCounts(fleet))
+    yield "pages", _pages(fleet.index(UnitIndex)), _pages(UnitIndex(fleet))
     yield "troubles", _troubles(fleet.index(_SecondTroubleIndex)), _troubles(TroubleIndex(fleet))
     views = fleet.index(fleet_view._Views)
     if not views.open:
@@ -165,6 +171,20 @@ def _troubles(index: TroubleIndex) -> object:
 def _routes(index: RouteIndex) -> object:
     _finish(index.refresh(_NoPauses()))
     return index.claims(), index.claims(beside=index.claims()), index.route_count
+
+
+def _counts(index: ServiceCounts) -> object:
+    _finish(index.refresh(_NoPauses()))
+    return dict(index.counts)
+
+
+def _pages(index: UnitIndex) -> object:
+    call: Any = SimpleNamespace(fleet=index._fleet)
+    reader = pages._Reader(call)
+    index.use()
+    while index.pending:
+        index.read_next(reader.entry)
+    return index.entries, index.by_state, index.by_app
 
 
 def _of_scheduler(scheduler: Scheduler, kept: View) -> Iterator[Comparison]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.server_errors import Answers
@@ -12,6 +12,16 @@ from fleet.version import EXTENDS_ACME, FACES_INTERNET, STEERS_VISITORS, Since
 
 from ..arguments import Arguments
 from ..verb import Verb
+
+
+class ListArguments(Arguments, frozen=True):
+    """These shorten the answer. A host before 0.7.0 ignores them."""
+
+    with_routes: bool = True
+    #: Only the routes that units with this application's prefix claim.
+    app: str = ""
+    #: The most endpoints of each route.
+    endpoints_max: Annotated[int, Meta(ge=0)] | None = None
 
 
 class DisableArguments(Arguments, frozen=True):
@@ -106,7 +116,7 @@ ENABLE = Verb("ingress.enable", EnableArguments)
 #: The same command under a name that older hosts refuse: they would ignore the provider, and use VRRP.
 ENABLE_WITH_PROVIDER = Verb("ingress.enable-with-provider", EnableArguments)
 DISABLE = Verb("ingress.disable", DisableArguments)
-LIST = Verb("ingress.list", Arguments)
+LIST = Verb("ingress.list", ListArguments)
 LOGS = Verb("ingress.logs", LogsArguments)
 LOGS_HERE = Verb("host.requests", LogsArguments)
 CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)

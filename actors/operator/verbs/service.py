@@ -5,4 +5,11 @@ from __future__ import annotations
 from ..arguments import Arguments
 from ..verb import Verb
 
-LIST = Verb("service.list", Arguments)
+
+class ListArguments(Arguments, frozen=True):
+    """With ``counts_only``, numbers replace the instances. A host before 0.7.0 lists them all the same."""
+
+    counts_only: bool = False
+
+
+LIST = Verb("service.list", ListArguments)

@@ -8,13 +8,15 @@ import { ago, faint, joined, link, machineLink, NOTHING, unitLink } from "./layo
 import { badge, toneOf } from "./states.js";
 
 const INSTANCES_SHOWN = 4;
+/** The arguments with which `ingress.list` returns only the instances that are shown. */
+export const FEW_ENDPOINTS = { endpoints_max: INSTANCES_SHOWN };
 /** Listing backups runs restic on the volume's machine. */
 const BACKUPS_MS = 300000;
 
 const problems = (texts) => texts.filter(Boolean).map((text) => h("p", { class: "problem" }, sentence(text)));
 
-function unitLinks(units) {
-  const rest = units.length - INSTANCES_SHOWN;
+function unitLinks(units, omitted = 0) {
+  const rest = units.length + omitted - INSTANCES_SHOWN;
   return units.length ? [joined(units.slice(0, INSTANCES_SHOWN).map((unit) => unitLink(unit))), rest > 0 && faint(` and ${rest} more`)] : NOTHING;
 }
 
@@ -23,7 +25,7 @@ export const ROUTE_COLUMNS = [
   ["State", (row) => badge(row.state, ["no instance", "no ingress"].includes(row.state) ? "bad" : toneOf(row.state))],
   ["Service", (row) => row.service, "wide"],
   ["TLS", (row) => row.tls, "wide"],
-  ["Instances", (row) => unitLinks(row.endpoints.map(({ unit }) => unit)), "wide"],
+  ["Instances", (row) => unitLinks(row.endpoints.map(({ unit }) => unit), row.omitted), "wide"],
 ];
 
 export const CERTIFICATE_COLUMNS = [

@@ -15,7 +15,7 @@ import { graphs } from "../parts/graphs.js";
 import { faint, heading, link, loaded, panel, tabs, toolbar, unitLink } from "../parts/layout.js";
 import { APP_COLUMNS, byUrgency, serverListing, unitTable } from "../parts/listings.js";
 import { logViewer } from "../parts/logs.js";
-import { CERTIFICATE_COLUMNS, lastBackup, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { CERTIFICATE_COLUMNS, FEW_ENDPOINTS, lastBackup, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
 import { badge } from "../parts/states.js";
 import { pagedTable, table } from "../parts/table.js";
 import { pastTrouble, troublesOf } from "../parts/troubles.js";
@@ -47,7 +47,8 @@ function services({ services: rows }) {
 /** The routes, certificates and volumes of an application, as far as it has any. */
 function resources({ app: name, instances }) {
   const units = new Set(instances.map(({ unit }) => unit));
-  const [ingress, certificates, volumes] = ["ingress.list", "certificate.list", "volume.list"].map((verb) => ask(verb, {}, SELDOM_MS));
+  const ingress = ask("ingress.list", { app: name, ...FEW_ENDPOINTS }, SELDOM_MS);
+  const [certificates, volumes] = ["certificate.list", "volume.list"].map((verb) => ask(verb, {}, SELDOM_MS));
   const routes = ingress.value?.routes.filter((row) => row.service.endsWith(`.${name}`) || row.endpoints.some(({ unit }) => units.has(unit)));
   const part = (title, query, rows, keyOf, columns) =>
     (rows?.length > 0 || query.error) && panel(title, loaded(query, () => table(rows, keyOf, columns)));

@@ -116,3 +116,31 @@ def test_simultaneous_releases_take_turns_in_short_rounds(monkeypatch):
         world.run(8)
         assert [row["state"] for row in stage.fleet.do("app.list")] == ["running"] * 3
         assert len(set(map(id, rounds))) == len(rounds)
+
+
+def test_the_console_gets_routes_and_services_without_all_their_instances():
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        do = stage.fleet.do
+        for name in ("blog", "shop"):
+            _deploy(stage, name)
+        world.run(8)
+        do("app.scale", name="shop", replicas={"web": 3})
+        world.run(4)
+        blog, shop = do("ingress.list")["routes"]
+        shortened = shop | {"endpoints": shop["endpoints"][:1], "omitted": 2}
+        assert do("ingress.list", endpoints_max=1)["routes"] == [blog, shortened]
+        assert do("ingress.list", app="shop")["routes"] == [shop]
+        assert do("ingress.list", with_routes=False)["routes"] == []
+
+        def counts():
+            rows = do("service.list", counts_only=True)
+            assert not any(row["endpoints"] for row in rows)
+            return {row["service"]: (row["healthy"], row["instances"]) for row in rows}
+
+        assert counts()["web.shop"] == (3, 3)
+        do("unit.stop", units=["shop-web@1"])
+        world.run(4)
+        assert _calls(stage, counts)["ServiceCounts._read"] == 1
+        health = {row["service"]: [one["healthy"] for one in row["endpoints"]] for row in do("service.list")}
+        assert counts() == {service: (sum(flags), len(flags)) for service, flags in health.items()}

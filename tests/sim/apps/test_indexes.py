@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from signal import SIGTERM
+
 import pytest
 
 from actors.leader.app_units import Verdicts
 from actors.operator.command import Command
 from actors.operator.commands.app.service_index import ServiceIndex
 from actors.operator.route_index import RouteIndex
+from actors.operator.service_counts import ServiceCounts
 from actors.operator.troubles.index import TroubleIndex
+from actors.operator.unit_index import UnitIndex
 from actors.record_index import RecordIndex
 from actors.store_client import Mirror
 from kernel.sim import Faults, World
@@ -53,7 +57,7 @@ def test_an_index_that_misses_changes_is_noticed(monkeypatch):
         _deploy(stage, "shop")
         world.run(5)
         assert not lasting_differences(stage.fleet)
-        for index in (ServiceIndex, RouteIndex, TroubleIndex):
+        for index in (ServiceIndex, RouteIndex, TroubleIndex, ServiceCounts, UnitIndex):
             monkeypatch.setattr(index, "changed", lambda *_: None)
         monkeypatch.setattr(Verdicts, "note", lambda *_: "")
         stage.fleet.do("unit.destroy", units=["shop-web@1", "shop-db"], no_block=True)
@@ -62,3 +66,38 @@ def test_an_index_that_misses_changes_is_noticed(monkeypatch):
         world.run(2)
         wrong = {name.split()[1] for name, kept, anew in comparisons(stage.fleet) if kept != anew}
         assert wrong >= {"services", "routes", "troubles", "verdicts", "instances", "index", "mirror"}
+        assert wrong >= {"counts", "pages"}
+
+
+def test_a_page_of_units_follows_a_timer_that_starts_a_service_of_another_name():
+    texts = {"report.service": "[Service]\nExecStart=/bin/job\n"}
+    texts["yearly.timer"] = "[Timer]\nOnCalendar=yearly\nUnit=report.service\n"
+    files = [{"name": name, "content": content} for name, content in texts.items()]
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        fleet = stage.fleet
+
+        def is_completed():
+            world.run(3)
+            return "completed" in fleet.do("unit.page")["counts"]
+
+        fleet.do("unit.submit", files=files, replace=False)
+        fleet.do("unit.start", units=["report"])
+        stage.end("report", SIGTERM)  # This counts as a clean exit.
+        assert is_completed()
+        fleet.do("unit.destroy", units=["yearly.timer"])
+        assert not is_completed()
+        fleet.do("unit.submit", files=files[1:], replace=False)
+        assert is_completed()
+
+
+def test_a_page_of_units_follows_the_owner_of_a_template():
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        _deploy(stage, "shop")
+        world.run(8)
+        stage.fleet.do("unit.start", units=["shop-web@extra"])
+        world.run(3)
+        assert not lasting_differences(stage.fleet)
+        stage.fleet.do("unit.destroy", units=["shop-web@.service"])
+        assert not lasting_differences(stage.fleet)

@@ -56,6 +56,21 @@ def test_an_agent_leaves_a_new_leader_with_its_lease_and_its_watches(world):
     assert not watch.has_ended and not site.machine("a1").host.raft.view.failovers
 
 
+def test_an_agent_that_loses_its_follower_keeps_its_lease_its_watches_and_its_reads(world):
+    site = Site(world, voters=3)
+    watch = site.watch(NETWORKS[0])
+    lease = site.store.live[key_of(ALIVE, "a1")].lease
+    site.wait(lambda: _voter(site) != site.fleet.leader().name, 3 * agent.VOTERS_S)
+    answers = _read_all(site, seconds=0.003)
+    assert not answers[-1].done
+    site.machine(_voter(site)).crash()
+    site.write(KEY)
+    site.wait(lambda: watch.changes and all(answer.done for answer in answers), 10)
+    world.run(agent.VOTERS_S)
+    assert not watch.has_ended and not any(answer.error for answer in answers)
+    assert site.store.live[key_of(ALIVE, "a1")].lease == lease
+
+
 def test_an_agent_stays_with_the_leader_while_only_one_follower_answers(world):
     site = Site(world, voters=3)
     _elect_its_voter(site)

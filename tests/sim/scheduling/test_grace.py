@@ -223,11 +223,16 @@ def test_status_does_not_call_the_units_of_a_stalled_machine_healthy(site: HalfD
             service["endpoints"][0]["state"],
         ]
 
+    def kept_counts() -> list[int]:
+        return [row["healthy"] for row in site.fleet.do("app.list") + site.fleet.do("service.list", counts_only=True)]
+
+    assert kept_counts() == [1, 1]
     healthy = ["running", 1, "running", "active", False, "active", "active", "healthy"]
     assert shown() == healthy
     site.machine(home).pause(10)
     site.world.run(LEASE_S)
     assert shown() == ["degraded", 0, "unknown", "unknown", True, "unknown", "unknown", "unknown"]
+    assert kept_counts() == [0, 0]
     assert "is stalled, so its state there is unknown" in site.why("shop-web")
     site.wait(lambda: shown() == healthy)
 

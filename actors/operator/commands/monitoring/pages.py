@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import asdict
@@ -93,10 +93,10 @@ async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:
 class _Reader:
     """Reads units, on one machine or on all, in short turns."""
 
-    def __init__(self, call: Call, machine: str = "") -> None:
+    def __init__(self, call: Call, machine: str = "", timed: Container[str] | None = None) -> None:
         self._call = call
         self._machine = machine
-        self._completion = Completion(call.fleet)
+        self._completion = Completion(call.fleet, timed)
         self._rows = 0  # made in this turn
 
     async def pause(self) -> bool:
@@ -145,7 +145,9 @@ def _app_of(fleet: FleetMirror, unit: str) -> str:
 
 
 async def _updated_index(call: Call) -> UnitIndex:
-    index, reader, end = call.fleet.index(UnitIndex), _Reader(call), call.actor.now() + INDEXING_S
+    index = call.fleet.index(UnitIndex)
+    reader = _Reader(call, timed=index.timed)
+    end = call.actor.now() + INDEXING_S
     index.use()
     while index.pending and call.actor.now() < end:
         index.read_next(reader.entry)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 import msgspec
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from brain.store import Item, Store
 from fleet.ingress import offers
@@ -24,10 +24,11 @@ from ....ingress.route_keeper import stored_claims
 from ....ingress.sources import routed_endpoint
 from ....pace import Pace
 from ....replica.parts import in_parts
-from ....replica.window import PAGE_KEYS, scan_items
+from ....replica.window import PAGE_KEYS, scan, scan_items
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
+from ...route_index import RouteIndex
 from ...verbs import ingress as ingress_verbs
 from .ingress import ProxyRow, config_of, items_below, note_holdings, proxy_rows
 
@@ -58,6 +59,8 @@ class RouteRow(Struct):
     ingresses: list[str]  # of the machines that were asked, those whose HAProxy has it
     problems: list[str]
     options: list[str] = []
+    #: The number of endpoints that ``endpoints_max`` has left out, if any.
+    omitted: int | UnsetType = UNSET
 
 
 class Listing(Struct):
@@ -89,7 +92,7 @@ async def count_here(call: Call, _: Arguments) -> dict[str, int]:
     return counts
 
 
-async def list_routes(call: Call, _: Arguments) -> Listing:
+async def list_routes(call: Call, args: ingress_verbs.ListArguments) -> Listing:
     """List the routes of the stored units, also while the ingress is disabled."""
     await call.fleet.wait_until_ready()
     item, serving, published = await call.read(_read)
@@ -98,9 +101,17 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
     reached = await _ask_proxies(call, serving, proxies)
     _note_outdated(call.fleet, proxies)
     await note_holdings(call, proxies)
-    claims, created = await _claims(call)
+    if not args.with_routes:
+        return Listing(config is not None, proxies, [])
+    if args.app:
+        claims, created = await _claims_around(call, args.app)
+        services = {claim.service for of_route in claims.values() for claim in of_route}
+        offered = await _offered(call, [key_of(ENDPOINTS, service, "") for service in sorted(services)])
+    else:
+        claims, created = await _claims(call)
+        offered = await _offered(call, [ENDPOINTS])
     covered = await _covered_by_operator(call)
-    offered, pace = await _offered(call), Pace(call.actor)
+    pace = Pace(call.actor)
     rows, older = [], [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
     for route in sorted(claims):
         current = published.get(key_of(ROUTES, route))
@@ -126,6 +137,9 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
         row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
         rows.append(row)
         await pace.rows(1 + (len(row.endpoints) + len(claims[route])) // 4)
+        if args.endpoints_max is not None and len(row.endpoints) > args.endpoints_max:
+            row.omitted = len(row.endpoints) - args.endpoints_max
+            del row.endpoints[args.endpoints_max :]
     return Listing(config is not None, proxies, rows)
 
 
@@ -133,10 +147,12 @@ def _read(store: Store) -> tuple[Item | None, dict[bytes, Item], dict[bytes, Ite
     return store.live.get(CONFIG), items_below(store, SERVING), items_below(store, ROUTES)
 
 
-async def _offered(call: Call) -> dict[str, list[EndpointRecord]]:
-    """The endpoints that name each route."""
+async def _offered(call: Call, prefixes: list[bytes]) -> dict[str, list[EndpointRecord]]:
+    """The endpoints that name each route, among those with these prefixes."""
     read = partial(call.read, linearizable=False)
-    items = await in_parts(call.actor, read, ENDPOINTS, lambda store, low, high: store.range(low, high))
+    items: list[tuple[bytes, Item]] = []
+    for prefix in prefixes:
+        items += await in_parts(call.actor, read, prefix, lambda store, low, high: store.range(low, high))
     pace, offered = Pace(call.actor), dict[str, list[EndpointRecord]]()
     for _, item in items:
         if (endpoint := routed_endpoint(item)) is not None:
@@ -191,6 +207,26 @@ async def _claims(call: Call) -> tuple[dict[str, list[Claim]], dict[str, int]]:
             claims.setdefault(claim.route, []).append(claim)
             created[claim.unit] = item.create
             await pace.spend(len(item.value))
+    return claims, created
+
+
+async def _claims_around(call: Call, application: str) -> tuple[dict[str, list[Claim]], dict[str, int]]:
+    """Like :func:`_claims`, for the routes of one application. This includes the claims of others to those routes."""
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    index = fleet.index(RouteIndex)
+    own: dict[str, Claim] = {}
+    for key in scan(fleet.items(UNITS), key_of(UNITS, f"{application}-")):
+        own.update((claim.route, claim) for claim in stored_claims(name_in(UNITS, key), fleet.items(UNITS).get(key)))
+        await pace.rows()
+    await index.refresh(pace)
+    claims: dict[str, list[Claim]] = {}
+    created: dict[str, int] = {}
+    for claim in index.claims(beside=own.values()):
+        if claim.route in own and (item := fleet.items(UNITS).get(key_of(UNITS, claim.unit))) is not None:
+            claims.setdefault(claim.route, []).append(claim)
+            created[claim.unit] = item.create
+        await pace.count()
     return claims, created
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ipaddress import IPv4Network
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from brain.store import Store, prefix_end
 from fleet.network.instances import instance_of, needs_bridge
@@ -16,9 +16,10 @@ from kernel.host_port import join_host_port
 from ....network.service_records import may_serve
 from ....pace import Pace
 from ....replica.window import scan_items
-from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import CHECK_S, FleetMirror
+from ...service_counts import Counted, ServiceCounts, instance_state
+from ...verbs.service import ListArguments
 
 
 class EndpointRow(Struct):
@@ -37,14 +38,19 @@ class ServiceRow(Struct):
     service: str
     address: str | None
     endpoints: list[EndpointRow]
+    #: With ``counts_only``, the number of endpoints, and of the healthy ones.
+    instances: int | UnsetType = UNSET
+    healthy: int | UnsetType = UNSET
 
 
-async def list_services(call: Call, _: Arguments) -> list[ServiceRow]:
+async def list_services(call: Call, args: ListArguments) -> list[ServiceRow]:
     """All services, as this host knows them: the listing needs no quorum."""
     containers, addresses = await call.read(_network, linearizable=False)
     fleet, pace = call.fleet, Pace(call.actor)
     while not fleet.is_indexed:
         await call.actor.sleep(CHECK_S)
+    if args.counts_only:
+        return await _counted(fleet, pace, addresses)
     found: dict[str, list[EndpointRow]] = {}
     for key, item in scan_items(fleet.items(UNITS)):
         if not may_serve(item.value):
@@ -64,6 +70,16 @@ async def list_services(call: Call, _: Arguments) -> list[ServiceRow]:
     ]
 
 
+async def _counted(fleet: FleetMirror, pace: Pace, addresses: dict[str, str]) -> list[ServiceRow]:
+    index = fleet.index(ServiceCounts)
+    await index.refresh(pace)
+    rows = []
+    for service in sorted({service for service, _ in index.counts}):
+        healthy = 0 if fleet.is_outdated else index.counts[service, Counted.HEALTHY]
+        rows.append(ServiceRow(service, addresses.get(service), [], index.counts[service, Counted.INSTANCES], healthy))
+    return rows
+
+
 def _network(store: Store) -> tuple[IPv4Network | None, dict[str, str]]:
     """The range of containers, and the virtual address of each service."""
     config = store.live.get(CONFIG)
@@ -74,14 +90,7 @@ def _network(store: Store) -> tuple[IPv4Network | None, dict[str, str]]:
 
 def _row(fleet: FleetMirror, machine: str, state: StateRecord, containers: IPv4Network | None) -> EndpointRow:
     endpoint = state.endpoint
-    if fleet.is_outdated or fleet.is_stalled(machine):
-        shown = "unknown"
-    elif endpoint is not None and endpoint.withdrawal:
-        shown = "withdrawn"
-    elif endpoint is not None and state.active != "activating" and state.health != "failing":
-        shown = "healthy"
-    else:
-        shown = "unhealthy" if state.active == "active" else state.active
+    shown = "unknown" if fleet.is_outdated or fleet.is_stalled(machine) else instance_state(state)
     address = _address(endpoint, containers) if endpoint is not None else None
     return EndpointRow(state.unit, fleet.machine_name(machine), address, shown == "healthy", shown)
 

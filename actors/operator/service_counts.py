@@ -1,0 +1,101 @@
+"""The numbers of instances of all services, so that polling them costs only what has changed."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from enum import Enum, auto
+
+from brain.store import Item
+from fleet.cluster.stalls import STALLS
+from fleet.network.services import is_service
+from fleet.records import STATES, UNITS, StateRecord, key_of, name_in
+
+from ..network.service_records import may_serve
+from ..pace import Pace
+from ..replica.window import scan_items
+from .fleet_mirror import FleetMirror
+
+
+class Counted(Enum):
+    """What is counted for a service."""
+
+    UNITS = auto()
+    INSTANCES = auto()
+    HEALTHY = auto()
+
+
+def instance_state(state: StateRecord) -> str:
+    """Return ``healthy``, ``withdrawn``, ``unhealthy``, or the state of a unit that is not active."""
+    if state.endpoint is not None and state.endpoint.withdrawal:
+        return "withdrawn"
+    if state.endpoint is not None and state.active != "activating" and state.health != "failing":
+        return "healthy"
+    return "unhealthy" if state.active == "active" else state.active
+
+
+class ServiceCounts:
+    """It is built at its first use. A change only marks its unit, which the next use reads."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget everything."""
+        #: The numbers that are not zero, by service and kind.
+        self.counts = Counter[tuple[str, Counted]]()
+        self._shares: dict[str, list[tuple[str, Counted]]] = {}  # what each unit adds to them
+        self._unread: Iterator[tuple[bytes, Item]] | None = scan_items(self._fleet.items(UNITS))
+        self._changed: set[str] = set()
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """Mark the units that depend on a key."""
+        if prefix in (UNITS, STATES):
+            self._mark(key.rpartition(b"/")[2].decode())
+        elif prefix == STALLS:
+            for unit in self._fleet.units_on(name_in(STALLS, key)):
+                self._mark(unit)
+
+    def _mark(self, unit: str) -> None:
+        item = self._fleet.items(UNITS).get(key_of(UNITS, unit))
+        if unit in self._shares or (item is not None and may_serve(item.value)):
+            self._changed.add(unit)
+        else:
+            self._changed.discard(unit)
+
+    async def refresh(self, pace: Pace) -> None:
+        """Catch up with the mirrors. Several commands may do so at once, and then share the work."""
+        while self._changed or self._unread is not None:
+            if self._changed:
+                await pace.spend(self._read(self._changed.pop()))
+            elif self._unread is not None and (pair := next(self._unread, None)) is not None:
+                if may_serve(pair[1].value):
+                    self._changed.add(name_in(UNITS, pair[0]))
+                await pace.count()
+            else:
+                self._unread = None
+
+    def _read(self, unit: str) -> int:
+        """Bring the share of a unit up to date, and return the size of its record."""
+        for counted in self._shares.pop(unit, ()):
+            self.counts[counted] -= 1
+            if not self.counts[counted]:
+                del self.counts[counted]
+        item = self._fleet.items(UNITS).get(key_of(UNITS, unit))
+        if item is None or not may_serve(item.value):
+            return 0
+        self._shares[unit] = list(self._share_of(unit))
+        self.counts.update(self._shares[unit])
+        return len(item.value)
+
+    def _share_of(self, unit: str) -> Iterator[tuple[str, Counted]]:
+        spec = self._fleet.stored_units().spec(unit)
+        if spec is None or not is_service(spec):
+            return
+        yield spec.service, Counted.UNITS
+        for machine, state in self._fleet.states_of(unit).items():
+            service = state.endpoint.service if state.endpoint is not None else spec.service
+            yield service, Counted.INSTANCES
+            if instance_state(state) == "healthy" and not self._fleet.is_stalled(machine):
+                yield service, Counted.HEALTHY
