@@ -32,7 +32,9 @@ INPUTS ?= 100000
 BENCH ?=
 ONCE ?=
 # The parts of `make test-os`.
-OS ?= network fleet
+OS ?= failover volumes shutdown fleet
+# How often its part `failover` repeats the power cut and the healed partition.
+ROUNDS ?= 1
 ENGINE ?=
 STORE ?=
 APP ?=
@@ -199,14 +201,15 @@ durations: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test-slow.jsonl build/test.jsonl
 	$(BIN)/python -m tests.suite.budgets
 
-# The system image is built, and machines in QEMU boot it: three update it, and two connect their containers.
-# Each test continues from the state that the one before has left.
-test-os: debian-qemu $(INSTALLED_TEST)
-	$(PYTEST) -o faulthandler_timeout=0 --exitfirst -m boots $(subst os/test_stock.py,real/stock,$(OS:%=tests/os/test_%.py))
+# Whole machines, each part with a new cluster; tests/README.md describes the parts.
+test-os: $(if $(filter fleet network,$(OS)),debian-qemu,debian-test) $(INSTALLED_TEST)
+	for part in $(OS); do \
+		ROUNDS=$(ROUNDS) $(PYTEST) -o faulthandler_timeout=0 --exitfirst --capture=no -m boots tests/os/test_$$part.py || exit; \
+	done
 
-# The other images: ISO, PXE, qcow2, the container image, and a second build that must be identical.
+# The other images: ISO, PXE, qcow2, the container image, and a second build that must be identical.  Also Docker on the system image.
 test-images: debian-qemu $(INSTALLED_TEST)
-	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os --ignore tests/os/test_fleet.py --ignore tests/os/test_network.py
+	$(PYTEST) -o faulthandler_timeout=0 -m boots $(patsubst %,tests/os/test_%.py,container_image disk install network)
 
 # Garbage for everything that reads what strangers send: so many inputs of Hypothesis and of atheris for each target.
 fuzz: $(INSTALLED_TEST)

@@ -36,7 +36,7 @@ def unpacked(name: str, *packages: str, suite: str = "unstable", whole: bool = F
         if not root.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as temporary:
                 folder = Path(temporary)
-                for package in _download(folder, suite, *packages, whole=whole):
+                for package in download(folder, suite, *packages, whole=whole):
                     _run("dpkg-deb", "--extract", str(package), str(folder / "root"))
                 (folder / "root").rename(root)
     return root
@@ -60,7 +60,7 @@ def apt_options(folder: Path, suite: str) -> list[str]:
     return options
 
 
-def _download(folder: Path, suite: str, *packages: str, whole: bool) -> list[Path]:
+def download(folder: Path, suite: str, *packages: str, whole: bool = False) -> list[Path]:
     options = apt_options(folder, suite)
     if whole:
         (folder / "status").touch()

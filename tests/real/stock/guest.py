@@ -1,27 +1,65 @@
-"""A stock machine in QEMU, with Debian's own kernel and all controllers of cgroup v2."""
+"""A stock machine in User-Mode Linux.  It needs no KVM, and has its own page cache, cgroup v2, WireGuard, RBD and CephFS."""
 
 from __future__ import annotations
 
+import hashlib
+import os
 import shlex
+import signal
 import subprocess
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
-from ...os.machine import processor
 from ...waiting import PATIENCE_S, wait_until
 from ..namespaces import Network
+from .guest_kernel import kernel
 from .machine import VARIABLES, StockMachine
-from .trees import REPOSITORY, run
+from .trees import REPOSITORY, cached, run
 
-GUEST_PACKAGES = ("linux-image-cloud-amd64", "initramfs-tools", "udev")
-#: The machine's namespace becomes a switch between its link and the guest.
+#: The least memory that the manual allows for a member of the storage.
+MEMORY_MIB = 2048
+#: The machine's namespace becomes a switch between its link and the guest, which cannot take unsegmented packets.
 _PLUG_IN = """ip address flush dev eth0
 ip tuntap add tap0 mode tap
 ip link add switch up type bridge
 ip link set eth0 master switch
-ip link set tap0 master switch up
+ip link set tap0 master switch up gso_max_segs 1 gso_max_size 1420
 exec "$@"
 """
+#: As with ifupdown, the network ends during a shutdown.
+_NETWORKING = """[Unit]
+DefaultDependencies=no
+Wants=network.target
+Before=network.target network-online.target shutdown.target
+Conflicts=shutdown.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=ip link set vec0 name eth0
+ExecStart=ip link set eth0 up
+ExecStart=ip address add {address}/24 dev eth0
+ExecStop=ip address flush dev eth0
+[Install]
+WantedBy=multi-user.target
+"""
+#: These only slow the boot.
+_MASKED = "apparmor systemd-udev-trigger ldconfig getty.target timers.target e2scrub_reap"
+_CUSTOMIZE = f"""cd "$1"
+mount -o loop,noinit_itable image root
+cp -aT changes root
+cp -a "$2/lib/modules" root/usr/lib
+echo 'none {REPOSITORY} hostfs ro' > root/etc/fstab
+systemctl --root=root enable networking
+systemctl --root=root mask {_MASKED}
+umount root
+"""
+
+
+def _image(tree: Path) -> Path:
+    """Return a disk with a tree's files."""
+    name = f"disk-{hashlib.sha256(tree.name.encode()).hexdigest()[:8]}"
+    return cached(name, lambda path: run("mkfs.ext4", "-q", "-d", tree, path, "16G"))
 
 
 class Guest(StockMachine):
@@ -37,51 +75,63 @@ class Guest(StockMachine):
         repository: Path,
     ) -> None:
         super().__init__(folder, network, name, tree, repository)
+        self.console = self.disk.with_suffix(".console")
         self._on_workstation = on_workstation
+        self._boots = 0
 
     def prepare(self, public_key: str) -> None:
-        """Also make its disk, with a copy of the repository."""
+        """Also make its disk."""
         super().prepare(public_key)
-        root = self.disk / "root"
-        for source, target in (
-            (self.tree, root),
-            (self.disk / "changes", root),
-            (self._repository, root / REPOSITORY[1:]),
-        ):
-            run("cp", "-aT", source, target)
-        (root / "etc/systemd/network/eth0.network").write_text(
-            f"[Match]\nName=eth0\n[Network]\nAddress={self.address}/24\n"
-        )
-        run("systemctl", f"--root={root}", "enable", "systemd-networkd")
-        run("mkfs.ext4", "-q", "-d", root, self.disk / "image", "12G")
+        units = self.disk / "changes/etc/systemd/system"
+        units.mkdir(parents=True)
+        (units / "networking.service").write_text(_NETWORKING.format(address=self.address))
+        run("cp", "--sparse=always", _image(self.tree), self.disk / "image")
+        run("unshare", "--mount", "sh", "-ec", _CUSTOMIZE, "sh", self.disk, kernel())
 
     def power_on(self) -> None:
-        (kernel,), (initrd,) = self.tree.glob("boot/vmlinuz-*"), self.tree.glob("boot/initrd.img-*")
+        self._boots += 1
         hardware = f"52:54:00:00:00:{int(self.address.rpartition('.')[2]):02x}"
-        qemu = shlex.split(f"""
-            setpriv --pdeathsig=KILL qemu-system-x86_64 {processor()} -m 2G -nodefaults -display none -serial stdio
-            -kernel '{kernel}' -initrd '{initrd}'
-            -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off norandmaps'
-            -drive 'file={self.disk}/image,format=raw,if=virtio,cache=unsafe' -device virtio-rng-pci
-            -nic tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci,mac={hardware}
+        # Each system call switches between two processes, which is far cheaper on one processor.
+        # It finds the end of its address space by its environment, which therefore must not be empty.
+        linux = shlex.split(f"""
+            setpriv --pdeathsig=KILL taskset --cpu-list {max(os.sched_getaffinity(0))}
+            env -i TMPDIR=/dev/shm '{kernel()}/linux'
+            seccomp=on mem={MEMORY_MIB}M ubd0=image root=/dev/ubda rw rootflags=noinit_itable uml_dir=. lsm=apparmor
+            'hostfs={self._repository}' con=null con0=null,fd:1 net.ifnames=0 bdev_allow_write_mounted=1
+            vec0:transport=tap,ifname=tap0,vec=0,gro=1,mac={hardware}
         """)
-        with self.disk.with_suffix(".console").open("ab") as log:
-            command = self._network.command(self.name, "sh", "-ec", _PLUG_IN, "sh", *qemu)
-            self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        # The console's driver needs a descriptor that can be polled.
+        logged = ("bash", "-ec", f'exec > >(cat >> "$0") 2>&1\n{_PLUG_IN}', str(self.console))
+        command = self._network.command(self.name, *logged, *linux)
+        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, cwd=self.disk, start_new_session=True)
+
+    @property
+    def pid(self) -> int:
+        """Its kernel; 0 while it is off."""
+        return self._process.pid if self._process and self._process.poll() is None else 0
 
     def await_boot(self) -> None:
         def has_booted() -> bool:
-            assert self._process and self._process.poll() is None, self.disk.with_suffix(".console").read_text()
+            assert self.pid, self.console.read_text(errors="replace")[-4000:]
             return self.run("systemctl", "is-system-running", "--wait").stdout.strip() in ("running", "degraded")
 
         wait_until(f"{self.name} has booted", has_booted, 4 * PATIENCE_S, look_s=2)
 
     def power_off(self) -> None:
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-            self._network.remove(self.name)
-            self._network.add(self.name)
+        """Its page cache is lost, and no connection is closed."""
+        if self._process is None:
+            return
+        with suppress(ProcessLookupError):
+            os.killpg(self._process.pid, signal.SIGKILL)
+        self._process.wait()
+        self._process = None
+        self._network.remove(self.name)
+        self._network.add(self.name)
 
     def command(self, *words: str) -> list[str]:
-        return self._on_workstation("ssh", self.destination, shlex.join(("env", "-i", "-C", "/", *VARIABLES, *words)))
+        if not self.pid:
+            return ["false"]
+        # The commands of one boot share a connection, since a login is expensive there.
+        shared = ("-oControlMaster=auto", f"-oControlPath=/run/ssh-{self.name}-{self._boots}", "-oControlPersist=300")
+        remote = shlex.join(("env", "-i", "-C", "/", *VARIABLES, *words))
+        return self._on_workstation("ssh", *shared, "-oServerAliveInterval=60", self.destination, remote)

@@ -22,7 +22,7 @@ from .. import namespaces
 from ..booted import ROOT
 from ..namespaces import Network
 from . import trees
-from .guest import GUEST_PACKAGES, Guest
+from .guest import Guest
 from .machine import StockMachine
 from .packages import CACHE_HOME, download
 
@@ -124,13 +124,13 @@ def stock_site(
     """Booted machines in ``subnet``, from 1 on; ``suites`` has ``bookworm``, ``trixie`` or ``forky`` for each name.
 
     With ``docker`` they have an engine already.  ``available`` names further packages for their repositories, and
-    ``guests`` the machines that run in QEMU.  They have the packages ``installed``.
+    ``guests`` the machines that run in User-Mode Linux.  All have the packages ``installed``.
     """
     download()
     site = StockSite(folder, Network([*suites, WORKSTATION], subnet))
     for name, suite in suites.items():
         engine = trees.ENGINE[suite] if docker else ()
-        tree = trees.tree(suite, *engine, *(GUEST_PACKAGES if name in guests else ()), *installed)
+        tree = trees.tree(suite, *engine, *installed)
         kind = partial(Guest, site.command) if name in guests else StockMachine
         site.machines[name] = kind(folder, site.network, name, tree, trees.repository(suite, *available))
     with ExitStack() as stack:

@@ -10,30 +10,22 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 from fleet.storage.packages import PACKAGES as CEPH
 
-from ...manual import commands
-from ...waiting import PATIENCE_S, wait_until
-from ..apps import stock_images
-from ..booted import ROOT
-from ..distribution import PORT, distribution
-from ..pebble import INSTALLED, Pebble, pebble
-from . import StockSite, missing, stock_site
-from .machine import StockMachine
+from ...waiting import wait_until
+from ..distribution import PORT
+from . import missing, stock_site
+from .shop import DEVICES, README, Story, readme, shop
 
 pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800)]
-README = ROOT / "README.md"
 PRIVATE = {"alpha": "10.0.0.1", "bravo": "10.0.0.2", "charlie": "10.0.0.3"}
 PACKAGES = ("sudo-rs", "rust-coreutils", "needrestart", "iptables", "passwd", "busybox-static")
-HOST = "shop.example.com"
 LIKE_UBUNTU = r"""
 useradd --create-home --password '*' sam
 cp -a /root/.ssh /home/sam/ && chown -R sam /home/sam/.ssh && rm /root/.ssh/authorized_keys
@@ -53,85 +45,22 @@ iptables -t raw -A PREROUTING -i eth0 -p tcp -m multiport --dports 22,80,443 -j 
 iptables -t raw -A PREROUTING -i eth0 -p tcp --syn -j DROP
 iptables -t raw -A PREROUTING -i eth0 -p udp --dport 7002 -j DROP
 """
-#: What Ceph's FUSE clients need, and systemd-nspawn leaves out.
-DEVICES = """
-[ -e /dev/fuse ] || mknod /dev/fuse c 10 229
-mknod /dev/loop-control c 10 237
-for number in $(seq 0 63); do busybox mknod /dev/loop$number b 7 $number; done
-"""
 NEW_LIBC = 'for libc in /usr/lib/*-linux-gnu/libc.so.6; do cp -a "$libc" /new; mv /new "$libc"; done'
-FILES = {
-    "Dockerfile": 'FROM scratch\nCOPY www /\nCMD ["/busybox", "httpd", "-f", "-p", "8080"]\n',
-    "www/index.html": "open\n",
-    ".env": "DB_PASSWORD=only-for-tests\n",
-}
-
-
-def readme(part: str) -> str:
-    return next(command.text for command in commands(README) if part in command.text)
-
-
-@dataclass
-class Story:
-    site: StockSite
-    acme: Pebble
-    url: str = ""
-
-    @property
-    def first(self) -> StockMachine:
-        return self.site.machines["alpha"]
-
-    def type(self, line: str) -> str:
-        """Run a command in the project's folder, at a terminal, with the patience that a busy machine needs."""
-        line = line.replace("letsencrypt", f"{self.acme.directory} --acme-authority {self.acme.authority}")
-        line = line.replace("argosy ", "argosy --timeout=600 ", 1)
-        terminal = ("TERM=dumb", "SHELL=/bin/bash", "script", "-qec", line, "/dev/null")
-        done = self.site.run("env", "-C", self.site.folder / "shop", *terminal)
-        print(f"$ {line}\n{done.stdout}")
-        assert done.returncode == 0
-        return done.stdout
-
-    def await_page(self, machine: StockMachine) -> None:
-        """Fetch the printed URL, as a visitor who trusts only the ACME server's authority."""
-        assert self.url, "the deployment has failed"
-        options = ("--cacert", self.site.folder / "root.pem", "--resolve", f"{HOST}:443:{machine.address}")
-        curl = ("curl", "-sm10", *options, self.url)
-        wait_until(f"the page on {machine.name}", lambda: self.site.run(*curl).stdout == "open\n", look_s=1.0)
-
-    def sql(self, statement: str) -> str:
-        """The answer of the database, once it gives one."""
-        psql = ("app", "exec", "shop", "db", "--", "psql", "-Upostgres", "-Atc", statement)
-        return wait_until(statement, lambda: self.site.argosy(*psql).stdout.strip(), 2 * PATIENCE_S, look_s=2.0)
 
 
 @contextmanager
 def rented_servers(folder: Path) -> Iterator[Story]:
-    (compose,) = re.findall(r"^```yaml\n(.*?)^```", README.read_text(), re.MULTILINE | re.DOTALL)
-    (folder / "shop/www").mkdir(parents=True)
-    shutil.copy("/bin/busybox", folder / "shop/www")
-    for name, text in (FILES | {"compose.yaml": compose}).items():
-        (folder / "shop" / name).write_text(text)
     suites = dict.fromkeys(PRIVATE, "forky")
     with ExitStack() as stack:
         site = stack.enter_context(stock_site(folder, suites, available=CEPH, installed=PACKAGES, subnet="203.0.113"))
-        desk, first = site.workstation, site.machines["alpha"]
+        desk = site.workstation
         engine = {"features": {"containerd-snapshotter": True}, "registry-mirrors": [f"http://{desk.address}:{PORT}"]}
         for name, machine in site.machines.items():
-            machine.ok("sh", "-c", f"echo {first.address} {HOST} >> /etc/hosts")
             machine.write("/etc/docker/daemon.json", json.dumps(engine).encode())
             machine.ok(
                 "sh", "-ec", DEVICES + LIKE_UBUNTU + PROVIDER.format(private=PRIVATE[name], public=machine.address)
             )
-        (desk.process / "root/etc/hosts").write_text(f"127.0.0.1 localhost\n{first.address} {HOST}\n")
-        desk.start_docker()
-        stock_images.load(desk.engine(), stock_images.POSTGRES)
-        mirror = stack.enter_context(distribution(desk, folder / "mirror"))
-        mirror.push(stock_images.POSTGRES.name, "library/postgres:17")
-        acme = stack.enter_context(
-            pebble(folder / "pebble", INSTALLED, (first.address, 80), desk.address, desk.command)
-        )
-        (folder / "root.pem").write_text(acme.root())
-        yield Story(site, acme)
+        yield stack.enter_context(shop(site))
 
 
 @pytest.fixture(scope="module")

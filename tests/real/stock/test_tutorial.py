@@ -5,7 +5,7 @@ beforehand, since it has no route out.  Replicated storage needs one release of 
 ``test_rented_server.py``.
 
 `make test-all` installs WordPress only once, in ``install/test_wordpress.py``.  Here the tutorial's commands deploy
-``small_blog/`` in its place, except in the variant of `make test-os`.
+``small_blog/`` in its place.
 """
 
 from __future__ import annotations
@@ -16,17 +16,14 @@ import signal
 import ssl
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
-from cli.demo import base_images
 from cli.demo.lab.machine import child_of
 from cli.demo.wordpress import blog
-from cli.demo.wordpress.steps import SERVICES, packages_of
 from cli.provision.package import describe
 from fleet.version import VERSION
 
@@ -50,7 +47,6 @@ def tutorial(part: str) -> str:
 class Story:
     site: StockSite
     checkout: Path
-    has_wordpress: bool
     #: whether a machine serves the post that was written after the deployment
     serves_post: Callable[[blog.Blog], object] | None = None
 
@@ -77,14 +73,13 @@ class Story:
                 wait_until("the post is served", lambda: self.serves_post(one))
 
 
-@pytest.fixture(scope="module", params=["containers", pytest.param("guest", marks=pytest.mark.boots)])
-def story(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
-    """In the second variant, the machine with Debian 13 has its own kernel, and the site is WordPress."""
+@pytest.fixture(scope="module")
+def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
     if reason := missing("pipx"):
         pytest.skip(reason)
-    folder, guests = tmp_path_factory.mktemp("tutorial"), ["bravo"] if request.param == "guest" else []
-    with stock_site(folder, SUITES, guests=guests) as site, patch.object(blog, "HOST", "blog.example.com"):
-        yield Story(site, site.install_client(tutorial("pipx install")), has_wordpress=bool(guests))
+    folder = tmp_path_factory.mktemp("tutorial")
+    with stock_site(folder, SUITES) as site, patch.object(blog, "HOST", "blog.example.com"):
+        yield Story(site, site.install_client(tutorial("pipx install")))
 
 
 def test_no_machine_is_changed_while_one_is_unfit(story: Story) -> None:
@@ -136,20 +131,6 @@ def test_the_packages_python_follows_the_machine(story: Story) -> None:
     assert story.on_each("/opt/argosy/bin/python3", "-Bc", script) == ["/opt/argosy"] * 3
 
 
-def deploy_wordpress(story: Story, example: Path) -> None:
-    site = story.site
-    with patch.dict(os.environ, XDG_CACHE_HOME=str(packages.CACHE_HOME)), closing(site.workstation.engine()) as engine:
-        base = base_images.archive([name for service in SERVICES for name in packages_of(example / service)])
-        engine.import_image_from_file(str(base), repository="debian", tag="12-slim")
-    story.type(f"{tutorial('export')}; {tutorial('app deploy')}")
-    first, second, _ = story.blogs()
-    with site.on_workstation():
-        wait_until("the route", lambda: all(one.request("/wp-admin/install.php") for one in (first, second)))
-        first.install("the-authors-password")
-        post = second.write("the-authors-password")
-    story.serves_post = lambda visited: visited.read_page(post) and visited.read_picture(post)
-
-
 def deploy_small_blog(story: Story, example: Path) -> None:
     """Its post is a random text, which the service ``db`` writes into its empty volume."""
 
@@ -168,8 +149,7 @@ def deploy_small_blog(story: Story, example: Path) -> None:
 
 def test_the_site_is_deployed_and_served_by_every_machine(story: Story) -> None:
     story.site.workstation.start_docker()
-    deploy = deploy_wordpress if story.has_wordpress else deploy_small_blog
-    deploy(story, story.checkout / "examples/wordpress")
+    deploy_small_blog(story, story.checkout / "examples/wordpress")
     story.await_post()
 
 
