@@ -12,6 +12,7 @@ from actors.machine import PrepareRestart, ShutDown
 from actors.replica.messages import ReplicaStatus, Status, TransferLeadership
 from kernel.actor import Ref
 from kernel.system import System
+from runners.ceph import hung_clients
 from runners.machine import service_manager
 
 from .addresses import ask
@@ -79,6 +80,8 @@ async def stop_units(machine: Ref) -> None:
     else:
         if left:
             logger.warning("not stopped within %.0f minutes: %s", STOP_UNITS_S / 60, ", ".join(left[:20]))
+    if not REMOVAL_MARK.exists():  # noqa: ASYNC240 - it is in memory
+        await asyncio.to_thread(hung_clients.shorten_shutdown)
 
 
 async def prepare_restart(machine: Ref) -> None:

@@ -18,13 +18,15 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import parser
 from kernel.actor import Actor, Ref
 
-from ..storage.messages import MOUNTER, WriteOut
+from ..storage.messages import MOUNTER, KillStranded, WriteOut
 from ..unit.messages import Halt, Placement
 
 #: Seconds between two questions to the supervisors of stopping units, and for their answers.
 POLL_S, ANSWER_S = 0.1, 2.0
 #: Seconds to write out the replicated volumes.
 WRITE_OUT_S = 30.0
+#: Seconds between two probes of the storage.
+_PROBE_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +46,28 @@ class Shutdown:
         self._placements = placements
         self._supervisors = supervisors
         self._halted: set[str] = set()
+        self._is_running = False
+        self._is_writing_out = False
+        # The units that were killed because the storage is silent; None while it is not.  They may never end.
+        self._stranded: set[str] | None = None
 
     async def run(self, seconds: float, keeps_storage: bool = False) -> list[str]:
         """Stop all units, or all but the storage's servers; returns those that have not ended in time."""
+        self._is_running = True
+        if not keeps_storage:
+            self._actor.start_task(self._watch_storage())
+        try:
+            return await self._stop_units(seconds, keeps_storage)
+        finally:
+            self._is_running = False
+
+    async def _watch_storage(self) -> None:
+        while self._is_running and self._stranded is None and (mounter := self._actor.system.find(MOUNTER)):
+            with suppress(Exception):  # then the shutdown keeps waiting
+                self._stranded = await self._actor.ask(mounter, KillStranded(), WRITE_OUT_S)
+            await self._actor.sleep(_PROBE_S)
+
+    async def _stop_units(self, seconds: float, keeps_storage: bool) -> list[str]:
         self.has_begun, deadline, specs = True, self._actor.now() + seconds, {}
         for unit, placement in self._placements.items():
             with suppress(ValueError):
@@ -59,7 +80,8 @@ class Shutdown:
                 is_written_out = True
                 await self._write_out(deadline)
             stopping.update(order.get_ready())
-            ended = stopping - await self._halt(stopping)
+            stranded = self._stranded or set()  # They are halted out of turn, or they would be restarted.
+            ended = stopping - (await self._halt(stopping | stranded) - stranded)
             order.done(*sorted(ended))
             stopping, left = stopping - ended, left - ended
             if not ended:
@@ -70,9 +92,16 @@ class Shutdown:
 
     async def _write_out(self, deadline: float) -> None:
         seconds = min(WRITE_OUT_S, deadline - self._actor.now())
-        if seconds > 0 and (mounter := self._actor.system.find(MOUNTER)) is not None:
-            with suppress(Exception):  # then the next machine fences this one
-                await self._actor.ask(mounter, WriteOut(), seconds)
+        if seconds > 0 and self._stranded is None and (mounter := self._actor.system.find(MOUNTER)) is not None:
+            self._actor.start_task(self._ask_to_write_out(mounter, seconds))
+        while self._is_writing_out and self._stranded is None:
+            await self._actor.sleep(POLL_S)
+
+    async def _ask_to_write_out(self, mounter: Ref, seconds: float) -> None:
+        self._is_writing_out = True
+        with suppress(Exception):  # then the next machine fences this one
+            await self._actor.ask(mounter, WriteOut(), seconds)
+        self._is_writing_out = False
 
     async def _halt(self, units: set[str]) -> set[str]:
         """Returns those that still run."""

@@ -68,6 +68,14 @@ class WriteOut:
 
 
 @dataclass(frozen=True, slots=True)
+class KillStranded:
+    """Ask, during a shutdown: probe the storage, and if it has long been silent, kill the units that wait for it.
+
+    Answer: those units, or None if the storage may still answer.
+    """
+
+
+@dataclass(frozen=True, slots=True)
 class Connect:
     """Ask: give the port the storage's settings, if it lacks them."""
 

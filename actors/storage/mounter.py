@@ -25,7 +25,19 @@ from ..store_client import Mirror, StoreClient
 from . import chores, reach, takeover
 from .access import follow_cluster, read_key, status_of
 from .link import POLL_S, Link
-from .messages import Connect, Hold, MountAbility, MountBroke, Release, Repair, Settle, UsersOf, VolumeUsers, WriteOut
+from .messages import (
+    Connect,
+    Hold,
+    KillStranded,
+    MountAbility,
+    MountBroke,
+    Release,
+    Repair,
+    Settle,
+    UsersOf,
+    VolumeUsers,
+    WriteOut,
+)
 
 logger = logging.getLogger("argosy.storage")
 
@@ -215,6 +227,17 @@ class Mounter(StoreClient):
                     self._on_detached(stored)
                     self._begin("forget", stored, partial(link.forget, stored, [found.client]))
                     logger.info("%s is written out and unmounted", stored.label)
+
+    @handles(KillStranded)
+    async def _on_kill_stranded(self, _: KillStranded) -> set[str] | None:
+        if not self._key or not await self._reach.is_silent():
+            return None
+        logger.warning("the storage has not answered for %g s, so the shutdown does not wait for it", reach.SILENT_S)
+        volumes = {unit: volume for volume, units in self._users.units.items() for unit in units}
+        for unit, volume in volumes.items():
+            if (manager := self.system.find(f"units/{unit}")) is not None:
+                manager.offer(MountBroke(volume, CUT_OFF))
+        return set(volumes)
 
     @handles(VolumeUsers)
     def _on_users(self, message: VolumeUsers) -> None:

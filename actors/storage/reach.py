@@ -6,6 +6,7 @@ These are parts of the mounter.  See :mod:`fleet.storage.doubts`.
 from __future__ import annotations
 
 import logging
+import math
 from collections import deque
 from collections.abc import Callable
 
@@ -30,6 +31,8 @@ _STEP_S = 1.0
 #: A witness testifies after so many seconds in which no write has taken longer than this.
 _STEADY_S = 4.0
 _PROMPT_S = 2.0
+#: Seconds without an answer after which a shutdown no longer waits for the storage.  Ceph replaces a lost OSD sooner.
+SILENT_S = 20.0
 
 
 async def _put_leased(link: Link, key: bytes, value: bytes) -> int:
@@ -46,6 +49,12 @@ class Reach:
         self.is_cut_off = False
         self._link = link
         self._on_change = on_change
+        # When the present series of unanswered probes began, and when its last probe ended.
+        self._silent_since = self._silent_until = -math.inf
+
+    async def is_silent(self) -> bool:
+        """Probe the storage, and return whether it has answered nothing for ``SILENT_S``.  This needs no quorum."""
+        return not await self._is_answered(_DOUBT_S) and self._silent_until - self._silent_since >= SILENT_S
 
     async def check(self, has_doubt: bool) -> None:
         """Probe the storage.  Without an answer, go on until there is one, or a verdict.  Raises the store's errors.
@@ -85,10 +94,17 @@ class Reach:
 
     async def _is_answered(self, seconds: float, reconnects: bool = False) -> bool:
         """A refusal is an answer."""
+        began = self._link.actor.now()
         try:
             await self._link.call(self._link.port.probe, seconds, reconnects=reconnects)
-        except StorageError as error:
-            return not isinstance(error, StorageTimeout)
+        except StorageTimeout:
+            if began - self._silent_until > SILENT_S:
+                self._silent_since = began
+            self._silent_until = self._link.actor.now()
+            return False
+        except StorageError:
+            pass
+        self._silent_until = -math.inf
         return True
 
     def _set(self, is_cut_off: bool) -> None:

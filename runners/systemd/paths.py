@@ -48,6 +48,12 @@ def pid_file(service: str) -> Path:
     return RUN / "daemons" / folder_name(service)
 
 
+def mount_drop_ins(folder: Path) -> Path:
+    """The drop-ins of all mounts below a folder.  Of its path, only hyphens are escaped."""
+    prefix = "-".join(part.replace("-", r"\x2d") for part in folder.parts[1:])
+    return FILES / f"{prefix}-.mount.d"
+
+
 def write(path: Path, text: str, mode: int) -> None:
     """Replace a file atomically."""
     hidden = path.with_name(f".{path.name}.new")  # systemd ignores such names

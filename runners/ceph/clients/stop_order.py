@@ -7,7 +7,7 @@ from pathlib import Path
 
 from kernel.atomic_file import write_atomically
 
-from ...systemd.paths import FILES
+from ...systemd.paths import FILES, mount_drop_ins
 
 logger = logging.getLogger("argosy.storage")
 
@@ -20,9 +20,8 @@ Before=argosy.service
 
 
 def order_mounts(folder: Path) -> None:
-    """Order all later mounts below a folder in ``/run``, if systemd runs.  Of its path, only hyphens need escaping."""
-    prefix = "-".join(part.replace("-", r"\x2d") for part in folder.parts[1:])
-    drop_ins = FILES / f"{prefix}-.mount.d"
+    """Order all later mounts below a folder in ``/run``, if systemd runs."""
+    drop_ins = mount_drop_ins(folder)
     try:
         if folder.is_relative_to("/run") and FILES.is_dir() and not (drop_ins / "argosy.conf").exists():
             drop_ins.mkdir(exist_ok=True)

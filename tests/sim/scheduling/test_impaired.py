@@ -6,6 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from actors.machine import ShutDown
+from actors.storage.reach import SILENT_S
 from fleet.scheduling.impairments import ENGINE_S
 from fleet.storage.doubts import DOUBTS, TESTIMONIES
 from fleet.storage.status import STATUS, Health, StorageStatus
@@ -167,6 +169,22 @@ def test_a_killed_unit_that_waits_for_the_storage_does_not_hold_up_its_successor
     site.repair(home)
     site.wait(lambda: not site.machine(home).place.shims, 15)
     assert site.writers("data" if text == DB else "/var/lib/data") == [site.where("db")]
+
+
+@pytest.mark.parametrize("text", [DB, PROCESS], ids=["container", "process"])
+def test_a_shutdown_waits_for_a_unit_until_the_storage_has_long_been_silent(site: HalfDeadSite, text: str) -> None:
+    """Two short outages do not add up."""
+    site.start(db=f"{text}\n[Service]\nTimeoutStopSec=10min\n")
+    machine = site.machine(site.where("db"))
+    machine.place.are_hung = True
+    answer = machine.host.machine.ask(ShutDown(900), block=False)
+    for is_down in (True, False, True, False):
+        site.storage.is_down = is_down
+        site.world.run(SILENT_S / 2)
+    assert not answer.done
+    site.storage.is_down = True
+    site.wait(lambda: answer.done, SILENT_S + 10)
+    assert answer.value == []
 
 
 def test_a_machine_that_the_storage_answers_slowly_keeps_its_volumes(
