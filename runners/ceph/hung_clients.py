@@ -20,7 +20,7 @@ from .lazy import MOUNTS
 
 logger = logging.getLogger("argosy.storage")
 
-#: Seconds that systemd still waits after each signal to a hung unit, and after each of its final signals to all processes.
+#: Seconds that systemd still waits after each signal to a hung unit, and after each of its final signals.
 _SIGNAL_S = 0.5
 _FINAL_SIGNAL_S = 2
 #: Seconds that it has to accept a command.
@@ -56,6 +56,8 @@ def shorten_shutdown() -> None:
         files = {paths.mount_drop_ins(MOUNTS) / _DROP_IN: f"[Mount]\nTimeoutSec={_SIGNAL_S}\n"}
         for service in (*_killed_services(), _LVM_MONITOR):
             files[paths.FILES / f"{service}.d" / _DROP_IN] = f"[Service]\nTimeoutStopSec={_SIGNAL_S}\n"
+        if _are_containers_killed():  # Docker would wait for the longest of their stop timeouts.
+            files[paths.FILES / "docker.service.d" / _DROP_IN] = f"[Service]\nTimeoutStopSec={_FINAL_SIGNAL_S}\n"
         files[paths.FILES / _LAST_STEP] = _LAST_STEP_TEXT
         for path, text in files.items():
             path.parent.mkdir(exist_ok=True)
@@ -78,6 +80,13 @@ def _killed_services() -> Iterator[str]:
         for group in paths.slice_group(is_fenced).glob("*.service"):
             if all(map(_is_killed, members(str(group)))):
                 yield group.name.removeprefix("_")
+
+
+def _are_containers_killed() -> bool:
+    """Return whether Docker still has containers, Argosy's or others, and all of them have been sent SIGKILL."""
+    scopes = paths.slice_group(is_fenced=False).parent.rglob("docker-*.scope")
+    pids = [pid for scope in scopes for pid in members(str(scope))]
+    return bool(pids) and all(map(_is_killed, pids))
 
 
 def _is_killed(pid: int) -> bool:

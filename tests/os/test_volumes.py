@@ -82,7 +82,7 @@ def test_a_rollback_undoes_a_migration_in_both_volumes(stack: Stack) -> None:
 
 def test_a_block_volume_fills_and_grows_by_itself(stack: Stack) -> None:
     size = stack.volume()["size"]
-    fill = f"fallocate --length={size} {DATA}/ballast 2>&1 || true"
+    fill = f"fallocate -l {size} {DATA}/ballast 2>&1 || true"
     assert "No space left" in stack.shell(stack.guest, "db", fill)
     wait_until("its growth", lambda: stack.volume()["size"] > size, RECOVERY_S, LOOK_S)
     stack.await_order([GUEST])

@@ -35,6 +35,7 @@ WantedBy=multi-user.target
 """
 _OVERRIDE = f"""services:
   db:
+    stop_grace_period: 2m
     ports: ["{DATABASE_PORT}:{DATABASE_PORT}"]
   files:
     build: .
