@@ -80,11 +80,16 @@ def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, st
     return _with_outdated(status, staying, survey)
 
 
+def _able_to_serve(members: Collection[Member], survey: Survey) -> list[Member]:
+    """Return the members whose metadata server runs, and is new enough for the shared volumes."""
+    current = set(survey.metadata_servers).difference(survey.outdated_metadata_servers)
+    return [one for one in members if one.daemon in current]
+
+
 def _with_outdated(status: StorageStatus, members: Collection[Member], survey: Survey) -> StorageStatus:
     """Degrade a status if the standby metadata servers are all too old to take over."""
     outdated = tuple(one.name for one in members if one.daemon in survey.outdated_metadata_servers)
-    current = set(survey.metadata_servers).difference(survey.outdated_metadata_servers)
-    able = [one for one in members if one.daemon in current]
+    able = _able_to_serve(members, survey)
     if not outdated or len(able) > 1 or status.health is Health.BLOCKED:
         return status
     state = f"cannot fail over from {able[0].name}" if able else "are unavailable"
@@ -166,6 +171,10 @@ def removal_refusal(cluster: StorageCluster, survey: Survey, machine: str) -> st
         return f"the other machines have {copies} of the {survey.copies_min} current copies that must remain"
     if 2 * sum(one.daemon in survey.quorum for one in others) <= len(survey.monitors):
         return "too few of the other machines' monitors run"
+    outdated = ", ".join(one.name for one in others if one.daemon in survey.outdated_metadata_servers)
+    able = _able_to_serve(cluster.members, survey)
+    if outdated and any(one.machine == machine for one in able) and not _able_to_serve(others, survey):
+        return f"only it can serve shared volumes, because Ceph is too old on {outdated}; upgrade one of those first"
     return ""
 
 

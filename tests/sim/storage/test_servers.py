@@ -121,6 +121,16 @@ def test_standbys_that_are_too_old_are_reported_and_may_be_upgraded(site: Site) 
     site.wait(lambda: troubles().get("shared volumes are unavailable") == "critical", 60)
 
 
+def test_the_only_member_that_can_serve_shared_volumes_may_not_leave(world: World) -> None:
+    site = Site(world, 4)
+    site.ask("storage.enable", machines=[*THREE, "m4"])
+    site.ceph.alter = lambda survey: replace(survey, outdated_metadata_servers=("s0", "s1"))
+    site.reach("degraded")
+    with pytest.raises(ArgosyError, match="Ceph is too old on m1, m2"):
+        site.ask("storage.disable", machine="m3")
+    site.ask("storage.disable", machine="m1")
+
+
 def test_the_daemons_start_on_a_full_machine_and_reserve_memory(world: World) -> None:
     site = Site(world, **{name: {"memory": 2 * GIB} for name in THREE})
     site.put(first="[X-Argosy]\nMemory=1500M", second="[X-Argosy]\nMemory=1500M")
