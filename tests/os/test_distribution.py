@@ -22,7 +22,7 @@ from ..waiting import wait_until
 pytestmark = [pytest.mark.boots, pytest.mark.timeout(2700)]
 GUIDE = ROOT / "docs/guides/distribution-upgrade.md"
 #: The answers of a reader who accepts each default.
-UNATTENDED = b'APT::Get::Assume-Yes "true";\nDpkg::Options { "--force-confdef"; "--force-confold"; };\n'
+UNATTENDED = b'APT::Get::Assume-Yes "true";\nDpkg::Options { "--force-confdef"; "--force-confold"; };\nDpkg::Use-Pty "0";\n'
 STARTS = "docker ps -q | xargs -r docker inspect --format '{{.Name}} {{.Id}} {{.State.StartedAt}}'"
 
 
@@ -60,16 +60,18 @@ def follow_guide(cluster: FullCluster, machine: StockMachine) -> None:
 
 
 def move_metadata_server(cluster: FullCluster, machine: StockMachine) -> None:
-    """Make a machine's metadata server the active one.  The monitors choose it, since it has started last."""
+    """Make a machine's metadata server the active one.  The monitors pass over a frozen standby."""
     own = machine.ok("pgrep", "-a", "ceph-mds").split()[-1]
-    dump = cluster.ceph(machine, "fs dump")
-    (active,) = dump["filesystems"][0]["mdsmap"]["info"].values()
-    if active["name"] != own:
-        cluster.ceph(machine, f"mds fail {active['name']}")
 
     def serves() -> bool:
-        ranked = cluster.ceph(machine, "fs get shared")["mdsmap"]["info"].values()
-        return [(one["name"], one["state"]) for one in ranked] == [(own, "up:active")]
+        dump = cluster.ceph(machine, "fs dump")
+        (ranked,) = dump["filesystems"][0]["mdsmap"]["info"].values()
+        is_other = ranked["name"] != own
+        for name in {one["name"] for one in dump["standbys"]} - {own}:
+            cluster.ceph(machine, f"mds freeze {name} {str(is_other).lower()}")
+        if is_other:
+            cluster.ceph(machine, f"mds fail {ranked['name']}")
+        return not is_other and ranked["state"] == "up:active"
 
     wait_until(f"the metadata server of {machine.name}", serves, look_s=2)
 
