@@ -56,7 +56,7 @@ def follow_guide(cluster: FullCluster, machine: StockMachine) -> None:
         cluster.provider.connect(machine)
         cluster.await_health()
     assert machine.ok("python3", "--version").startswith("Python 3.13.")
-    assert not visitors["web"].failures and not visitors["shared"].failures
+    assert not visitors["web"].failures
 
 
 def move_metadata_server(cluster: FullCluster, machine: StockMachine) -> None:

@@ -47,7 +47,7 @@ class FullCluster:
 
     site: StockSite
     provider: Provider
-    #: The names of the files that each of :data:`WRITERS` has acknowledged.
+    #: The lines that each of :data:`WRITERS` has acknowledged.
     receipts: dict[str, set[str]] = field(default_factory=lambda: {service: set() for service in WRITERS})
 
     def argosy(self, *words: str | Path) -> str:

@@ -1,4 +1,4 @@
-# Two more services, which answer a request with the name of a file that they have synced to their volume.
+# Two more services, which answer a request with a random line that they have synced to their volume.
 x-receipts: &receipts
   image: ${PROBE_IMAGE}
   pull_policy: never
@@ -13,8 +13,8 @@ x-receipts: &receipts
       #!/bin/sh -e
       cat > /dev/null
       read name < /proc/sys/kernel/random/uuid
-      echo $$name > /data/$$name.receipt
-      sync /data/$$name.receipt /data
+      echo $$name >> /data/$$(hostname).receipt
+      sync /data/$$(hostname).receipt /data
       printf 'Content-Length: 36\r\n\r\n%s' $$name
       END
       chmod +x /www/cgi-bin/write
