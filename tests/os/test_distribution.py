@@ -22,7 +22,9 @@ from ..waiting import wait_until
 pytestmark = [pytest.mark.boots, pytest.mark.timeout(2700)]
 GUIDE = ROOT / "docs/guides/distribution-upgrade.md"
 #: The answers of a reader who accepts each default.
-UNATTENDED = b'APT::Get::Assume-Yes "true";\nDpkg::Options { "--force-confdef"; "--force-confold"; };\nDpkg::Use-Pty "0";\n'
+UNATTENDED = (
+    b'APT::Get::Assume-Yes "true";\nDpkg::Options { "--force-confdef"; "--force-confold"; };\nDpkg::Use-Pty "0";\n'
+)
 STARTS = "docker ps -q | xargs -r docker inspect --format '{{.Name}} {{.Id}} {{.State.StartedAt}}'"
 
 
@@ -45,6 +47,7 @@ def follow_guide(cluster: FullCluster, machine: StockMachine) -> None:
     shutil.copytree(trees.upgrade_repository(machine.tree, "trixie", "docker-cli"), machine.process / "root/srv/trixie")
     machine.write("/etc/apt/sources.list", b"deb [trusted=yes] file:/srv/bookworm ./\n")
     machine.write("/etc/apt/apt.conf.d/90answers", UNATTENDED)
+    has_address = cluster.provider.holder == machine.name
     with cluster.visited() as visitors:
         for command in commands(GUIDE):
             if command.machine == READER:
@@ -56,7 +59,7 @@ def follow_guide(cluster: FullCluster, machine: StockMachine) -> None:
         cluster.provider.connect(machine)
         cluster.await_health()
     assert machine.ok("python3", "--version").startswith("Python 3.13.")
-    assert not visitors["web"].failures
+    assert len(visitors["web"].failures) <= has_address, "only the move of the address breaks the open connection"
 
 
 def move_metadata_server(cluster: FullCluster, machine: StockMachine) -> None:
