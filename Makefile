@@ -32,7 +32,7 @@ INPUTS ?= 100000
 BENCH ?=
 ONCE ?=
 # The parts of `make test-os`.
-OS ?= failover volumes shutdown fleet
+OS ?= failover volumes shutdown distribution fleet
 # How often its part `failover` repeats the power cut and the healed partition.
 ROUNDS ?= 1
 ENGINE ?=
