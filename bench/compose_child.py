@@ -22,6 +22,7 @@ from actors.agent.messages import unpacked
 from actors.ports import Ports
 from brain.store import Item
 from fleet.ingress import records
+from fleet.network.attachments import Attachment
 from runners.sim.network import SimBridge
 from runners.sim.processes import SimProcesses
 
@@ -29,13 +30,14 @@ from . import hollow_child
 from .hollow_apps import EDGE, FIRST_INGRESS
 from .hollow_ports import HollowContainers, HollowNames, HollowNetwork, HollowProcesses, HollowProxy
 from .pacing import PacedMachine, PacedNames, Pacer
+from .roster import Roster
 
-#: The environment variable with their number.
+#: The environment variable with the number of ingresses.
 INGRESSES_VARIABLE = "BENCH_INGRESSES"
 #: The order to write a :class:`Survey`.
 SURVEY = b"survey"
-#: The file with the ids of the lost machines, to which no name may lead.
-LOST_FILE = "lost"
+#: The file with the :class:`Roster` against which a survey checks.
+ROSTER_FILE = "roster"
 #: The number from which the voters' simulated addresses are derived; those of the machines are lower.
 _FIRST_VOTER = 60_000
 #: The number of recent records that the machines of a process share.
@@ -47,10 +49,9 @@ _PLACEMENTS_AT_ONCE = 25
 class Survey(msgspec.Struct):
     """What the machines of one process know."""
 
-    #: for each ingress, the number of instances that get requests
-    routed: list[int]
-    #: the machines whose names are incomplete or out of date
-    unresolved: int
+    containers: list[Attachment]
+    #: whether all their names and routes match the roster
+    is_current: bool
 
 
 def survey_file(journal: Path) -> Path:
@@ -80,14 +81,17 @@ class _Machines(hollow_child.Machines):
             module.unpacked = _unpacked_once  # type: ignore[attr-defined]
         self._survey_file = survey_file(Path(journal))
         self._ingresses = range(FIRST_INGRESS, FIRST_INGRESS + int(os.environ[INGRESSES_VARIABLE]))
-        self._parts: dict[int, tuple[HollowNames, HollowProxy]] = {}
+        self._parts: dict[int, tuple[HollowNames, HollowProxy, SimBridge]] = {}
 
     def equip(self, number: int, ports: Ports) -> tuple[Ports, dict[str, str]]:
         assert isinstance(ports.processes, SimProcesses)
         place = ports.processes.machine, ports.processes.workloads
-        names, haproxy = self._parts[number] = HollowNames(), HollowProxy()
+        names = HollowNames()
+        haproxy = HollowProxy()
+        bridge = SimBridge()
+        self._parts[number] = (names, haproxy, bridge)
         ports = replace(ports, processes=HollowProcesses(*place), containers=HollowContainers(*place, names))
-        ports = replace(ports, network=HollowNetwork(number), bridge=SimBridge(), names=names, proxy=haproxy)
+        ports = replace(ports, network=HollowNetwork(number), bridge=bridge, names=names, proxy=haproxy)
         return ports, {EDGE: "yes"} if number in self._ingresses else {}
 
     @staticmethod
@@ -104,12 +108,11 @@ class _Machines(hollow_child.Machines):
             del self._parts[int(order)]
 
     def _write_survey(self) -> None:
-        survey = Survey([], 0)
-        lost = set(self._survey_file.with_name(LOST_FILE).read_text().split())
-        for number, (names, haproxy) in self._parts.items():
-            if number in self._ingresses:
-                survey.routed.append(haproxy.routed())
-            survey.unresolved += not names.is_current(lost)
+        roster = msgspec.json.decode(self._survey_file.with_name(ROSTER_FILE).read_bytes(), type=Roster)
+        parts = self._parts
+        has_routes = all(proxy.is_current(roster) for n, (_, proxy, _) in parts.items() if n in self._ingresses)
+        is_current = has_routes and all(names.is_current(roster) for names, _, _ in parts.values())
+        survey = Survey([one for _, _, bridge in parts.values() for one in bridge.saved.containers], is_current)
         draft = self._survey_file.with_suffix(".draft")
         draft.write_bytes(msgspec.json.encode(survey))
         draft.replace(self._survey_file)

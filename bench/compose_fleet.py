@@ -9,9 +9,12 @@ from pathlib import Path
 
 import msgspec
 
-from .compose_child import INGRESSES_VARIABLE, LOST_FILE, SURVEY, Survey, survey_file
+from fleet.network.attachments import Attachment
+
+from .compose_child import INGRESSES_VARIABLE, ROSTER_FILE, SURVEY, Survey, survey_file
 from .hollow_apps import EDGE, Application, deploy_arguments
 from .hollow_fleet import OPERATORS, START_S, HollowFleet
+from .roster import Roster
 from .waiting import until
 
 #: Seconds between two looks at the journals, which cost the voters nothing.
@@ -75,23 +78,25 @@ class ComposeFleet(HollowFleet):
         return f"{name}: {self.ask('app.releases', None, _COMMAND_S, name=name)[-1]['reason']}"
 
     def await_traffic(self, patience_s: float) -> None:
-        """Wait until each ingress routes to exactly the running instances, and each machine resolves names."""
-        instances = sum(application.containers - 1 for application in self.applications.values())
+        """Wait until the routes of each ingress and the names of each machine lead to exactly the containers."""
+        wanted = sum(application.containers for application in self.applications.values())
+        known: list[Attachment] = []
+        roster_file = self.folder / ROSTER_FILE
+        roster_file.write_bytes(msgspec.json.encode(Roster()))
 
         def is_complete() -> bool:
             surveys = self._surveys()
-            routed = {count for survey in surveys for count in survey.routed}
-            unresolved = sum(survey.unresolved for survey in surveys)
-            state = f"ingresses route to {sorted(routed)} of {instances} instances; {unresolved} machines lack names"
-            self.progress(state)
-            if routed != {instances} or unresolved:
-                raise ValueError(state)  # it becomes the message if the time runs out
-            return True
+            containers = [container for survey in surveys for container in survey.containers]
+            self.progress(f"waiting for the routes and names of {len(containers):,} of {wanted:,} containers")
+            if containers != known:
+                known[:] = containers
+                roster_file.write_bytes(msgspec.json.encode(Roster.of(containers)))
+                return False
+            return len(containers) == wanted and all(survey.is_current for survey in surveys)
 
         until("routes and names", is_complete, patience_s, _SURVEY_S)
 
     def _surveys(self) -> list[Survey]:
-        (self.folder / LOST_FILE).write_text(" ".join(self.lost))
         files = [survey_file(self.journal_of(part)) for part in range(len(self.shares))]
         for file, (_, process) in zip(files, self.shares, strict=True):
             file.unlink(missing_ok=True)

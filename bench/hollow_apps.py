@@ -19,6 +19,8 @@ FIRST_INGRESS = 2
 _INGRESSES_MAX = 10
 #: The name that the containers of every application look up.
 BACKEND = "db"
+#: The replicated service, which has the route.
+FRONTEND = "web"
 
 
 class Application(NamedTuple):
@@ -26,6 +28,11 @@ class Application(NamedTuple):
 
     containers: int
     release: int = 1
+
+
+def route_of(application: str) -> str:
+    """Return the host name of an application's route."""
+    return f"{application}.example.test"
 
 
 def deploy_arguments(name: str, application: Application) -> dict[str, object]:
@@ -39,9 +46,9 @@ def deploy_arguments(name: str, application: Application) -> dict[str, object]:
         "image": "registry.test/web:1",
         "environment": {"RELEASE": str(application.release)},
         "deploy": {"replicas": application.containers - 1},
-        "x-argosy": {"route": f"{name}.example.test,port=80"},
+        "x-argosy": {"route": f"{route_of(name)},port=80"},
     }
-    services = {"web": common | web, BACKEND: common | {"image": "registry.test/db:1"}}
+    services = {FRONTEND: common | web, BACKEND: common | {"image": "registry.test/db:1"}}
     config = {"name": name, "services": services, "networks": {"default": {"name": f"{name}_default"}}}
     units = units_of(translate(Source("compose.yaml", f"/srv/{name}", json.dumps(config).encode(), None), name))
     return {"name": name, "files": msgspec.to_builtins(units.files), "replicas": units.replicas}

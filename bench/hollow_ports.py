@@ -22,6 +22,7 @@ from runners.sim.network import SimNetwork
 from runners.sim.processes import SimContainers, SimHandle, SimProcesses, SimRunner, Workloads
 
 from .hollow_apps import BACKEND
+from .roster import Roster
 
 #: Seconds from the start of a container until its health check passes.
 _HEALTHY_S = 1.0
@@ -109,12 +110,11 @@ class HollowNames(SimNames):
         #: The names that containers still try to resolve, each with the container's address.
         self.unanswered: set[tuple[str, str]] = set()
 
-    def is_current(self, lost: Collection[str]) -> bool:
-        """Return whether all lookups have succeeded, and every service has instances, none on a lost machine."""
-        return not self.unanswered and all(
-            service.instances and not any(instance.machine in lost for instance in service.instances)
-            for service in self.table.services.values()
-        )
+    def is_current(self, roster: Roster, is_light: bool = False) -> bool:
+        """Return whether all lookups have succeeded, and the names match. A light agent knows only services."""
+        if self.unanswered or not roster.matches_services(self.table):
+            return False
+        return is_light or roster.matches_members(self.table)
 
     def update(self, change: Change) -> None:
         self.table.apply(change)
@@ -128,10 +128,9 @@ class HollowProxy:
     def __init__(self) -> None:
         self.wanted: proxy.Wanted | None = None
 
-    def routed(self) -> int:
-        """Return the number of instances that get requests."""
-        servers = self.wanted.servers.values() if self.wanted is not None else ()
-        return sum(not server.is_lost for instances in servers for server in instances)
+    def is_current(self, roster: Roster) -> bool:
+        """Return whether the routes match."""
+        return self.wanted is not None and roster.matches_routes(self.wanted.servers)
 
     def open_ports(self) -> list[int]:
         return []

@@ -6,14 +6,17 @@ from contextlib import closing
 from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
 from actors.machine import Machine
+from actors.operator.commands.app.service_index import ServiceIndex
 from bench.cores import scenarios
 from bench.cores.charges import Charges, Cost
 from bench.cores.fleet import Fleet, Layout
 from bench.cores.rows import large_rows
 from bench.cores.timeline import Loop, Processor, Timeline
-from bench.hollow_apps import Application
+from bench.hollow_apps import FIRST_INGRESS, Application, Size
+from bench.roster import Roster
 from fleet.records import STATES
 from tests.sim.large import large_rules
 from transport.codec import decode
@@ -141,6 +144,40 @@ def test_light_agents_with_plain_units_send_and_receive_the_records_of_full_ones
     full = histories(0)
     assert sum(key.startswith(STATES) for key in full) > AGENTS
     assert histories(AGENTS) == full
+
+
+def test_listings_follow_real_changes_and_a_failover_needs_every_address(tmp_path, monkeypatch):
+    judged = []
+    rows = ServiceIndex.rows
+
+    def counted_rows(index, name, record):
+        if not index.has(name):
+            judged.append(name)
+        return rows(index, name, record)
+
+    def end(meter, items):
+        return {"judged": len(judged)}
+
+    monkeypatch.setattr(ServiceIndex, "rows", counted_rows)
+    monkeypatch.setattr(scenarios.Meter, "begin", lambda _: judged.clear())
+    monkeypatch.setattr(scenarios.Meter, "end", end)
+    with large_rules(), closing(Fleet(still_timeline(), Layout(AGENTS, 0, 1), CHARGES, tmp_path, print)) as fleet:
+        fleet.start()
+        steps = dict(scenarios.listing(fleet, Size(AGENTS, 7, 1), 100))
+        assert steps["restart"] == steps["loss"] == {"judged": 1}
+        ports = fleet.agents[FIRST_INGRESS].ports
+        table = ports.names.table
+
+        def matches(moved):
+            roster = Roster.of(
+                replace(one, address="192.0.2.2") if one.unit == moved else one for one in fleet.containers()
+            )
+            return roster.matches_services(table), roster.matches_members(table), ports.proxy.is_current(roster)
+
+        backend, *_, replica = sorted(fleet.ledger.homes)
+        assert matches(None) == (True, True, True)
+        assert not matches(backend)[0]
+        assert matches(replica)[1:] == (False, False)
 
 
 def test_a_run_that_breaks_off_keeps_its_figures_and_fails_the_benchmark():

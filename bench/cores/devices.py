@@ -88,6 +88,11 @@ class ChargedNetwork(HollowNetwork):
         self._thread = thread
         self._cost = cost
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether all runs of nft have ended."""
+        return self._thread.busy_until <= self._thread.timeline.now
+
     def nft(self, table: str, script: str, done: Done) -> None:
         self.runs += 1
         if cpu_s := self._cost.of(len(script)):

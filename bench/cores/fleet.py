@@ -13,12 +13,14 @@ from actors.host_actors import founding_snapshot
 from actors.operator.command import Command
 from brain import commands, snapshot
 from fleet.apps.records import APPS, AppRecord
+from fleet.network.attachments import Attachment
 from fleet.records import AGENTS, ALIVE, AgentRecord, key_of
 from kernel.actor import AskTimeout
 from kernel.errors import ArgosyError
 from kernel.future import Future
 
 from ..hollow_apps import EDGE, FIRST_INGRESS, Application, deploy_arguments
+from ..roster import Roster
 from .charges import Charges
 from .hosts import AgentHost, Host, Ledger, Surroundings, VoterHost
 from .timeline import Loop, Processor, Timeline, TimelineWorld
@@ -168,17 +170,31 @@ class Fleet:
             f"{self.lapses()} leases lost; CPU {time.process_time():.0f} s, voters {voters}; {peak_gib():.1f} GiB"
         )
 
-    def await_traffic(self) -> None:
-        """Wait until each ingress routes to exactly the running instances, and each machine's names are current."""
-        instances = sum(application.containers - 1 for application in self.applications.values())
-        lost = {host.id for host in self.hosts if not host.is_alive}
-        behind = [agent for agent in self.agents if agent.is_alive]
+    def containers(self) -> list[Attachment]:
+        """Return the containers of all live machines."""
+        return [one for agent in self.agents if agent.is_alive for one in agent.ports.bridge.saved.containers]
 
-        def is_current(agent: Host) -> bool:
-            has_routes = EDGE not in agent.identity.metadata or agent.ports.proxy.routed() == instances
-            return has_routes and agent.ports.names.is_current(lost)
+    def await_traffic(self) -> None:
+        """Wait until all routes and names lead to exactly the containers, and nft has loaded its changes."""
+        wanted = sum(application.containers for application in self.applications.values())
+        known: list[Attachment] = []
+        roster = Roster()
+        behind: list[AgentHost] = []
+
+        def is_current(agent: AgentHost) -> bool:
+            ports = agent.ports
+            has_routes = EDGE not in agent.identity.metadata or ports.proxy.is_current(roster)
+            return has_routes and ports.network.is_idle and ports.names.is_current(roster, agent.is_light)
 
         def have_followed() -> bool:
+            nonlocal roster
+            containers = self.containers()
+            if len(containers) != wanted:
+                return False
+            if containers != known:
+                known[:] = containers
+                roster = Roster.of(containers)
+                behind[:] = [agent for agent in self.agents if agent.is_alive]
             while behind and is_current(behind[-1]):
                 behind.pop()
             return not behind

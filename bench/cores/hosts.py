@@ -132,6 +132,7 @@ class AgentHost(Host):
 
     def start(self, seeds: dict[str, str], is_light: bool) -> None:
         """Boot its actors."""
+        self.is_light = is_light
         if self._around.has_containers:
             containers = HollowContainers(self._machine, self._workloads, self.ports.names)
             self.ports = replace(self.ports, containers=containers, bridge=SimBridge())

@@ -92,8 +92,9 @@ def listing(lab: Lab) -> list[Row]:
     both = _Comparison(lab, "listing", size, light=size.machines)
     work = f"`app list` among {size.containers:,} containers"
     return [
-        both.row(f"{work}, the first time", "first", "leader_ms"),
-        both.row(f"{work}, after one more deployment", "again", "leader_ms", share=_LISTING_SHARE),
+        both.row(f"{work}, at rest", "rest", "leader_ms", share=_LISTING_SHARE),
+        both.row(f"{work}, after a container's restart", "restart", "leader_ms", share=_LISTING_SHARE),
+        both.row(f"{work}, after a machine's loss", "loss", "leader_ms", share=_LISTING_SHARE),
     ]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from ..hollow_apps import BACKEND, EDGE, Application, Size
+from ..hollow_apps import BACKEND, EDGE, FRONTEND, Application, Size
 from .fleet import Fleet
 from .hosts import Host
 
@@ -161,27 +161,38 @@ def update(fleet: Fleet, size: Size, starting_max: int) -> Steps:
     yield "uncalled", replace(_UPDATED)
     for agent in fleet.agents:
         for container in agent.ports.bridge.saved.containers:
-            agent.ports.containers.call("web", container.address)
+            agent.ports.containers.call(FRONTEND, container.address)
     fleet.until("the lookups", lambda: not any(agent.ports.names.unanswered for agent in fleet.agents))
     replace(_WARM_UP)
     yield "called", replace(_UPDATED)
 
 
 def listing(fleet: Fleet, size: Size, starting_max: int) -> Steps:
-    """Deploy applications, and list them: for the first time, and again after one more deployment."""
+    """Deploy applications, and list them: at rest, after a container's restart, and after a machine's loss.
+
+    Voters judge an application in advance when its deployment ends, so neither change is a deployment.
+    """
     yield from start(fleet, size, starting_max)
     meter = Meter(fleet)
 
     def list_all() -> Figures:
         meter.begin()
+        fleet.ask("app.list")
+        figures = meter.end(1)
+        fleet.timeline.run(_CALM_S)
         states = [row["state"] for row in fleet.ask("app.list")]
         if states != ["running"] * len(fleet.applications):
             raise RuntimeError(f"not all applications are listed as running: {Counter(states)}")
-        return meter.end(1)
+        return figures
 
-    yield "first", list_all()
-    fleet.deploy({"extra": next(iter(fleet.applications.values()))}, starting_max)
-    yield "again", list_all()
+    yield "rest", list_all()
+    starts = fleet.ledger.starts
+    fleet.ask("unit.restart", units=[min(unit for unit in fleet.ledger.homes if f"-{FRONTEND}" in unit)], no_block=True)
+    fleet.until("the restart", lambda: fleet.ledger.starts > starts)
+    fleet.await_traffic()
+    yield "restart", list_all()
+    lose(fleet, meter, [_backend_machine(fleet)])
+    yield "loss", list_all()
 
 
 SCENARIOS = {scenario.__name__: scenario for scenario in (compose, plain, start, update, listing)}
