@@ -157,9 +157,9 @@ class _RunFollower(Follower[Rehearsals]):
         self._run = run
         for restart in run.restarts[len(before.restarts) :]:
             warn(show.cell(restart))
-        # A step reports its progress after a colon.
-        is_same_step = run.step.partition(": ")[0] == self._shown.partition(": ")[0]
-        is_too_soon = self._is_brief and is_same_step and time.monotonic() - self._shown_at < _PROGRESS_S
+        # A step reports its progress after a colon. Its first report is always shown.
+        has_reported = self._shown.startswith(f"{run.step.partition(': ')[0]}: ")
+        is_too_soon = self._is_brief and has_reported and time.monotonic() - self._shown_at < _PROGRESS_S
         if run.step != self._shown and not is_too_soon:
             warn(show.cell(run.step))
             self._shown = run.step

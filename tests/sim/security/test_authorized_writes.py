@@ -83,6 +83,8 @@ OTHERS = set(
 )
 #: The handlers that change the store or the cluster in another way than ``Call.change``; only administrators can reach them.
 DIRECT = {"identity.py", "machines.py", "members.py"}
+#: It defines ``as_host``, with which a clone is filled once its caller's rights have been checked.
+FOR_CLONES = "records.py"
 
 
 def state(yard):
@@ -103,7 +105,7 @@ def test_no_handler_of_an_operator_has_another_way_to_the_store():
             name = ast.unparse(call.func)
             if name.rpartition(".")[2] in ways or name.endswith("actor.change"):
                 found.add(path.name)
-    assert found == DIRECT
+    assert found == {*DIRECT, FOR_CLONES}
     rights = {one.right for one in COMMANDS.values() if f"{one.run.__module__.rpartition('.')[2]}.py" in DIRECT}
     assert rights.isdisjoint((Right.OPERATE, Right.ENTER))
 
