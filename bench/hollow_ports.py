@@ -46,6 +46,7 @@ class _Handle(SimHandle):
         if isinstance(event, Started) and event.main:
             if isinstance(self._command, ContainerRun):
                 event = msgspec.structs.replace(event, address=self._command.networking.address)
+                super().report(HealthChanged("starting"))  # Otherwise it would get requests before its first check.
                 self._report_later(HealthChanged("healthy"))
                 if isinstance(self._owner, HollowContainers):
                     self._owner.call(BACKEND, event.address)

@@ -79,7 +79,10 @@ def recorded(folder, layout, work):
         for host in fleet.hosts:
             host.links.send = partial(send, host.links.send, host.id)
         work(fleet)
-        assert scenarios.lose(fleet, scenarios.Meter(fleet), [fleet.leader, fleet.agents[0]])["lost"] > 0
+        loss = scenarios.lose(fleet, scenarios.Meter(fleet), [fleet.leader, fleet.agents[0]])
+        assert loss["lost"] > 0
+        if fleet.applications:  # A replacement is routed only after its health check, a virtual second later.
+            assert loss["seconds"] - loss["running_s"] > 0.8
         fleet.timeline.run(1.0)
         assert fleet.lapses() == 0
         assert fleet.ledger.doubled == 0
