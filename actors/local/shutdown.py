@@ -48,7 +48,7 @@ class Shutdown:
         self._halted: set[str] = set()
         self._is_running = False
         self._is_writing_out = False
-        # The units that were killed because the storage is silent; None while it is not.  They may never end.
+        # The units that were killed because the storage is silent; None while it answers.  They may never end.
         self._stranded: set[str] | None = None
 
     async def run(self, seconds: float, keeps_storage: bool = False) -> list[str]:
@@ -62,7 +62,7 @@ class Shutdown:
             self._is_running = False
 
     async def _watch_storage(self) -> None:
-        while self._is_running and self._stranded is None and (mounter := self._actor.system.find(MOUNTER)):
+        while self._is_running and (mounter := self._actor.system.find(MOUNTER)):
             with suppress(Exception):  # then the shutdown keeps waiting
                 self._stranded = await self._actor.ask(mounter, KillStranded(), WRITE_OUT_S)
             await self._actor.sleep(_PROBE_S)

@@ -6,7 +6,6 @@ These are parts of the mounter.  See :mod:`fleet.storage.doubts`.
 from __future__ import annotations
 
 import logging
-import math
 from collections import deque
 from collections.abc import Callable
 
@@ -49,12 +48,18 @@ class Reach:
         self.is_cut_off = False
         self._link = link
         self._on_change = on_change
-        # When the present series of unanswered probes began, and when its last probe ended.
-        self._silent_since = self._silent_until = -math.inf
 
     async def is_silent(self) -> bool:
-        """Probe the storage, and return whether it has answered nothing for ``SILENT_S``.  This needs no quorum."""
-        return not await self._is_answered(_DOUBT_S) and self._silent_until - self._silent_since >= SILENT_S
+        """Return whether the storage does not answer at all.  This needs no quorum.
+
+        One probe gets the whole time, or a slow storage would count as silent.
+        """
+        actor = self._link.actor
+        deadline = actor.now() + (_DOUBT_S if self.is_cut_off else SILENT_S)
+        while (left := deadline - actor.now()) > _STEP_S:  # A probe ends early if its connection is replaced.
+            if await self._is_answered(left):
+                return False
+        return not await self._is_answered(_STEP_S)
 
     async def check(self, has_doubt: bool) -> None:
         """Probe the storage.  Without an answer, go on until there is one, or a verdict.  Raises the store's errors.
@@ -94,17 +99,10 @@ class Reach:
 
     async def _is_answered(self, seconds: float, reconnects: bool = False) -> bool:
         """A refusal is an answer."""
-        began = self._link.actor.now()
         try:
             await self._link.call(self._link.port.probe, seconds, reconnects=reconnects)
-        except StorageTimeout:
-            if began - self._silent_until > SILENT_S:
-                self._silent_since = began
-            self._silent_until = self._link.actor.now()
-            return False
-        except StorageError:
-            pass
-        self._silent_until = -math.inf
+        except StorageError as error:
+            return not isinstance(error, StorageTimeout)
         return True
 
     def _set(self, is_cut_off: bool) -> None:

@@ -53,7 +53,8 @@ def shorten_shutdown() -> None:
     if not MOUNTS.exists() or not any(map(_has_clients, _CLIENT_COUNTS)):
         return
     try:
-        files = {paths.mount_drop_ins(MOUNTS) / _DROP_IN: f"[Mount]\nTimeoutSec={_SIGNAL_S}\n"}
+        # A busy mount must go too, or systemd would finally wait for it to become read-only.
+        files = {paths.mount_drop_ins(MOUNTS) / _DROP_IN: f"[Mount]\nLazyUnmount=yes\nTimeoutSec={_SIGNAL_S}\n"}
         for service in (*_killed_services(), _LVM_MONITOR):
             files[paths.FILES / f"{service}.d" / _DROP_IN] = f"[Service]\nTimeoutStopSec={_SIGNAL_S}\n"
         if _are_containers_killed():  # Docker would wait for the longest of their stop timeouts.

@@ -6,6 +6,7 @@ After each test, the fixture ``stack`` checks that no acknowledged write is lost
 from __future__ import annotations
 
 import os
+import signal
 import time
 
 import pytest
@@ -87,5 +88,8 @@ def test_a_plain_service_moves_while_its_writer_hangs_in_the_kernel(stack: Stack
         began = time.monotonic()
         wait_until("a successor", has_successor, RECOVERY_S, 1.0)
         report("without_storage: a plain service runs again", time.monotonic() - began)
-        processes = stack.guest.ok("ps", "-eo", "state=,unit:80=").splitlines()
-        assert any(line.startswith("D") and "book" in line for line in processes), "the old writer still hangs"
+        writer = stack.guest.ok("pgrep", "-f", "^dd of=/var/lib/book").strip()
+        state, pending = stack.guest.ok("ps", "-o", "state=,pending=", writer).split()
+        assert state == "D" and int(pending, 16) & 1 << (signal.SIGKILL - 1), (
+            "the old writer is killed, but still hangs"
+        )

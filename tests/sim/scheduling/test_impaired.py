@@ -173,18 +173,33 @@ def test_a_killed_unit_that_waits_for_the_storage_does_not_hold_up_its_successor
 
 @pytest.mark.parametrize("text", [DB, PROCESS], ids=["container", "process"])
 def test_a_shutdown_waits_for_a_unit_until_the_storage_has_long_been_silent(site: HalfDeadSite, text: str) -> None:
-    """Two short outages do not add up."""
+    """A short outage is not enough."""
     site.start(db=f"{text}\n[Service]\nTimeoutStopSec=10min\n")
     machine = site.machine(site.where("db"))
     machine.place.are_hung = True
     answer = machine.host.machine.ask(ShutDown(900), block=False)
-    for is_down in (True, False, True, False):
-        site.storage.is_down = is_down
-        site.world.run(SILENT_S / 2)
+    site.storage.is_down = True
+    site.world.run(SILENT_S / 2)
+    site.storage.is_down = False
+    site.world.run(SILENT_S)
     assert not answer.done
     site.storage.is_down = True
     site.wait(lambda: answer.done, SILENT_S + 10)
     assert answer.value == []
+
+
+def test_a_shutdown_waits_for_a_slow_storage(site: HalfDeadSite, monkeypatch: pytest.MonkeyPatch) -> None:
+    def slow_probe(port: SimReplicated, seconds: float, writes: bool = False, reconnects: bool = False) -> None:
+        if seconds < 15:
+            raise _ProbeTimeout(seconds)
+
+    site.start(db=f"{DB}\n[Service]\nTimeoutStopSec=10min\n")
+    machine = site.machine(site.where("db"))
+    machine.place.are_hung = True
+    monkeypatch.setattr(SimReplicated, "probe", slow_probe)
+    answer = machine.host.machine.ask(ShutDown(900), block=False)
+    site.world.run(2 * SILENT_S)
+    assert not answer.done
 
 
 def test_a_machine_that_the_storage_answers_slowly_keeps_its_volumes(
