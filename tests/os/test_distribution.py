@@ -131,4 +131,6 @@ def test_the_storage_completes_its_upgrade(cluster: FullCluster) -> None:
 
     wait_until("Ceph 18 is required", lambda: required() == "reef", STEP_S, look_s=5)
     assert "nothing to change" in cluster.argosy("app", "deploy", "till")
-    assert cluster.site.json("app", "status", "till")["survival"]["answer"] == "yes"
+    # The project has obstacles of its own: a published port, and a local volume.
+    obstacles = cluster.site.json("app", "status", "till")["survival"]["obstacles"]
+    assert not [obstacle for obstacle in obstacles if obstacle["kind"] in ("quorum", "drained", "storage")]
