@@ -44,6 +44,8 @@ RULES = (
     "tests/brain/test_previous_version.py",
     "tests/metrics/test_catalogue.py",
 )
+#: These rules each import a whole earlier release, so they run in `make test-slow`.
+SLOW_RULES = "tests/interface/test_modules.py::test_every_member_and_parameter_of"
 #: Real tests that need an expensive cluster of their own.  Those that run before a merge do so in `make test-slow`.
 SLOW_CLUSTERS = (
     "tests/real/apps/",
@@ -83,6 +85,8 @@ def target_of(test: str, cpu_s: float, is_marked_thorough: bool = False) -> Targ
             return Target.THOROUGH
     if test.startswith(REAL):
         return Target.SLOW if test.startswith(SLOW_CLUSTERS) else Target.QUICK
+    if test.startswith(SLOW_RULES):
+        return Target.SLOW
     if cpu_s < QUICK_CPU_S or is_promise(test) or test.startswith(RULES):
         return Target.QUICK
     return Target.SLOW
