@@ -276,7 +276,8 @@ async def _drill(work: RunWork) -> None:
         why = f"on a new machine, image {image} could not be pulled: {pull_errors[image]}"
         raise Ended(Outcome.FAILED if deleted else Outcome.INCONCLUSIVE, why)
     if not any(service.is_checked for service in services):
-        raise Ended(Outcome.INCONCLUSIVE, "it starts, but no service has a health check; add one, or give --test")
+        remedy = "make a new backup once one has, or give --test"
+        raise Ended(Outcome.INCONCLUSIVE, f"it starts, but no service has a health check in this backup; {remedy}")
 
 
 async def _finish(work: RunWork, end: Ended) -> None:

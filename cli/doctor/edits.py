@@ -130,7 +130,8 @@ class _Override:
             usage = msgspec.convert(self._session.try_call(figures.SERIES(unit, since=time.time() - seconds)), _Usage)
             steps = [peak for peak in usage.series["memory_peak_bytes"] if peak]
             peaks += steps
-            measured_s = max(measured_s, len(steps) * usage.step_s)
+            whole_steps = len(steps) - 2  # The first and the last may hold a single sample.
+            measured_s = max(measured_s, whole_steps * usage.step_s)
         if not peaks:
             return []
         reading = self._deployed.reading

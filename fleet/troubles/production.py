@@ -27,7 +27,8 @@ NO_TARGET = Problem(
     id="no-notifications",
     summary="nobody gets alerts",
     reason="a site that is down, a lost machine or a failed backup would go unnoticed",
-    remedy="Add a target such as a webhook, jsons://HOST/PATH, and test it ('argosy notify add --help' shows others)",
+    remedy="Add a target such as a webhook, jsons://HOST/PATH or json:// without TLS, and test it "
+    "('argosy notify add --help' shows others)",
     fix=f"{argosy('notify', 'add', 'URL')} && {argosy('notify', 'test')}",
 )
 NO_HEARTBEAT = Problem(

@@ -44,6 +44,7 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
         found.append(production.NO_TARGET)
     if HEARTBEAT not in present and not fleet.lacking(REPORTS_OUTAGES):
         found.append(production.NO_HEARTBEAT)
+    await call.actor.sleep(0)  # The checks above have read all machines, and so does the next.
     states = ((machine.name, machine.distribution) for machine in fleet.machines().values())
     if stale := [name for name, state in states if state is not None and not (state.is_managed or state.has_timer)]:
         found.append(production.no_security_updates(stale))

@@ -50,7 +50,7 @@ def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
 
     def with_figures(site, session, verb, timeout=None, /, **args):
         if verb == "figures.series":
-            return {"series": {"memory_peak_bytes": [None, SERVICES[args["unit"]][1], MIB]}, "step_s": 300}
+            return {"series": {"memory_peak_bytes": [None, SERVICES[args["unit"]][1], MIB, MIB, MIB]}, "step_s": 300}
         return request(site, session, verb, timeout, **args)
 
     monkeypatch.setattr(SimHandle, "enter", enter)
