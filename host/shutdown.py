@@ -72,7 +72,8 @@ async def is_machine_stopping() -> bool:
 async def stop_units(machine: Ref) -> None:
     """Withdraw and stop the units of a machine that shuts down; systemd waits for that."""
     logger.info("the machine is shutting down: stopping its units")
-    service_manager.notify(f"EXTEND_TIMEOUT_USEC={round((STOP_UNITS_S + 2 * END_S) * 1e6)}")
+    stop_s = STOP_UNITS_S + 2 * END_S
+    service_manager.notify(f"EXTEND_TIMEOUT_USEC={round(stop_s * 1e6)}")
     try:
         left = await asyncio.wait_for(ask(machine, ShutDown(STOP_UNITS_S)), STOP_UNITS_S + END_S)
     except Exception as error:
@@ -81,7 +82,7 @@ async def stop_units(machine: Ref) -> None:
         if left:
             logger.warning("not stopped within %.0f minutes: %s", STOP_UNITS_S / 60, ", ".join(left[:20]))
     if not REMOVAL_MARK.exists():  # noqa: ASYNC240 - it is in memory
-        await asyncio.to_thread(hung_clients.shorten_shutdown)
+        await asyncio.to_thread(hung_clients.shorten_shutdown, stop_s)
 
 
 async def prepare_restart(machine: Ref) -> None:

@@ -23,7 +23,8 @@ logger = logging.getLogger("argosy.storage")
 #: Seconds that systemd still waits after each signal to a hung unit, and after each of its final signals.
 _SIGNAL_S = 0.5
 _FINAL_SIGNAL_S = 2
-#: Seconds that it has to accept a command.
+#: Seconds that it has to detach a mount, and to accept a command.
+_UNMOUNT_S = 3
 _COMMAND_S = 10.0
 #: Each counts the clients of a module, including those that were detached by force and still wait.
 _CLIENT_COUNTS = ("/sys/module/rbd/refcnt", "/sys/module/ceph/refcnt")
@@ -48,13 +49,17 @@ ExecStart=systemctl daemon-reload
 """
 
 
-def shorten_shutdown() -> None:
-    """Lower systemd's timeouts if clients remain, although the host has stopped its units and tried to unmount."""
+def shorten_shutdown(host_stop_s: float) -> None:
+    """Lower systemd's timeouts if clients remain, although the host has stopped its units and tried to unmount.
+
+    ``host_stop_s`` is the extended stop timeout of the host itself, which systemd forgets when it reloads.
+    """
     if not MOUNTS.exists() or not any(map(_has_clients, _CLIENT_COUNTS)):
         return
     try:
         # A busy mount must go too, or systemd would finally wait for it to become read-only.
-        files = {paths.mount_drop_ins(MOUNTS) / _DROP_IN: f"[Mount]\nLazyUnmount=yes\nTimeoutSec={_SIGNAL_S}\n"}
+        files = {paths.mount_drop_ins(MOUNTS) / _DROP_IN: f"[Mount]\nLazyUnmount=yes\nTimeoutSec={_UNMOUNT_S}\n"}
+        files[paths.FILES / "argosy.service.d" / _DROP_IN] = f"[Service]\nTimeoutStopSec={host_stop_s:g}\n"
         for service in (*_killed_services(), _LVM_MONITOR):
             files[paths.FILES / f"{service}.d" / _DROP_IN] = f"[Service]\nTimeoutStopSec={_SIGNAL_S}\n"
         if _are_containers_killed():  # Docker would wait for the longest of their stop timeouts.
