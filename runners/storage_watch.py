@@ -32,13 +32,17 @@ _BLOCK = 4096
 #: Seconds after which a refusal lapses unless it is repeated: a pod's network may outlast this guard.
 _LAPSE_S = 90
 _LIFT = "add table inet argosy_cut_off\ndelete table inet argosy_cut_off\n"
+#: The reset has a chain of its own, because nft 1.1 does not accept it in a rule that looks up the family.
 _REFUSE = f"""{_LIFT}table inet argosy_cut_off {{
   set refused {{ type nf_proto; flags timeout; elements = {{ ipv4 timeout {_LAPSE_S}s, ipv6 timeout {_LAPSE_S}s }}; }}
+  chain refuse {{
+    meta l4proto tcp reject with tcp reset
+    drop
+  }}
   chain input {{
     type filter hook input priority -10;
     iif lo accept
-    meta nfproto @refused meta l4proto tcp reject with tcp reset
-    meta nfproto @refused drop
+    meta nfproto @refused goto refuse
   }}
   chain output {{
     type filter hook output priority -10;
