@@ -553,7 +553,7 @@ def systemd(texts: list[str], base: int, zone: str) -> list[Answer]:
             original = ""
         elif label == "(in UTC)":
             answer.elapses[-1] = _utc(value)
-        elif label.startswith(("Next elapse", "Iter. #")) and value != "never":
+        elif label.startswith(("Next elapse", "Iter. #", "Iteration #")) and value != "never":
             answer.elapses.append(_utc(value))
     for text in re.findall(r"Failed to determine next elapse for '(.*)': Resource deadlock", done.stderr):
         answers.setdefault(text, Answer(parse(text).normalized())).gave_up = True
@@ -720,8 +720,6 @@ def is_systemd_252() -> bool:
 @needs_systemd
 def test_each_accepted_difference_is_real() -> None:
     """A difference that went away leaves the list."""
-    if not is_systemd_252():
-        pytest.skip("the list is for systemd 252, as Debian 12 has it; this is another version")
     zone = "Europe/Berlin"
     theirs = {text: systemd([text], 0, zone)[0] for text in ACCEPTED}
     assert theirs["*:*:0/1,30.5"].form == "*-*-* *:*:*"
@@ -733,5 +731,7 @@ def test_each_accepted_difference_is_real() -> None:
             parse(text)
     for reason, (text, moment) in SHOWN_BY.items():
         answer = systemd([text], int(moment), zone)[0]
-        assert answer != ours(text, int(moment), zone), reason
-        assert accepted(text, int(moment), zone, answer) == reason
+        if answer == ours(text, int(moment), zone):
+            assert not is_systemd_252(), reason  # A later version may have corrected it.
+        else:
+            assert accepted(text, int(moment), zone, answer) == reason
