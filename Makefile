@@ -203,9 +203,9 @@ durations: $(INSTALLED_TEST)
 
 # Whole machines, each part with a new cluster; tests/README.md describes the parts.
 test-os: $(if $(filter fleet network,$(OS)),debian-qemu,debian-test) $(INSTALLED_TEST)
-	for part in $(OS); do \
-		ROUNDS=$(ROUNDS) $(PYTEST) -o faulthandler_timeout=0 --exitfirst --capture=no -m boots tests/os/test_$$part.py || exit; \
-	done
+	status=0; for part in $(OS); do \
+		ROUNDS=$(ROUNDS) $(PYTEST) -o faulthandler_timeout=0 --exitfirst --capture=no -m boots tests/os/test_$$part.py || status=1; \
+	done; exit $$status
 
 # The other images: ISO, PXE, qcow2, the container image, and a second build that must be identical.  Also Docker on the system image.
 test-images: debian-qemu $(INSTALLED_TEST)

@@ -61,13 +61,6 @@ def test_cached_writes_do_not_reach_the_volumes_when_a_partition_heals(stack: St
     assert [stack.shell(guest, service, f"cat {file}") for service, file in CANARIES.items()] == ["new\n", "new\n"]
 
 
-@pytest.mark.parametrize("fault", ["stuck", "without_engine", "without_storage", "without_large_packets"])
-def test_a_half_dead_machine(stack: Stack, fault: str) -> None:
-    began = time.monotonic()
-    with getattr(faults, fault)(stack):
-        stack.await_failover(fault, began)
-
-
 def test_a_failover_to_the_kernels_client(stack: Stack) -> None:
     victim, drained = OTHERS
     stack.settle(victim)
@@ -93,3 +86,10 @@ def test_a_plain_service_moves_while_its_writer_hangs_in_the_kernel(stack: Stack
         assert state == "D" and int(pending, 16) & 1 << (signal.SIGKILL - 1), (
             "the old writer is killed, but still hangs"
         )
+
+
+@pytest.mark.parametrize("fault", ["stuck", "without_engine", "without_storage", "without_large_packets"])
+def test_a_half_dead_machine(stack: Stack, fault: str) -> None:
+    began = time.monotonic()
+    with getattr(faults, fault)(stack):
+        stack.await_failover(fault, began)
