@@ -224,7 +224,8 @@ def _about_snapshots(release: Release) -> str:
 
 def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[ServiceRow]) -> AppRow:
     units, healthy = sum(row.units for row in services), sum(row.healthy for row in services)
-    newest, deployment = record.releases[-1], record.deployment
+    newest = record.releases[-1]
+    deployment = record.deployment
     detail = f"release {newest.number} failed: {newest.failure}" if newest.failure else ""
     if fleet.is_outdated:
         state, detail = "unknown", "the cluster has no leader"

@@ -15,7 +15,8 @@ from .app_records import contents, unit_states, with_extras
 
 def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceRow]:
     """The files of the live release, or of the one that is being deployed."""
-    newest, deployment = record.releases[-1], record.deployment
+    newest = record.releases[-1]
+    deployment = record.deployment
     live = contents(fleet, name, record.current)
     coming = contents(fleet, name, newest.number) if deployment is not None else Contents()
     parts = coming.parts | live.parts if newest.failure else coming.parts or live.parts
@@ -40,7 +41,8 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
         down += unseen
         if deployment is not None and unit in newest.changes:
             if stage := _stage(unit, newest.changes[unit], deployment, one, part):
-                state, detail = stage, _about_stage(unit, stage, deployment, one, part, fleet.wall())
+                state = stage
+                detail = _about_stage(unit, stage, deployment, one, part, fleet.wall())
             elif deployment.phase is Phase.ROLLING and unit in newest.not_listening and not down:
                 state = "starting"
                 detail = f"waiting up to {part.policy.deadline:g} s for its routed port to accept connections"

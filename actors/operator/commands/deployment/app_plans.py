@@ -36,7 +36,9 @@ async def plan_of(
     warns: bool = True,
 ) -> AppPlan:
     """The rows of a plan: one for each file, with the machines of its units."""
-    fleet, pace, rows = call.fleet, Pace(call.actor), {}
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    rows = {}
     for name in sorted({*draft.new.parts, *draft.changes}):
         part, change, stored = draft.new.parts.get(name), draft.changes.get(name), fleet.unit(name)
         rows[name] = row = PlanRow(name, change or "none")
@@ -80,7 +82,8 @@ async def plan_of(
                 f"the writes in between; to lose none, run 'argosy app maintenance on {draft.name}' before you deploy"
             )
     notes += await tunnels.notes(call, files.services.values())
-    runs_job, snapshots = draft.runs_job and not is_rollback, tuple[str, ...]()
+    runs_job = draft.runs_job and not is_rollback
+    snapshots = tuple[str, ...]()
     if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):
         snapshots = data.precautions.snapshots(draft.room.ledger, runs_job)
     notes += data.precautions.lines(
