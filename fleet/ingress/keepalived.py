@@ -48,6 +48,8 @@ class Place:
     interface: str  # of its own address
     peers: Mapping[str, str]  # the IP address of each machine that has one of the same family, by id
     devices: Mapping[str, str]  # the interface for each floating address
+    #: keepalived 2.3 disables a script whose path leads through a symbolic link, which ``/bin`` usually is.
+    bash: str = "/usr/bin/bash"
 
 
 def unit_file(machine_metadata: Sequence[str], secret: str) -> str:
@@ -94,11 +96,11 @@ global_defs {{
   enable_script_security
   max_auto_priority -1
   vrrp_notify_fifo "{place.directory}/events"
-  vrrp_notify_fifo_script "/bin/bash '{place.directory}/follow.sh'"
+  vrrp_notify_fifo_script "{place.bash} '{place.directory}/follow.sh'"
   fifo_write_vrrp_states_on_reload
 }}
 vrrp_script haproxy {{
-  script "/bin/bash '{place.directory}/check.sh'"
+  script "{place.bash} '{place.directory}/check.sh'"
   interval 1
   timeout 2
   fall 2

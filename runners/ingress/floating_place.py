@@ -51,7 +51,8 @@ def find_place(share: Share, directory: str, http: Address, https: Address) -> P
     if interface == "lo":
         raise ProxyError(f"this machine's address {own} is on none of its network interfaces; VRRP needs that")
     fallback = interface if floating.command else ""
-    return Place(directory, http, interface, peers, {one: _device(one, links, fallback) for one in floating.addresses})
+    devices = {one: _device(one, links, fallback) for one in floating.addresses}
+    return Place(directory, http, interface, peers, devices, bash=os.path.realpath("/bin/bash"))
 
 
 def _resolved(host: str) -> str:
