@@ -82,10 +82,10 @@ def test_a_plain_service_moves_while_its_writer_hangs_in_the_kernel(stack: Stack
         wait_until("a successor", has_successor, RECOVERY_S, 1.0)
         report("without_storage: a plain service runs again", time.monotonic() - began)
         writer = stack.guest.ok("pgrep", "-f", "^dd of=/var/lib/book").strip()
-        state, pending = stack.guest.ok("ps", "-o", "state=,pending=", writer).split()
-        assert state == "D" and int(pending, 16) & 1 << (signal.SIGKILL - 1), (
-            "the old writer is killed, but still hangs"
-        )
+        status = dict(line.split(":", 1) for line in stack.guest.ok("cat", f"/proc/{writer}/status").splitlines())
+        pending = int(status["SigPnd"], 16) | int(status["ShdPnd"], 16)
+        assert status["State"].split()[0] == "D", "the old writer still hangs"
+        assert pending & 1 << (signal.SIGKILL - 1)
 
 
 @pytest.mark.parametrize("fault", ["stuck", "without_engine", "without_storage", "without_large_packets"])
