@@ -12,10 +12,19 @@ import requests
 import urllib3
 from docker import APIClient
 
-__all__ = ["BROKEN", "APIClient", "APIError", "CancellableStream", "DockerException", "encode_header"]
+__all__ = [
+    "BROKEN",
+    "APIClient",
+    "APIError",
+    "CancellableStream",
+    "DockerException",
+    "StreamParseError",
+    "encode_header",
+]
 
 APIError = docker.errors.APIError
 DockerException = docker.errors.DockerException
+StreamParseError = docker.errors.StreamParseError
 CancellableStream = docker.types.CancellableStream
 encode_header = docker.auth.encode_header
 #: Errors of a connection to the engine.

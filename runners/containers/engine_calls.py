@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
 from .engine import Engine
+from .engine_events import EngineEvents
 
 T = TypeVar("T")
 #: Calls, and pulls, that run concurrently; further ones wait.
@@ -42,6 +43,7 @@ class EngineCalls:
     def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop) -> None:
         self.engine = engine
         self.loop = loop
+        self.events = EngineEvents(engine, loop)
         self.pulls = asyncio.Semaphore(PULLS_AT_ONCE)
         self._calls = asyncio.Semaphore(CALLS_AT_ONCE)
         self._locks: dict[str, asyncio.Lock] = {}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any
 
 from fleet.service import Exit
@@ -44,8 +45,9 @@ def health_pause(check_due: float, now: float) -> float:
 def poll_pause(seen: ContainerState, now: float) -> float:
     """Return the seconds until the next poll of a container whose output is followed.
 
-    After the first verdict, its health cannot change before the next check. Until then, the engine may check more often
-    than the interval says. A result from the future means that the clock was set back, so it predicts nothing.
+    After the first verdict, its health changes only with the next check, or with an event of the engine. Until then,
+    the engine may check more often than the interval says. A result from the future means that the clock was set back,
+    so it predicts nothing.
     """
     if not seen.health:
         return POLL_S
@@ -102,7 +104,7 @@ class ContainerWatch:
         self._woken = asyncio.Event()
 
     def wake(self) -> None:
-        """Poll at once, because the container was sent a signal and may be about to exit."""
+        """Poll at once, because the container was sent a signal, or its health may have changed."""
         self._woken.set()
 
     async def until_end(self, seen: ContainerState) -> Exit:
@@ -111,6 +113,12 @@ class ContainerWatch:
         The result is ``REMOVED`` if the engine no longer knows the container. Raise ``EngineUnavailable`` if its
         process is gone and the engine has not answered for too long.
         """
+        with self._calls.events.listening(self._container.id, self.wake) if seen.health else nullcontext():
+            if seen.checked_at:
+                self.wake()  # An adopted container may have changed since it was inspected.
+            return await self._follow(seen)
+
+    async def _follow(self, seen: ContainerState) -> Exit:
         following: asyncio.Future[bool] | None = None
         back_off = BackOff(END_PAUSE_S)
         silent_since = 0.0
@@ -150,7 +158,7 @@ class ContainerWatch:
             self._on_health(*health)
 
     async def _wait(self, following: asyncio.Future[bool] | None, seconds: float) -> None:
-        """Wait until the output ends, the container was sent a signal, or it is time for a poll."""
+        """Wait until the output ends, :meth:`wake` is called, or it is time for a poll."""
         woken = asyncio.ensure_future(self._woken.wait())
         waited: set[asyncio.Future[Any]] = {woken} if following is None else {woken, following}
         try:
