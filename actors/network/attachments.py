@@ -22,7 +22,7 @@ from brain.store import Item
 from fleet.cluster.leases import FleetSize
 from fleet.network import attachments, isolation
 from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments, names_in_member_key
-from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
+from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, TableLost
 from fleet.network.seal import VirtualAddresses
 from fleet.workloads import Containers
 from kernel._aliases import keep_old_names
@@ -119,6 +119,7 @@ class Attachments(StoreClient):
         self.system.subscribe(VirtualAddresses, self.actor_ref, replay=True)
         self.system.subscribe(FleetSize, self.actor_ref, replay=True)
         self.system.subscribe(TableLost, self.actor_ref)
+        self.system.subscribe(ForeignChange, self.actor_ref)
 
     # -- messages ---------------------------------------------------------------------------------
 
@@ -147,6 +148,11 @@ class Attachments(StoreClient):
             self._begin("rules")
         elif message.table == isolation.PORTS_TABLE:
             self._begin("ports")
+
+    @handles(ForeignChange)
+    def _on_foreign_change(self, _: ForeignChange) -> None:
+        self._table = None
+        self._begin("rules")
 
     @handles(Attach)
     async def _on_attach(self, message: Attach) -> str:

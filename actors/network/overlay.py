@@ -18,7 +18,7 @@ from brain import commands
 from brain.store import Item
 from fleet.monitoring.listener import MetricsPort
 from fleet.network.plan import Applied, Plan
-from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
+from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, TableLost
 from fleet.network.ranges import default_configs, subnets_of
 from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import refusal
@@ -252,6 +252,8 @@ class NetworkManager(StoreClient):
             self._repairs.update(applied.repaired)
         for table in applied.lost_tables:
             self.system.publish(TableLost(table))
+        if applied.has_foreign_change:
+            self.system.publish(ForeignChange())
         return applied
 
     def _publish(self, state: NetworkState) -> None:

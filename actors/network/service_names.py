@@ -19,7 +19,7 @@ from fleet.cluster.leases import FleetSize
 from fleet.network.attachments import Attached
 from fleet.network.names_port import Demand
 from fleet.network.names_table import Change, Client, NetworkNames, Scope, Service
-from fleet.network.port import NetworkState, TableLost
+from fleet.network.port import ForeignChange, NetworkState, TableLost
 from fleet.network.seal import VirtualAddresses
 from fleet.network.services import ADDRESSES, SERVICES, AddressRecord, is_name
 from fleet.network.translation import TABLE
@@ -93,6 +93,7 @@ class ServiceNames(StoreClient):
         self.system.subscribe(Memberships, self.actor_ref, replay=True)
         self.system.subscribe(FleetSize, self.actor_ref, replay=True)
         self.system.subscribe(TableLost, self.actor_ref)
+        self.system.subscribe(ForeignChange, self.actor_ref)
         self._publish_virtual_addresses()
         self._serve()
         if self._state.is_known:
@@ -160,6 +161,11 @@ class ServiceNames(StoreClient):
         if message.table == TABLE and self._translator is not None:
             self._translator.is_loaded = False
             self._schedule()
+
+    @handles(ForeignChange)
+    def _on_foreign_change(self, _: ForeignChange) -> None:
+        if self._translator is not None and self._translator.has_pools:
+            self._on_table_lost(TableLost(TABLE))
 
     def _serve(self) -> None:
         report = partial(self.system.problems.report, "resolver")

@@ -26,6 +26,11 @@ class Translator:
         self._stamp = Stamp(_TABLE)
         self._users: Counter[str] = Counter()  # of each address: two, for a moment, when it passes to another service
 
+    @property
+    def has_pools(self) -> bool:
+        """Whether the next change of some service would rely on the table, instead of rewriting its rules."""
+        return bool(self._pools)
+
     async def apply(
         self, state: NetworkState, table: Mapping[str, Service], changes: Mapping[str, Service | None]
     ) -> NetworkError | None:

@@ -38,6 +38,7 @@ class Applied(Record, frozen=True):
     repaired: tuple[str, ...] = ()  # the parts that something else had changed
     lost_tables: tuple[str, ...] = ()  # of other actors
     engine_rules: str = ""  # a problem of the machine: what is wrong with the engine's own firewall rules
+    has_foreign_change: bool = False  # another program has changed some table of nftables
 
 
 class Survey(Record, frozen=True):

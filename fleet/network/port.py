@@ -59,6 +59,11 @@ class TableLost:
     table: str
 
 
+@dataclass(frozen=True, slots=True)
+class ForeignChange:
+    """Published on this host after another program has changed some nftables table.  No difference would undo that."""
+
+
 class Overlay(Protocol):
     """This machine's part of the private network.  ``call`` runs the methods that have no ``done``."""
 

@@ -26,6 +26,7 @@ from fleet.network.records import BRIDGE
 from fleet.records import R
 from kernel.atomic_file import write_atomically
 
+from ..network.firewall import transactions
 from ..network.programs import run_program
 from ..network.sealed_namespace import SealedNamespace
 from .engine_calls import EngineCalls
@@ -123,7 +124,7 @@ class MachineBridge(Bridge):
     @staticmethod
     def _load(ports: BridgePorts) -> None:
         if ports.container_range:
-            run_program(("nft", "-f", "-"), isolation.port_rules(ports))
+            transactions.run(isolation.port_rules(ports))
 
 
 def _read(path: Path, kind: type[R]) -> R:

@@ -6,7 +6,8 @@ import contextlib
 import json
 import socket
 import struct
-from collections.abc import Mapping
+import threading
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fleet.network.port import NetworkError
@@ -20,19 +21,72 @@ _BRIDGE_FILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
 _LEGACY_TABLES = Path("/proc/thread-self/net/ip_tables_names")
 #: NETLINK_NETFILTER, and the types of NFT_MSG_GETGEN and NFT_MSG_NEWGEN in its subsystem for nftables.
 _NETFILTER, _GET_GENERATION, _GENERATION = 12, 0xA10, 0xA0F
+#: Foreign changes cause at most so many characters of the longest script to be reloaded in a second.
+_RELOADED_CHARS_PER_S = 10_000
 
 
 def generation() -> int | None:
     """A number that every change of the machine's rules raises; None if there is none, as with iptables-legacy."""
+    with contextlib.suppress(OSError):
+        if not (_LEGACY_TABLES.exists() and _LEGACY_TABLES.read_text()):
+            return _nft_generation()
+    return None
+
+
+def _nft_generation() -> int | None:
+    """Return the kernel's count of the transactions that have changed any table of nftables."""
     with contextlib.suppress(OSError, struct.error):
-        if _LEGACY_TABLES.exists() and _LEGACY_TABLES.read_text():
-            return None
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETFILTER) as kernel:
             kernel.send(struct.pack("=IHH12x", 20, _GET_GENERATION, 1))  # its length, type and NLM_F_REQUEST
             kind, attribute, number = struct.unpack_from("=4xH16xH4s", kernel.recv(4096))
         if (kind, attribute) == (_GENERATION, 1):  # NFTA_GEN_ID
             return int.from_bytes(number)
     return None
+
+
+class Transactions:
+    """Runs this process's changes of the rules one at a time, so that those of other programs stand out."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._generation: int | None = None
+        self._has_foreign = False
+        self._longest_chars = 0
+        self._quiet_until = 0.0
+
+    def run(self, script: str, argv: Sequence[str] = ("nft", "-f", "-")) -> str:
+        """Apply a script as one transaction, and return the program's output."""
+        with self._lock:
+            self._account(own=0)
+            output = run_program(argv, script)
+            self._account(own=1)
+            self._longest_chars = max(self._longest_chars, len(script))
+            return output
+
+    def take_foreign(self, now: float) -> bool:
+        """Return whether another program has changed rules since this last returned True.
+
+        The caller then reloads tables, so the larger they are, the longer the next report is held back.
+        """
+        with self._lock:
+            self._account(own=0)
+            if not self._has_foreign or now < self._quiet_until:
+                return False
+            self._has_foreign = False
+            self._quiet_until = now + self._longest_chars / _RELOADED_CHARS_PER_S
+            return True
+
+    def _account(self, own: int) -> None:
+        """Read the generation, which this process has raised by at most ``own``."""
+        current = _nft_generation()
+        if current is not None:
+            if self._generation is not None and not 0 <= current - self._generation <= own:
+                self._has_foreign = True
+            self._generation = current
+
+
+#: The kernel has one generation for the whole network namespace, so all of the host's threads share this.
+transactions = Transactions()
 
 
 def table_names() -> set[str]:
@@ -76,7 +130,7 @@ class Table:
         with contextlib.suppress(NetworkError):  # the table is gone
             if script == self._script and self._list() == self._listing:
                 return False
-        run_program(["nft", "-f", "-"], script)
+        transactions.run(script)
         self._script, self._listing = script, self._list()
         return True
 
@@ -85,7 +139,7 @@ class Table:
 
     def delete(self) -> None:
         """Delete the table if it exists."""
-        run_program(["nft", "-f", "-"], DELETE_TABLE.replace(TABLE, self._name))
+        transactions.run(DELETE_TABLE.replace(TABLE, self._name))
 
 
 def set_chains(wanted: dict[str, list[str]], callers: Mapping[str, str] = CALLERS) -> bool:
@@ -118,7 +172,7 @@ def delete_chains(callers: Mapping[str, str] = CALLERS) -> None:
 
 
 def _restore(lines: list[str]) -> None:
-    run_program(["iptables-restore", "--wait", "10", "--noflush"], "\n".join(["*filter", *lines, "COMMIT\n"]))
+    transactions.run("\n".join(["*filter", *lines, "COMMIT\n"]), ["iptables-restore", "--wait", "10", "--noflush"])
 
 
 def enable_forwarding() -> bool:

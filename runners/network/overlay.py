@@ -10,6 +10,7 @@ import contextlib
 import fcntl
 import os
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -162,7 +163,10 @@ class HostOverlay(Overlay):
         repaired = tuple(part for part, has_changed in changed.items() if has_changed and was_in_order)
         lost = tuple(sorted(firewall.lost_tables(loaded))) if loaded and may_differ else ()
         self._verified = None if problems or engine_rules or lost else firewall_state
-        applied = Applied(driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost, engine_rules)
+        has_foreign = firewall.transactions.take_foreign(time.monotonic())
+        applied = Applied(
+            driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost, engine_rules, has_foreign
+        )
         self._last = plan, applied
         return applied
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fleet.network.port import Done, MachineNetwork, NetworkState
 
-from .firewall import table_names
+from .firewall import table_names, transactions
 from .overlay import HostOverlay
 from .programs import run_program
 from .worker import Worker
@@ -32,7 +32,7 @@ class HostNetwork(MachineNetwork):
     def nft(self, table: str, script: str, done: Done) -> None:
         def apply() -> str:
             try:
-                return run_program(["nft", "-f", "-"], script)
+                return transactions.run(script)
             finally:
                 self._tables.add(table)
 

@@ -86,6 +86,23 @@ for damage, part in ((["nft", "flush table inet argosy"], "rules"), (["iptables"
     run_program(damage)
     assert overlay.apply(plan).repaired == (part,)
 """
+FOREIGN = """
+from fleet.network.isolation import IsolationTable
+from runners.network.firewall import transactions
+
+plan = Plan(NetworkConfig(Mode.ROUTES, *DEFAULT_RANGES[0]), "10.128.0.0/24", ())
+table = IsolationTable(plan.config, plan.bridge_address)
+overlay.apply(plan)
+for number, part in enumerate(("chain ip argosy-isolation between_members", "set ip argosy-isolation internal")):
+    transactions.run(table.script({"a": [f"10.128.{number}.2"]}, ["10.128.0.2"]))
+    assert not transactions.take_foreign(1e10 + 100 * number)
+    run_program(["nft", f"flush {part}"])
+    transactions.run(table.script({"a": [f"10.128.{number}.4"]}, ["10.128.0.2"]))
+    assert transactions.take_foreign(1e10 + 100 * number)
+run_program(["nft", "add table ip other"])
+assert not transactions.take_foreign(1e10 + 100)
+assert transactions.take_foreign(1e10 + 101)
+"""
 
 
 def run_apart(script: str) -> None:
@@ -110,3 +127,7 @@ def test_a_table_that_is_emptied_or_deleted_is_reported_as_lost() -> None:
 
 def test_the_rules_are_read_only_after_they_have_changed() -> None:
     run_apart(IDLE)
+
+
+def test_foreign_transactions_are_told_from_own_ones_and_reported_at_a_limited_rate() -> None:
+    run_apart(FOREIGN)
