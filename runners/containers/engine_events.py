@@ -12,7 +12,7 @@ from .engine import QUERY_S_MAX, Engine, EngineUnavailable, Refused, close_strea
 
 #: The events that change the health of a running container. An exit or a restart also ends its output.
 _FILTERS = {"type": "container", "event": ["health_status", "pause", "unpause"]}
-#: The seconds between two attempts to subscribe. Each one wakes all listeners, which thus poll while there is no stream.
+#: The seconds between two attempts to subscribe. Each one wakes all listeners, which thus poll in the meantime.
 _RETRY_S = 1.0
 
 
