@@ -104,7 +104,8 @@ class Attachments(StoreClient):
         self._sweep: Timer | None = None
         self._is_large = False
         self._lingering: dict[str, Timer] = {}  # by unit
-        self._released = list(bridge.saved.released)
+        #: the last holder of each free address, in the order of their release
+        self._released = {address: bridge.saved.holders.get(address, "") for address in bridge.saved.released}
         self._memberships = Memberships({})
         self._stale: set[str] = set()  # the networks whose records have changed since they were published
         self._local: dict[str, list[str]] = {}  # the addresses of this machine's containers, by network
@@ -195,13 +196,14 @@ class Attachments(StoreClient):
         ):
             return known.address
         taken = {attachment.address for attachment in self._attached.values()}
+        holder = wanted.holder
+        own = [address for address, last in self._released.items() if last == holder]
         self._last_address = attachments.longest_unused(
-            subnet, bool(wanted.networks), taken, self._last_address, self._released
+            subnet, bool(wanted.networks), taken, self._last_address, tuple(self._released), own
         )
-        if self._last_address in self._released:
-            self._released.remove(self._last_address)
+        self._released.pop(self._last_address, None)
         if known is not None:
-            self._released.append(known.address)
+            self._released[known.address] = known.holder
         return self._last_address
 
     def _is_saved(self, attachment: Attachment) -> bool:
@@ -219,7 +221,7 @@ class Attachments(StoreClient):
         if timer := self._lingering.pop(unit, None):
             timer.cancel()
         if (attachment := self._attached.pop(unit, None)) is not None:
-            self._released.append(attachment.address)
+            self._released[attachment.address] = attachment.holder
             self._admitted.pop(unit, None)
             self._encoded.pop(unit, None)
             self._changed()
@@ -296,7 +298,11 @@ class Attachments(StoreClient):
     async def _write_records(self) -> None:
         """The disk comes first: it tells the next host process where the store may have records."""
         saved = SavedAttachments(
-            tuple(self._attached.values()), tuple(sorted(self._followed)), self._last_address, tuple(self._released)
+            tuple(self._attached.values()),
+            tuple(sorted(self._followed)),
+            self._last_address,
+            tuple(self._released),
+            dict(self._released),
         )
         if saved != self._saved:
             await self.outcome(partial(self._bridge.save, saved))

@@ -58,6 +58,11 @@ class Attachment(Record, frozen=True):
             return self.application
         return application_of(self.unit, [alias for network in self.networks for alias in network.aliases])
 
+    @property
+    def holder(self) -> str:
+        """What must be equal for a container to take over another's address, and with it any late traffic."""
+        return " ".join([self.owner, self.unit, *(network.name for network in self.networks)])
+
     def members(self, machine: str) -> dict[bytes, MemberRecord]:
         """Its records in the store, by key."""
         return {
@@ -96,6 +101,8 @@ class SavedAttachments(Record, frozen=True):
     last_address: str = ""
     #: the free addresses that containers have had, in the order of their release
     released: tuple[str, ...] = ()
+    #: the last :attr:`Attachment.holder` of each of them
+    holders: dict[str, str] = {}
 
 
 class Bridge(Protocol):
@@ -222,14 +229,18 @@ def next_address(subnet: str, confined: bool, taken: Collection[str], last: str)
     return free
 
 
-def longest_unused(subnet: str, confined: bool, taken: Collection[str], last: str, released: Sequence[str]) -> str:
-    """Return an address that no container has had, or else the first suitable one of ``released``.
+def longest_unused(
+    subnet: str, confined: bool, taken: Collection[str], last: str, released: Sequence[str], own: Sequence[str] = ()
+) -> str:
+    """Return the free address that is least likely to get another container's traffic from machines that lag.
 
-    Machines that lag may still send an address the traffic of its last container.  Raises ``NetworkError``.
+    ``own`` is the part of ``released`` that the same unit had last.  A unit alternates between two addresses, so it
+    neither uses up the unused ones, nor inherits its predecessor's failed checks.  It gets the address of another unit
+    only if nothing else is free.  Raises ``NetworkError``.
     """
     free = set(_usable(subnet, confined)).difference(taken)
-    if free and free.issubset(released):
-        return next(address for address in released if address in free)
+    if len(free.intersection(own)) > 1 or (free and free.issubset(released)):
+        return next(address for address in (*own, *released) if address in free)
     return next_address(subnet, confined, {*taken, *released}, last)
 
 

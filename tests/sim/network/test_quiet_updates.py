@@ -173,6 +173,33 @@ def test_an_address_passes_to_another_application_only_behind_new_rules(site: Co
     assert [network for network in site.rules(home).networks() if address in network] == [{address}]
 
 
+@pytest.mark.parametrize("site", [3], indirect=True)
+@pytest.mark.parametrize("unused", [1, 3])
+def test_restarts_never_take_the_address_of_another_unit(site: Connected, monkeypatch, unused: int) -> None:
+    home = site.where(WEB)
+    stem = site.address(WEB).rpartition(".")[0]
+    monkeypatch.setattr(attachments, "_usable", lambda *_: tuple(f"{stem}.{100 + 2 * n}" for n in range(unused + 1)))
+
+    text = f"[Container]\nImage=app\nNetwork=shared.network\n[X-Fleet]\nMachineID={home}\n"
+    files = [{"name": f"site-{name}.container", "content": text} for name in ("bank", "blog", "wiki")]
+    site.fleet.do("unit.submit", files=files)
+
+    def run_job(name: str) -> str:
+        site.do("unit.start", f"site-{name}")
+        address = site.address(f"site-{name}")
+        site.do("unit.stop", f"site-{name}")
+        site.world.run(0.2)
+        return address
+
+    stale = run_job("bank")
+    used = {run_job("blog") for _ in range(4)}
+    restart_host(site, home)
+    used |= {run_job("blog") for _ in range(4)}
+    assert stale not in used
+    assert len(used) == min(unused, 2)
+    assert (run_job("wiki") == stale) == (unused == 1), "only a newcomer takes it, and only for lack of another"
+
+
 @pytest.mark.parametrize("table", [isolation.TABLE, translation.TABLE])
 def test_a_refused_difference_is_followed_by_the_whole_table(site: Connected, table: str) -> None:
     site.resolve(WEB, "web")
