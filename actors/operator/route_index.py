@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from brain.store import Item
 from fleet.ingress.claims import MARK, Claim
@@ -35,6 +35,7 @@ class RouteIndex:
         self._changed: set[str] = set()
         self._claims: dict[str, list[Claim]] = {}  # by unit
         self._hosts = Edges()  # from each unit to the hosts of its claims
+        self._claimed = Edges()  # from each unit to its routes
         self._routes = Counter[str]()  # the number of claims of each
 
     def changed(self, prefix: bytes, key: bytes) -> None:
@@ -71,6 +72,7 @@ class RouteIndex:
             self._claims[unit] = claims
         self._routes.update(claim.route for claim in claims)
         self._hosts.replace(unit, map(_host, claims))
+        self._claimed.replace(unit, (claim.route for claim in claims))
         return len(item.value) if item is not None else 0
 
     @property
@@ -84,3 +86,23 @@ class RouteIndex:
         for host in set(map(_host, beside or ())):
             units |= self._hosts.sources(host)
         return [claim for unit in sorted(units) for claim in self._claims[unit]]
+
+    def routes_after(self, after: str) -> list[str]:
+        """Return the claimed routes that sort after the given one, in order."""
+        return sorted(route for route in self._routes if route > after)
+
+    def claims_to(self, route: str) -> list[Claim]:
+        """Return the claims to one route."""
+        units = sorted(self._claimed.sources(route))
+        return [claim for unit in units for claim in self._claims[unit] if claim.route == route]
+
+    async def distinct_claims(self, pace: Pace, is_wanted: Callable[[Claim], bool]) -> list[Claim]:
+        """Return the wanted claims, in short turns.  The first unit stands for all that make the same claim."""
+        first: dict[Claim, Claim] = {}
+        for claims in list(self._claims.values()):
+            for claim in filter(is_wanted, claims):
+                kind = claim._replace(unit="")
+                if claim.unit < first.setdefault(kind, claim).unit:
+                    first[kind] = claim
+            await pace.count(len(claims))
+        return sorted(first.values(), key=lambda claim: claim.unit)

@@ -10,6 +10,7 @@ from brain.store import Item
 from fleet.cluster.stalls import STALLS
 from fleet.network.services import is_service
 from fleet.records import STATES, UNITS, StateRecord, key_of, name_in
+from fleet.scheduling.edges import Edges
 
 from ..network.service_records import may_serve
 from ..pace import Pace
@@ -45,7 +46,9 @@ class ServiceCounts:
         """Forget everything."""
         #: The numbers that are not zero, by service and kind.
         self.counts = Counter[tuple[str, Counted]]()
-        self._shares: dict[str, list[tuple[str, Counted]]] = {}  # what each unit adds to them
+        #: From each unit to the services that it counts for.
+        self.services = Edges()
+        self._shares: dict[str, list[tuple[str, Counted]]] = {}  # what each unit adds to the numbers
         self._unread: Iterator[tuple[bytes, Item]] | None = scan_items(self._fleet.items(UNITS))
         self._changed: set[str] = set()
 
@@ -84,9 +87,11 @@ class ServiceCounts:
                 del self.counts[counted]
         item = self._fleet.items(UNITS).get(key_of(UNITS, unit))
         if item is None or not may_serve(item.value):
+            self.services.replace(unit)
             return 0
         self._shares[unit] = list(self._share_of(unit))
         self.counts.update(self._shares[unit])
+        self.services.replace(unit, {service for service, _ in self._shares[unit]})
         return len(item.value)
 
     def _share_of(self, unit: str) -> Iterator[tuple[str, Counted]]:

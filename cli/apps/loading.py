@@ -188,7 +188,7 @@ def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
     from actors.operator.verbs import ingress as ingress_verbs  # It is slow to import, and few projects get here.
 
     offered = set(project.offered_routes)
-    for row in session.call(ingress_verbs.LIST())["routes"]:
+    for row in session.call(ingress_verbs.LIST(endpoints_max=0))["routes"]:
         if row["route"] in offered and row["service"].partition(".")[2] == project.name:
             raise ProjectError(
                 f"{project.name} has the route {row['route']}, which only Traefik's labels name: "

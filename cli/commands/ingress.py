@@ -15,7 +15,7 @@ from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
 from ..usage.help import Group
-from . import complete
+from . import complete, paged_lists
 from .acme_options import acme_options, read_authority, terms_of
 from .ingress_machines import SELECTOR, label_machines, unlabel_machines
 from .ingress_steering import ingress_confirm, ingress_dns, ingress_test, read_credentials
@@ -260,7 +260,7 @@ def ingress_logs(session: ClientSession, route: str, status: str, machine: str, 
 @pass_session
 def ingress_list(session: ClientSession) -> Answer:
     """List the routes, and the instances that get their requests."""
-    answer = session.call(ingress_verbs.LIST())
+    answer = paged_lists.routes(session)
     routes, machines = answer["routes"], answer["machines"]
     problems = [f"{row['machine']}: {row['problem']}" for row in machines if row["problem"]]
     problems += [f"{row['route']}: {problem}" for row in routes for problem in row["problems"]]

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import click
 
-from actors.operator.verbs import service as service_verbs
-
 from ..output.show import Answer, Table
 from ..session import ClientSession
 from ..usage.help import Group
+from . import paged_lists
 from .options import lists, pass_session
 
 #: Instances that a row of the table names; --json has all.
@@ -28,7 +27,7 @@ def service() -> None:
 @pass_session
 def service_list(session: ClientSession) -> Answer:
     """List services, their virtual addresses, and their instances."""
-    services = session.call(service_verbs.LIST())
+    services = paged_lists.services(session)
     rows = []
     for found in services:
         endpoints = sorted(found["endpoints"], key=lambda endpoint: endpoint["healthy"])

@@ -170,12 +170,13 @@ def _troubles(index: TroubleIndex) -> object:
 
 def _routes(index: RouteIndex) -> object:
     _finish(index.refresh(_NoPauses()))
-    return index.claims(), index.claims(beside=index.claims()), index.route_count
+    by_route = [index.claims_to(route) for route in index.routes_after("")]
+    return index.claims(), index.claims(beside=index.claims()), index.route_count, by_route
 
 
 def _counts(index: ServiceCounts) -> object:
     _finish(index.refresh(_NoPauses()))
-    return dict(index.counts)
+    return dict(index.counts), {service: set(index.services.sources(service)) for service, _ in index.counts}
 
 
 def _pages(index: UnitIndex) -> object:

@@ -22,6 +22,12 @@ class ListArguments(Arguments, frozen=True):
     app: str = ""
     #: The most endpoints of each route.
     endpoints_max: Annotated[int, Meta(ge=0)] | None = None
+    #: A page ends with the route that brings it to so many instances. If more follow, the answer has ``next``.
+    limit: Annotated[int, Meta(ge=1)] | None = None
+    #: ``next`` of the previous page.
+    after: str = ""
+    #: Without it, no HAProxy is asked, and the state of the routes is ``unknown``.
+    with_machines: bool = True
 
 
 class DisableArguments(Arguments, frozen=True):

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
+from msgspec import Meta
+
 from ..arguments import Arguments
 from ..verb import Verb
 
@@ -10,6 +14,10 @@ class ListArguments(Arguments, frozen=True):
     """With ``counts_only``, numbers replace the instances. A host before 0.7.0 lists them all the same."""
 
     counts_only: bool = False
+    #: A page ends with the service that brings it to so many instances. If more follow, that row has ``next``.
+    limit: Annotated[int, Meta(ge=1)] | None = None
+    #: ``next`` of the previous page.
+    after: str = ""
 
 
 LIST = Verb("service.list", ListArguments)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from collections import Counter
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from actors.leader import releases
 from actors.operator.commands.app import service_index
+from actors.operator.route_index import RouteIndex
+from cli.commands import paged_lists
 from kernel.sim import Faults, World
 
 from ..stage import Stage
@@ -144,3 +149,34 @@ def test_the_console_gets_routes_and_services_without_all_their_instances():
         assert _calls(stage, counts)["ServiceCounts._read"] == 1
         health = {row["service"]: [one["healthy"] for one in row["endpoints"]] for row in do("service.list")}
         assert counts() == {service: (sum(flags), len(flags)) for service, flags in health.items()}
+
+
+@pytest.mark.parametrize("limit", [1, 2, 4])
+def test_the_command_line_reads_routes_and_services_in_pages(monkeypatch, limit):
+    monkeypatch.setattr(paged_lists, "PAGE_INSTANCES", limit)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        do = stage.fleet.do
+        for name in ("blog", "shop", "wiki"):
+            _deploy(stage, name)
+        world.run(8)
+        do("app.scale", name="shop", replicas={"web": 3})
+        world.run(4)
+
+        def call(command):
+            answer = do(command.verb, **command.args)
+            rows = answer["routes"] if command.verb == "ingress.list" else answer
+            assert sum(len(row["endpoints"]) for row in rows[:-1]) < limit
+            return answer
+
+        previous_host = SimpleNamespace(call=lambda command: do(command.verb))
+        for session in (SimpleNamespace(call=call), previous_host):
+            assert paged_lists.routes(session) == do("ingress.list")
+            assert paged_lists.services(session) == do("service.list")
+        assert _calls(stage, lambda: do("service.list", after="web.shop", limit=1))["_row"] == 1
+
+        index = stage.fleet.machines[0].host.control.actor_inbox.actor.fleet.index(RouteIndex)
+        pace = AsyncMock()
+        claims = asyncio.run(index.distinct_claims(pace, lambda claim: claim.service != "web.blog"))
+        assert [claim.unit for claim in claims] == ["shop-web@.service", "wiki-web@.service"]
+        assert pace.count.await_count == len(index.claims()) == 8

@@ -139,7 +139,9 @@ async def reserve(
     changing = await _held(snapshot, call.fleet.stored_units(), pace)
     index = await _current_index(call, pace)
     is_near_limit = index.route_count + len({claim.route for claim in (*changing, *new)}) > ROUTES_MAX
-    stored = index.claims(None if is_near_limit else new)
+    stored = index.claims(new)
+    if is_near_limit:
+        stored += await index.distinct_claims(pace, lambda claim: claim.unit not in gone)
     held = [claim for claim in (*stored, *changing) if claim.unit not in gone]
     if reason := conflict(held, new, updated):
         raise BadRequest(reason)
@@ -150,7 +152,7 @@ async def claims_of_others(call: Call, application: str) -> list[Claim]:
     """Return the claims that a release of an application must not conflict with."""
     pace = Pace(call.actor)
     changing = await _held(await call.read(_snapshot), call.fleet.stored_units(), pace)
-    stored = (await _current_index(call, pace)).claims()
+    index = await _current_index(call, pace)
     states = unit_states(call.fleet)
 
     def is_own(claim: Claim) -> bool:
@@ -158,7 +160,8 @@ async def claims_of_others(call: Call, application: str) -> list[Claim]:
             return states.owner(claim.unit) == application
         return claim.unit.startswith(f"{application}-") and claim.service.endswith(f".{application}")
 
-    return [claim for claim in (*stored, *changing) if not is_own(claim)]
+    stored = await index.distinct_claims(pace, lambda claim: not is_own(claim))
+    return stored + [claim for claim in changing if not is_own(claim)]
 
 
 async def _current_index(call: Call, pace: Pace) -> RouteIndex:

@@ -24,7 +24,7 @@ from ....ingress.route_keeper import stored_claims
 from ....ingress.sources import routed_endpoint
 from ....pace import Pace
 from ....replica.parts import in_parts
-from ....replica.window import PAGE_KEYS, scan, scan_items
+from ....replica.window import scan
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -69,6 +69,8 @@ class Listing(Struct):
     enabled: bool
     machines: list[ProxyRow]
     routes: list[RouteRow]
+    #: If this is a page and more follow, ``after`` for the next one.
+    next: str | UnsetType = UNSET
 
 
 async def check_ports_here(call: Call, args: ingress_verbs.CheckPortsArguments) -> ingress_verbs.RoutedUnits:
@@ -97,30 +99,43 @@ async def list_routes(call: Call, args: ingress_verbs.ListArguments) -> Listing:
     await call.fleet.wait_until_ready()
     item, serving, published = await call.read(_read)
     config = config_of(item)
-    proxies = proxy_rows(call.fleet, config, serving) if config is not None else []
+    proxies = proxy_rows(call.fleet, config, serving) if config is not None and args.with_machines else []
     reached = await _ask_proxies(call, serving, proxies)
     _note_outdated(call.fleet, proxies)
     await note_holdings(call, proxies)
     if not args.with_routes:
         return Listing(config is not None, proxies, [])
-    if args.app:
-        claims, created = await _claims_around(call, args.app)
-        services = {claim.service for of_route in claims.values() for claim in of_route}
-        offered = await _offered(call, [key_of(ENDPOINTS, service, "") for service in sorted(services)])
-    else:
-        claims, created = await _claims(call)
-        offered = await _offered(call, [ENDPOINTS])
     covered = await _covered_by_operator(call)
     pace = Pace(call.actor)
-    rows, older = [], [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
-    for route in sorted(claims):
+    rows: list[RouteRow] = []
+    older = [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
+    index = call.fleet.index(RouteIndex)
+    await index.refresh(pace)
+    routes = index.routes_after(args.after)
+    if args.app:
+        routes = sorted((await _routes_of(call.fleet, pace, args.app)).intersection(routes))
+    listed = 0
+    unlisted: dict[str, dict[str, list[EndpointRecord]]] = {}  # by service and route
+    for route in routes:
+        if args.limit is not None and listed >= args.limit:
+            return Listing(config is not None, proxies, rows, next=rows[-1].route)
+        claims, created = await _claims(call.fleet, pace, route)
+        if not claims:
+            continue
         current = published.get(key_of(ROUTES, route))
         stored = RouteRecord.load(current.value) if current is not None else None
-        record = record_of(claims[route], stored, created)
-        row = _row(call.fleet, route, record, offered.get(route, []), config)
+        record = record_of(claims, stored, created)
+        offered = []
+        for service in sorted({claim.service for claim in claims}):
+            if service not in unlisted:
+                unlisted[service] = await _offered(call, pace, service)
+            offered += unlisted[service].pop(route, [])
+        row = _row(call.fleet, route, record, offered, config)
         if record.tls is not Tls.NONE and not covered.isdisjoint(names_for(row.host)):
             row.tls = Source.OPERATOR
-        if config is not None:
+        if not args.with_machines:
+            row.state = "unknown"
+        elif config is not None:
             _judge(row, {machine: counts[route] for machine, counts in reached.items() if route in counts})
             if row.ingresses and stored is not None and stored.maintenance is not None:
                 row.state = "maintenance"
@@ -128,15 +143,16 @@ async def list_routes(call: Call, args: ingress_verbs.ListArguments) -> Listing:
                 row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
             if row.tls == Tls.ACME and not config.acme:
                 row.problems.append("tls=acme has no effect until you run 'argosy ingress enable --acme URL'")
-        if older and any(offers.is_marked(one.routes[route]) for one in offered.get(route, ())):
+        if older and any(offers.is_marked(one.routes[route]) for one in offered):
             row.problems.insert(0, f"its unit's routes need Argosy {KNOWS_NEW_KEYS}; upgrade {', '.join(older)}")
         row.options = record.options.summary()
-        if other := [one.unit for one in claims[route] if record.admits(one.service) and one.options != record.options]:
+        if other := [one.unit for one in claims if record.admits(one.service) and one.options != record.options]:
             row.problems.append(f"{min(other)} gives it other options than those in effect; its units must agree")
-        refused = sorted({claim.unit for claim in claims[route] if not record.admits(claim.service)})
+        refused = sorted({claim.unit for claim in claims if not record.admits(claim.service)})
         row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
         rows.append(row)
-        await pace.rows(1 + (len(row.endpoints) + len(claims[route])) // 4)
+        listed += max(len(row.endpoints), 1)
+        await pace.rows(1 + (len(row.endpoints) + len(claims)) // 4)
         if args.endpoints_max is not None and len(row.endpoints) > args.endpoints_max:
             row.omitted = len(row.endpoints) - args.endpoints_max
             del row.endpoints[args.endpoints_max :]
@@ -147,14 +163,12 @@ def _read(store: Store) -> tuple[Item | None, dict[bytes, Item], dict[bytes, Ite
     return store.live.get(CONFIG), items_below(store, SERVING), items_below(store, ROUTES)
 
 
-async def _offered(call: Call, prefixes: list[bytes]) -> dict[str, list[EndpointRecord]]:
-    """The endpoints that name each route, among those with these prefixes."""
+async def _offered(call: Call, pace: Pace, service: str) -> dict[str, list[EndpointRecord]]:
+    """Return the endpoints of a service that offer each route."""
     read = partial(call.read, linearizable=False)
-    items: list[tuple[bytes, Item]] = []
-    for prefix in prefixes:
-        items += await in_parts(call.actor, read, prefix, lambda store, low, high: store.range(low, high))
-    pace, offered = Pace(call.actor), dict[str, list[EndpointRecord]]()
-    for _, item in items:
+    prefix = key_of(ENDPOINTS, service, "")
+    offered: dict[str, list[EndpointRecord]] = {}
+    for _, item in await in_parts(call.actor, read, prefix, lambda store, low, high: store.range(low, high)):
         if (endpoint := routed_endpoint(item)) is not None:
             for route in filter(endpoint.offers, endpoint.routes):
                 offered.setdefault(route, []).append(endpoint)
@@ -197,37 +211,27 @@ def _note_outdated(fleet: FleetMirror, proxies: list[ProxyRow]) -> None:
                 row.problem = problem
 
 
-async def _claims(call: Call) -> tuple[dict[str, list[Claim]], dict[str, int]]:
-    """The claims by route, and the revision that created each of their units."""
-    pace, claims, created = Pace(call.actor), dict[str, list[Claim]](), dict[str, int]()
-    for number, (key, item) in enumerate(scan_items(call.fleet.items(UNITS)), 1):
-        if number % PAGE_KEYS == 0:
-            await call.actor.sleep(0)
-        for claim in stored_claims(name_in(UNITS, key), item):
-            claims.setdefault(claim.route, []).append(claim)
-            created[claim.unit] = item.create
-            await pace.spend(len(item.value))
-    return claims, created
-
-
-async def _claims_around(call: Call, application: str) -> tuple[dict[str, list[Claim]], dict[str, int]]:
-    """Like :func:`_claims`, for the routes of one application. This includes the claims of others to those routes."""
-    fleet = call.fleet
-    pace = Pace(call.actor)
+async def _claims(fleet: FleetMirror, pace: Pace, route: str) -> tuple[list[Claim], dict[str, int]]:
+    """Return the claims to a route, and the revision that created each of their units."""
     index = fleet.index(RouteIndex)
-    own: dict[str, Claim] = {}
-    for key in scan(fleet.items(UNITS), key_of(UNITS, f"{application}-")):
-        own.update((claim.route, claim) for claim in stored_claims(name_in(UNITS, key), fleet.items(UNITS).get(key)))
-        await pace.rows()
     await index.refresh(pace)
-    claims: dict[str, list[Claim]] = {}
-    created: dict[str, int] = {}
-    for claim in index.claims(beside=own.values()):
-        if claim.route in own and (item := fleet.items(UNITS).get(key_of(UNITS, claim.unit))) is not None:
-            claims.setdefault(claim.route, []).append(claim)
+    claims = []
+    created = {}
+    for claim in index.claims_to(route):
+        if (item := fleet.items(UNITS).get(key_of(UNITS, claim.unit))) is not None:
+            claims.append(claim)
             created[claim.unit] = item.create
         await pace.count()
     return claims, created
+
+
+async def _routes_of(fleet: FleetMirror, pace: Pace, application: str) -> set[str]:
+    """Return the routes that the units with an application's prefix claim."""
+    routes: set[str] = set()
+    for key in scan(fleet.items(UNITS), key_of(UNITS, f"{application}-")):
+        routes.update(claim.route for claim in stored_claims(name_in(UNITS, key), fleet.items(UNITS).get(key)))
+        await pace.rows()
+    return routes
 
 
 def _row(

@@ -9,13 +9,11 @@ from msgspec import UNSET, Struct, UnsetType
 from brain.store import Store, prefix_end
 from fleet.network.instances import instance_of, needs_bridge
 from fleet.network.records import CONFIG, NetworkConfig
-from fleet.network.services import SERVICES, ServiceRecord, is_service
-from fleet.records import UNITS, EndpointRecord, StateRecord, name_in
+from fleet.network.services import SERVICES, ServiceRecord
+from fleet.records import UNITS, EndpointRecord, StateRecord, key_of
 from kernel.host_port import join_host_port
 
-from ....network.service_records import may_serve
 from ....pace import Pace
-from ....replica.window import scan_items
 from ...call import Call
 from ...fleet_mirror import CHECK_S, FleetMirror
 from ...service_counts import Counted, ServiceCounts, instance_state
@@ -41,6 +39,8 @@ class ServiceRow(Struct):
     #: With ``counts_only``, the number of endpoints, and of the healthy ones.
     instances: int | UnsetType = UNSET
     healthy: int | UnsetType = UNSET
+    #: In the last row of a page, ``after`` for the next one.
+    next: str | UnsetType = UNSET
 
 
 async def list_services(call: Call, args: ListArguments) -> list[ServiceRow]:
@@ -49,35 +49,39 @@ async def list_services(call: Call, args: ListArguments) -> list[ServiceRow]:
     fleet, pace = call.fleet, Pace(call.actor)
     while not fleet.is_indexed:
         await call.actor.sleep(CHECK_S)
-    if args.counts_only:
-        return await _counted(fleet, pace, addresses)
-    found: dict[str, list[EndpointRow]] = {}
-    for key, item in scan_items(fleet.items(UNITS)):
-        if not may_serve(item.value):
-            await pace.count()
-            continue
-        await pace.spend(len(item.value))
-        unit = name_in(UNITS, key)
-        spec = fleet.stored_units().spec(unit) if key in fleet.items(UNITS) else None
-        if spec is not None and is_service(spec):
-            found.setdefault(spec.service, [])
-            for machine, state in fleet.states_of(unit).items():
-                service = state.endpoint.service if state.endpoint is not None else spec.service
-                found.setdefault(service, []).append(_row(fleet, machine, state, containers))
-    return [
-        ServiceRow(service, addresses.get(service), sorted(rows, key=lambda row: (row.unit, row.machine)))
-        for service, rows in sorted(found.items())
-    ]
-
-
-async def _counted(fleet: FleetMirror, pace: Pace, addresses: dict[str, str]) -> list[ServiceRow]:
     index = fleet.index(ServiceCounts)
     await index.refresh(pace)
-    rows = []
-    for service in sorted({service for service, _ in index.counts}):
-        healthy = 0 if fleet.is_outdated else index.counts[service, Counted.HEALTHY]
-        rows.append(ServiceRow(service, addresses.get(service), [], index.counts[service, Counted.INSTANCES], healthy))
+    rows: list[ServiceRow] = []
+    listed = 0
+    for service in sorted({service for service, _ in index.counts if service > args.after}):
+        if args.limit is not None and listed >= args.limit:
+            rows[-1].next = rows[-1].service
+            break
+        row = ServiceRow(service, addresses.get(service), [])
+        if args.counts_only:
+            row.instances = index.counts[service, Counted.INSTANCES]
+            row.healthy = 0 if fleet.is_outdated else index.counts[service, Counted.HEALTHY]
+        else:
+            for unit in sorted(index.services.sources(service)):
+                endpoints = _endpoints(fleet, service, unit, containers)
+                row.endpoints += endpoints
+                await pace.rows(len(endpoints))
+        rows.append(row)
+        listed += max(len(row.endpoints), 1)
     return rows
+
+
+def _endpoints(fleet: FleetMirror, service: str, unit: str, containers: IPv4Network | None) -> list[EndpointRow]:
+    """Return a unit's instances of a service. During an update, it may still have some of another."""
+    spec = fleet.stored_units().spec(unit) if key_of(UNITS, unit) in fleet.items(UNITS) else None
+    if spec is None:
+        return []
+    rows = [
+        _row(fleet, machine, state, containers)
+        for machine, state in fleet.states_of(unit).items()
+        if (state.endpoint or spec).service == service
+    ]
+    return sorted(rows, key=lambda row: row.machine)
 
 
 def _network(store: Store) -> tuple[IPv4Network | None, dict[str, str]]:
