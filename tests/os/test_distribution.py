@@ -48,6 +48,7 @@ def follow_guide(cluster: FullCluster, machine: StockMachine) -> None:
     machine.write("/etc/apt/sources.list", b"deb [trusted=yes] file:/srv/bookworm ./\n")
     machine.write("/etc/apt/apt.conf.d/90answers", UNATTENDED)
     has_address = cluster.provider.holder == machine.name
+    backups = cluster.backups()
     with cluster.visited() as visitors:
         for command in commands(GUIDE):
             if command.machine == READER:
@@ -59,7 +60,9 @@ def follow_guide(cluster: FullCluster, machine: StockMachine) -> None:
         cluster.provider.connect(machine)
         cluster.await_health()
     assert machine.ok("python3", "--version").startswith("Python 3.13.")
-    assert len(visitors["web"].failures) <= has_address, "only the move of the address breaks the open connection"
+    for service in ("web", "shared"):  # They have two instances each.
+        assert len(visitors[service].failures) <= has_address, "only the address's move breaks the open connection"
+    wait_until("a backup on the previous release's schedule", lambda: cluster.backups() - backups, STEP_S, look_s=5)
 
 
 def move_metadata_server(cluster: FullCluster, machine: StockMachine) -> None:
@@ -131,6 +134,6 @@ def test_the_storage_completes_its_upgrade(cluster: FullCluster) -> None:
 
     wait_until("Ceph 18 is required", lambda: required() == "reef", STEP_S, look_s=5)
     assert "nothing to change" in cluster.argosy("app", "deploy", "till")
-    # The project has obstacles of its own: a published port, and a local volume.
+    # The project has obstacles of its own: published ports, and images that were not pushed.
     obstacles = cluster.site.json("app", "status", "till")["survival"]["obstacles"]
-    assert not [obstacle for obstacle in obstacles if obstacle["kind"] in ("quorum", "drained", "storage")]
+    assert {obstacle["kind"] for obstacle in obstacles} <= {"published-port", "image"}, obstacles

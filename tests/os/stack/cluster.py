@@ -7,11 +7,11 @@ import time
 from collections.abc import Collection
 from typing import Any
 
+from ...real.stock.customers import Customers, Receipt, psql
 from ...real.stock.guest import Guest
 from ...real.stock.machine import StockMachine
 from ...real.stock.shop import Story
 from ...waiting import PATIENCE_S, wait_until
-from .customers import Customers, Receipt, psql
 from .installation import GUEST, MACHINES
 
 DATA = "/var/lib/postgresql/data"

@@ -12,9 +12,9 @@ from fleet.storage.packages import PACKAGES as CEPH
 from ... import docker_compose
 from ...real.distribution import PORT
 from ...real.stock import stock_site
+from ...real.stock.customers import DATABASE_PORT, UPLOAD_PORT
 from ...real.stock.shop import DEVICES, HOST, Story, readme, shop
 from ...waiting import wait_until
-from .customers import DATABASE_PORT, UPLOAD_PORT
 
 #: The other two machines run under systemd-nspawn, and mount with FUSE.
 GUEST = "alpha"

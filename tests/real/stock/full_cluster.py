@@ -6,6 +6,7 @@ import json
 import shutil
 import ssl
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
@@ -26,6 +27,7 @@ from ..booted import ROOT
 from ..network import clients, images
 from ..provider import ADDRESS, ENDPOINT, Provider
 from . import StockSite, packages, stock_site
+from .customers import Customers
 from .machine import StockMachine
 
 NAMES = ("alpha", "bravo", "charlie")
@@ -33,6 +35,8 @@ NAMES = ("alpha", "bravo", "charlie")
 WRITERS = ("block", "shared")
 ROUTED = ("web", *WRITERS)
 NEVER_DUE = "2099-01-01"
+_EVERY_TWO_MINUTES = "*:0/2"
+_REPOSITORY_PORT = 8000
 #: Seconds for a step that moves units or data, on a busy machine.
 STEP_S = 5 * PATIENCE_S
 #: What Ceph's FUSE clients need after each boot, and systemd-nspawn leaves out.
@@ -47,6 +51,7 @@ class FullCluster:
 
     site: StockSite
     provider: Provider
+    customers: Customers
     #: The lines that each of :data:`WRITERS` has acknowledged.
     receipts: dict[str, set[str]] = field(default_factory=lambda: {service: set() for service in WRITERS})
 
@@ -69,8 +74,14 @@ class FullCluster:
         return wait_until(f"{script} in {service}", attempt, STEP_S, look_s=2)
 
     def sales(self) -> int:
-        """Count the rows in PostgreSQL."""
+        """Count the rows that the service ``writer`` has added."""
         return int(self.read("writer", "psql -Atc 'select count(*) from sales'"))
+
+    def backups(self) -> set[str]:
+        """Return the ids of the cluster's own backups, as their repository lists them."""
+        url = f"http://{self.site.workstation.address}:{_REPOSITORY_PORT}/cluster/snapshots/"
+        listing = self.site.run("curl", "-sf", "-H", "Accept: application/vnd.x.restic.rest.v2", url)
+        return {entry["name"] for entry in json.loads(listing.stdout)}
 
     def ceph(self, machine: StockMachine, command: str) -> Any:
         """Run Ceph's own command line on a member."""
@@ -88,18 +99,20 @@ class FullCluster:
 
     @contextmanager
     def visited(self) -> Iterator[dict[str, clients.Steady]]:
-        """Send requests to the floating address.  Asserts that writes work afterwards, and that none was lost."""
+        """Send requests and orders.  Asserts that writes work afterwards, and that no acknowledged one is lost."""
         trust = ssl.create_default_context(cadata=self.site.ok("certificate", "authority"))
         connect = partial(clients.connect, self.site.workstation.process, ADDRESS, tls=trust)
         visitors = {
             service: clients.Steady(partial(connect, f"{service}.till.test"), pause_s=0.5, path="/cgi-bin/write")
             for service in ROUTED
         }
-        sales = self.sales()
         with ExitStack() as stack:
+            stack.enter_context(self.customers.writing(uploads=False))
+            self._await_order()
             for visitor in visitors.values():
                 _await_answers(stack.enter_context(visitor))
             yield visitors
+            self._await_order()
             for visitor in visitors.values():
                 _await_answers(visitor)
         for service, visitor in visitors.items():
@@ -107,9 +120,15 @@ class FullCluster:
         for service, receipts in self.receipts.items():
             receipts.update(visitors[service].answers)
             assert not receipts - set(self.read(service, "cat /data/*.receipt").split())
-        kept = self.sales()
-        assert kept >= sales
-        wait_until("a new row", lambda: self.sales() > kept, STEP_S, look_s=2)
+        rows = set(map(int, self.read("writer", "psql -Atc 'table orders'").split()))
+        print(f"db: {len(self.customers.orders)} commits so far")
+        assert [order for order in self.customers.orders if order.number not in rows] == []
+        sales = self.sales()
+        wait_until("a new row", lambda: self.sales() > sales, STEP_S, look_s=2)
+
+    def _await_order(self) -> None:
+        since = time.monotonic()
+        wait_until("a commit", lambda: any(order.sent_at > since for order in self.customers.orders), STEP_S)
 
 
 def _await_answers(visitor: clients.Steady) -> None:
@@ -140,18 +159,20 @@ def _set_up(cluster: FullCluster) -> None:
     floating = ("--floating-provider=hetzner", f"--floating-address={ADDRESS}", f"--floating-endpoint={ENDPOINT}")
     cluster.argosy("ingress", "enable", *floating, "--floating-token-file=token")
     cluster.argosy("app", "deploy", "till", *(f"--route={one}={one}.till.test,port=80,tls=internal" for one in ROUTED))
+    cluster.read("writer", "psql -c 'create table if not exists orders (number int)'")
     _schedule(cluster)
 
 
 def _schedule(cluster: FullCluster) -> None:
     """Schedule updates, and backups to a repository on the workstation."""
     desk = cluster.site.workstation
-    address = f"{desk.address}:8000"
+    address = f"{desk.address}:{_REPOSITORY_PORT}"
     rclone = conda.program("rclone", "rclone>=1.65", "rclone")
     desk.spawn(str(rclone), "serve", "restic", "--config=/dev/null", f"--addr={address}", "backups")
     wait_until("the repository", lambda: cluster.site.run("curl", "-s", address).returncode == 0)
     cluster.argosy("secret", "set", "restic-password", "--file=token")
-    cluster.argosy("app", "backup", "till", f"rest:http://{address}/", "--every", NEVER_DUE)
+    cluster.argosy("app", "backup", "till", f"rest:http://{address}/till/", "--every", NEVER_DUE)
+    cluster.argosy("cluster", "backup", f"rest:http://{address}/cluster/", "--every", _EVERY_TWO_MINUTES)
     cluster.argosy("app", "update", "till", "--every", NEVER_DUE)
 
 
@@ -166,7 +187,7 @@ def full_cluster(folder: Path) -> Iterator[FullCluster]:
         site.variables |= {"ARGOSY_COMPOSE": str(docker_compose.program()), "PROBE_IMAGE": images.MUSL}
         for machine in site.machines.values():
             _equip(machine)
-        cluster = FullCluster(site, provider)
+        cluster = FullCluster(site, provider, Customers(site))
         with mock.patch.dict(site.variables, PYTHONPATH=str(install_previous(folder / "previous"))):
             _set_up(cluster)
         yield cluster

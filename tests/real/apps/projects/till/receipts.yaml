@@ -20,6 +20,12 @@ x-receipts: &receipts
       chmod +x /www/cgi-bin/write
       exec httpd -f -h /www
 services:
+  # The tests' own clients write to the database too.
+  db:
+    environment: {POSTGRES_PASSWORD: only-for-tests}
+    ports: ["5432:5432"]
+  writer:
+    environment: {PGPASSWORD: only-for-tests}
   block:
     <<: *receipts
     volumes: ["block:/data"]

@@ -17,7 +17,7 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import NamedTuple
 
-from ...real.stock import StockSite
+from . import StockSite
 
 DATABASE_PORT = 5432
 UPLOAD_PORT = 8081
@@ -57,13 +57,16 @@ class Customers:
         self._done = threading.Event()
 
     @contextmanager
-    def writing(self) -> Iterator[None]:
+    def writing(self, *, uploads: bool = True) -> Iterator[None]:
         """Write until the context ends."""
         self._done.clear()
+        pauses = {self._order: _ORDER_PAUSE_S}
+        if uploads:
+            pauses[self._upload] = _UPLOAD_PAUSE_S
         threads = [
             threading.Thread(target=self._repeat, args=(write, pause_s, name, machine.address))
             for name, machine in self._site.machines.items()
-            for write, pause_s in ((self._order, _ORDER_PAUSE_S), (self._upload, _UPLOAD_PAUSE_S))
+            for write, pause_s in pauses.items()
         ]
         with self._site.on_workstation():
             for thread in threads:
