@@ -24,7 +24,7 @@ SEARCH_S, SEARCH_BYTES = 0.8, 16
 #: Seconds between the repetitions of a request.
 REPEAT_S = 0.25
 #: Bytes of a small ping, and of the headers of IPv4 and ICMP.
-_SMALL, _IP_HEADER, _ICMP_HEADER = 64, 20, 8
+SMALL_PING_BYTES, _IP_HEADER, _ICMP_HEADER = 64, 20, 8
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0
 _DNS_PORT = 53
 
@@ -52,7 +52,7 @@ class PathCheck:
         if target.subnet not in self._addresses:
             return [Finding(Step.SETUP, Result.FAILED, target.name, "this machine has not learnt of the peer yet")]
         bridge, probe = bridge_address(target.subnet), probe_address(target.subnet)
-        answers_ping = _ping(bridge, _SMALL, FIRST_S)
+        answers_ping = ping(bridge, SMALL_PING_BYTES, FIRST_S)
         host_connects = _connects(_host_socket, probe) if target.has_probe else None
         probe_connects = _connects(self._probe.new_socket, probe) if host_connects and self._probe else None
         largest = 0
@@ -103,7 +103,7 @@ def _exchange(
     return False
 
 
-def _ping(address: str, size: int, seconds: float) -> bool:
+def ping(address: str, size: int, seconds: float) -> bool:
     """Whether a packet of this size comes back.  A path that reports its MTU passes, as it does for applications."""
     body = os.urandom(size - _IP_HEADER - _ICMP_HEADER + 4)  # with the identifier and the sequence number
     header = bytes([_ECHO_REQUEST, 0])
@@ -126,14 +126,14 @@ def _checksum(data: bytes) -> bytes:
 
 def _largest_ping(address: str, mtu: int) -> int:
     """The largest size up to ``mtu`` that comes back; 0 if none does."""
-    if _ping(address, mtu, LATER_S):
+    if ping(address, mtu, LATER_S):
         return mtu
-    if not _ping(address, _SMALL, LATER_S):
+    if not ping(address, SMALL_PING_BYTES, LATER_S):
         return 0
-    arrives, is_lost = _SMALL, mtu
+    arrives, is_lost = SMALL_PING_BYTES, mtu
     while is_lost - arrives > SEARCH_BYTES:
         size = (arrives + is_lost) // 2
-        if _ping(address, size, SEARCH_S):
+        if ping(address, size, SEARCH_S):
             arrives = size
         else:
             is_lost = size

@@ -8,10 +8,39 @@ from fleet.network.records import BRIDGE
 from fleet.storage.cluster import MONITOR_PORT
 
 from ...network.firewall import Table, delete_chains, set_chains
+from ...network.programs import run_program
 from .config import FIRST_PORT, LAST_PORT
 
 TABLE, CHAIN = "argosy-storage", "ARGOSY-STORAGE"
 _CALLERS = {CHAIN: "INPUT"}
+_REFUSALS_TABLE = "argosy-storage-monitors"
+#: Seconds after which the kernel ends a refusal that is not renewed.
+REFUSAL_S = 30
+
+
+def refuse_monitors(addresses: Sequence[str]) -> None:
+    """Refuse the traffic of monitors between this machine and exactly these others, for :data:`REFUSAL_S`.
+
+    Connections are reset, or they would stay in TCP's backoff long after the refusal has ended.
+    """
+    if not addresses:
+        Table(_REFUSALS_TABLE).delete()
+        return
+    script = f"""\
+add table inet {_REFUSALS_TABLE}
+delete table inet {_REFUSALS_TABLE}
+table inet {_REFUSALS_TABLE} {{
+set refused {{
+    type ipv4_addr; timeout {REFUSAL_S}s; elements = {{ {", ".join(addresses)} }}
+}}
+chain arrive {{
+    type filter hook input priority filter;
+    ip saddr @refused tcp dport {MONITOR_PORT} reject with tcp reset
+    ip saddr @refused tcp sport {MONITOR_PORT} reject with tcp reset
+}}
+}}
+"""
+    run_program(["nft", "-f", "-"], script)
 
 
 class Firewall:
@@ -44,6 +73,7 @@ chain arrive {{
         set_chains({CHAIN: rules}, _CALLERS)
 
     def remove(self) -> None:
-        """Undo :meth:`apply`."""
+        """Undo :meth:`apply` and :func:`refuse_monitors`."""
         self._table.delete()
+        refuse_monitors([])
         delete_chains(_CALLERS)

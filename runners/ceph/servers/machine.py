@@ -30,6 +30,7 @@ from ..clients import requirements
 from . import devices, external, memory
 from .config import ADMINISTRATOR
 from .connection import Ceph
+from .elections import ElectionWatch
 from .files import MemberFiles, servers_folder
 from .firewall import Firewall
 from .housekeeping import Housekeeper
@@ -53,6 +54,7 @@ class Servers:
         self._housekeeper = Housekeeper()
         self._ceph = Ceph()
         self._code = memory.LockedCode()
+        self._elections: ElectionWatch | None = None
         self._erased: set[tuple[str, int]] = set()
         self._writing = threading.Lock()
 
@@ -111,7 +113,7 @@ class Servers:
             try:
                 self._own(setup).run("osd down", ids=[str(setup.member.number)], definitely_dead=True)
             except Failed:
-                self.close()  # or the command could arrive when the OSD runs again
+                self._ceph.close()  # or the command could arrive when the OSD runs again
                 raise
         elif daemon is Daemon.METADATA:
             fail_metadata_server(self._own(setup), setup.member)
@@ -162,7 +164,10 @@ class Servers:
         return external.survey(self._ceph.connect(cluster, cluster.user, key), cluster)
 
     def close(self) -> None:
-        """End the connection."""
+        """End the connection, and stop watching the elections."""
+        if (elections := self._elections) is not None:
+            self._elections = None
+            elections.stop()
         self._ceph.close()
 
     def _configure(self, setup: Setup) -> MemberFiles:
@@ -172,9 +177,16 @@ class Servers:
                 raise Failed("this machine has left the storage")
             self._firewall.apply(setup.member.address, files.lost_addresses(setup.cluster))
             files.configure(setup)
+            self._watch_elections(setup)
             for daemon in list(Daemon) if setup.member.is_monitor else [Daemon.DISK]:
                 self._code.lock(f"ceph-{daemon}")
         return files
+
+    def _watch_elections(self, setup: Setup) -> None:
+        if (elections := self._elections) is None:
+            self._elections = elections = ElectionWatch(setup)
+            elections.start()
+        elections.setup = setup
 
     def _own(self, setup: Setup) -> Ceph:
         return self._ceph.connect(setup.cluster, ADMINISTRATOR, derive_key(setup.seed, f"client.{ADMINISTRATOR}"))

@@ -1,0 +1,135 @@
+"""The path to one of three monitors drops large packets.  Each has a network namespace, but no host."""
+
+from __future__ import annotations
+
+import socket
+import uuid
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from cli.demo.lab.network import Network, in_network
+from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
+from fleet.storage.server_keys import derive_key
+from fleet.storage.server_port import Setup
+from runners.ceph.servers import elections, firewall
+from runners.ceph.servers.elections import ElectionWatch, is_electing
+from runners.network.programs import run_program
+
+from ...waiting import wait_until
+from .lab import GIB, laboratory
+from .site import missing
+
+pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
+MEMBERS = tuple(Member(f"m{n}", f"m{n}", f"10.77.0.{n + 1}", n, GIB, "", True, Phase.READY) for n in range(3))
+CLUSTER = StorageCluster(str(uuid.uuid4()), members=MEMBERS)
+_DROP_LARGE = "table ip fault { chain in { type filter hook prerouting priority 0; meta length gt 1000 drop; }; }"
+
+
+class Machines:
+    """They are given by number."""
+
+    def __init__(self, network: Network, folder: Path) -> None:
+        self._folder = folder
+        for member in MEMBERS:  # as in /proc
+            (folder / member.name / "ns").mkdir(parents=True)
+            (folder / member.name / "ns/net").symlink_to(f"/run/netns/{network.space(member.name)}")
+
+    def on(self, number: int) -> AbstractContextManager[None]:
+        return in_network(self._folder / MEMBERS[number].name)
+
+    @contextmanager
+    def without_large_packets(self, number: int) -> Iterator[None]:
+        with self.on(number):
+            run_program(["nft", _DROP_LARGE])
+        yield
+        with self.on(number):
+            run_program(["nft", "delete table ip fault"])
+
+    def connects(self, source: int, target: int) -> bool:
+        with self.on(source), socket.socket() as link:
+            return link.connect_ex((MEMBERS[target].address, MONITOR_PORT)) == 0
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> Iterator[Machines]:
+    network = Network([member.name for member in MEMBERS])
+    try:
+        network.open()
+        yield Machines(network, tmp_path)
+    finally:
+        network.close()
+
+
+def test_a_monitor_is_refused_only_while_it_disrupts_a_majority(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Listening sockets stand in for the monitors."""
+    electing: set[Member] = set()
+    monkeypatch.setattr(elections, "is_electing", electing.__contains__)
+    watches = [ElectionWatch(Setup(CLUSTER, member, "")) for member in MEMBERS]
+
+    def admits(own: int, other: int) -> bool:
+        with machines.on(own):
+            watches[own].check()
+        return machines.connects(other, own)
+
+    def listen(number: int) -> socket.socket:
+        with machines.on(number):
+            return socket.create_server(("", MONITOR_PORT), backlog=1000)
+
+    with listen(0), listen(1), machines.without_large_packets(0):
+        with listen(2):
+            assert admits(1, 0), "the monitors have a quorum"
+            electing.update(MEMBERS)
+            assert admits(0, 1), "it has no majority without the others"
+            wait_until("the refusal", lambda: not admits(1, 0))
+            assert machines.connects(2, 1)
+        assert admits(1, 0), "the third monitor has stopped"
+        monkeypatch.setattr(firewall, "REFUSAL_S", 2)
+        with listen(2):
+            wait_until("another refusal", lambda: not admits(1, 0))
+            wait_until("its end without a renewal", lambda: machines.connects(0, 1), look_s=0.5)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("victim", [0, 1])
+def test_the_other_monitors_keep_a_quorum_and_the_third_returns(
+    machines: Machines, tmp_path: Path, victim: int
+) -> None:
+    with laboratory(tmp_path, (GIB,) * 3) as lab, ExitStack() as stack:
+        lab.cluster = msgspec.structs.replace(lab.cluster, members=MEMBERS)
+
+        def start(number: int) -> None:
+            with machines.on(number):
+                lab.start("mon", number)
+
+        def await_quorum(*numbers: int) -> None:
+            """It must last for longer than an election."""
+
+            def is_steady() -> bool:
+                status = lab.read("quorum_status")
+                return status["quorum"] == list(numbers) and status["quorum_age"] >= 6
+
+            with machines.on(2):
+                lab.ceph.connect(lab.cluster, "admin", derive_key("seed", "client.admin"))
+                lab.until(f"a quorum of {numbers}", is_steady)
+
+        for number, own in enumerate(lab.files):
+            own.configure(lab.setup(number))
+            own.create_monitor(lab.setup(number))
+            start(number)
+            watch = ElectionWatch(lab.setup(number))
+            with machines.on(number):
+                watch.start()
+            stack.callback(watch.stop)
+        await_quorum(0, 1, 2)
+        assert not any(map(is_electing, MEMBERS))
+        with machines.without_large_packets(victim):
+            lab.kill("mon", victim)  # Idle monitors send nothing large until their next election.
+            start(victim)
+            await_quorum(1 - victim, 2)
+        await_quorum(0, 1, 2)
