@@ -11,6 +11,7 @@ usage: python -I -S container_guard.py ENGINE_SOCKET LEASE_FILE MACHINE [CUT_OFF
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import glob
 import http.client
@@ -18,6 +19,7 @@ import json
 import os
 import select
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -37,7 +39,7 @@ from runners.fence import FENCE_S_MAX, KILL_POLL_S, LeaseFile, Stage, boottime
 from runners.guard_reports import Reporter
 from runners.machine.daemon import daemonize
 from runners.machine.errand import Errand
-from runners.machine.processes import is_same_process, visible_start
+from runners.machine.processes import has_ended, is_same_process, visible_start
 from runners.storage_watch import STORAGE_LABEL, Firewall, StorageWatch, followed
 
 #: Seconds between two polls of the engine while the lease is valid, and after it has expired.
@@ -120,6 +122,7 @@ class Guard:
         self._polled_at = 0.0
         self._recorded: dict[str, FirstProcess] = {}  # the running containers in the host's records
         self._is_wanted = True
+        self._is_asked_to_exit = False
         self._reading, self._saving = Errand(self._load_records), Errand(self._save)
         self._looking, self._announcing = Errand(self._look_at_lock), Errand(self._announce_cut_off)
         self._recording = _open_lock(self._folder, RECORDING_LOCK_FILE)
@@ -137,9 +140,13 @@ class Guard:
         """Enforce the lease until there is nothing left to guard."""
         while True:
             self.check()
-            if self._is_idle():
+            if self._is_idle() or (self._is_asked_to_exit and self._is_needless()):
                 return
             time.sleep(self._timeout())
+
+    def ask_to_exit(self, *_: object) -> None:
+        """Handle SIGTERM, which systemd sends to all remaining processes at the end of a shutdown."""
+        self._is_asked_to_exit = True
 
     def check(self) -> None:
         """Do what the lease demands now."""
@@ -202,6 +209,20 @@ class Guard:
         self._is_wanted = True
         self._looking.run(_DISK_S_MAX)
         return not self._is_wanted
+
+    def _is_needless(self) -> bool:
+        """Whether no fenced container runs, and none can be starting, because the engine has gone."""
+        if not self._is_engine_gone():
+            return False
+        self._read_records()
+        if self._reading.is_pending or self._saving.is_pending:
+            return False
+        return all(process.start and has_ended(process.pid, process.start) for process in self.running.values())
+
+    def _is_engine_gone(self) -> bool:
+        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
+            return probe.connect_ex(self._engine_path) in (errno.ENOENT, errno.ECONNREFUSED)
+        return False
 
     def _look_at_lock(self) -> None:
         try:
@@ -386,6 +407,7 @@ def main() -> None:
     except BlockingIOError:
         os.write(ready, b".")  # another guard runs
         return
+    signal.signal(signal.SIGTERM, guard.ask_to_exit)
     guard.pin()
     threading.Thread(target=_take_office, args=(lock, lease_path, ready), daemon=True).start()
     guard.run()

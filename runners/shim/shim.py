@@ -59,6 +59,7 @@ class Shim:
         self.quit_deadline = 0.0
         self.was_empty = True
         self.idle_since = boottime()
+        self.is_asked_to_exit = False  # by SIGTERM, as at the end of the machine's shutdown
         self.enforcer = Enforcer(self.fence, lambda: self.was_empty, self._signal_for_fence)
         if self.fence.is_on:
             self.was_empty = guarded  # a successor has processes, and must stop them even if it cannot read its state
@@ -122,7 +123,7 @@ class Shim:
             if self.out_read in ready:
                 self.read_output()
             if self.wake_read in ready:
-                os.read(self.wake_read, 4096)
+                self.is_asked_to_exit |= signal.SIGTERM in os.read(self.wake_read, 4096)
             for pipe in [pipe for pipe in self.starting if pipe in ready]:
                 self.read_start_result(pipe)
             if self.notify in ready:
@@ -163,7 +164,7 @@ class Shim:
         is_idle = self.link.client is None and self.was_empty
         if not is_idle:
             self.idle_since = boottime()
-        if is_idle and boottime() - self.idle_since > IDLE_S_MAX:
+        if is_idle and (self.is_asked_to_exit or boottime() - self.idle_since > IDLE_S_MAX):
             return self.save_last_run()
         return False
 

@@ -19,6 +19,8 @@ from runners.fence import FENCE_S_MAX, LEASE_POLL_S, Fence, LeaseFile, Stage
 from runners.machine.processes import start_time
 from runners.systemd import fence as systemd_fence
 
+from ..waiting import wait_until
+
 
 class Clock:
     """Advances only when somebody sleeps."""
@@ -145,6 +147,16 @@ def test_a_hanging_engine_does_not_delay_the_kill_of_containers(
         guard.run()
     assert list(signals) == [signal.SIGTERM, signal.SIGKILL]
     assert deadline <= signals[signal.SIGKILL] < deadline + 0.05
+
+
+def test_the_guard_is_needed_while_a_container_may_start_or_run_unseen(tmp_path: Path) -> None:
+    address = f"\0argosy-test-engine-{os.getpid()}"
+    guard = container_guard.Guard(address, str(tmp_path / "lease"), "m")
+    wait_until("there is nothing to guard", guard._is_needless)
+    with socket.create_server(address, family=socket.AF_UNIX):
+        assert not guard._is_needless()
+    guard.running = {"db": FirstProcess(0, "", signal.SIGTERM)}
+    assert not guard._is_needless()
 
 
 def test_a_slow_engine_is_awaited_while_the_storage_is_watched(

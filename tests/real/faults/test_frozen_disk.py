@@ -102,6 +102,21 @@ def test_a_container_is_stopped_before_the_guard_can_record_that(disk: Path) -> 
         wait_until("other exits count as their own", lambda: not fence.has_ended("c2"))
 
 
+def test_sigterm_ends_the_guard_only_after_its_last_container(disk: Path) -> None:
+    """The end of a machine's shutdown waits for every process."""
+    LeaseFile(disk / "lease").renew(1000, 1000)
+    lock = disk / container_guard.LOCK_FILE
+    with container(disk) as process:
+        ContainerFence(disk, f"unix://{disk}/no-engine.sock", "m").ensure_guard()
+        os.utime(lock, (2**31 - 1,) * 2)  # So it never counts as idle.
+        guard = int(lock.read_text())
+        start = start_time(guard)
+        os.kill(guard, signal.SIGTERM)
+        LeaseFile(disk / "lease").renew(1.0, 1.3)
+        wait_until("the fence", process.poll)
+    wait_until("the guard has exited", lambda: has_ended(guard, start))
+
+
 def test_the_guard_of_an_earlier_version_is_replaced(disk: Path) -> None:
     """It would outlive the upgrade, and keep waiting for the disk."""
     LeaseFile(disk / "lease").renew(1000, 1000)

@@ -401,6 +401,25 @@ def test_an_abandoned_shim_saves_its_final_state(base: Path) -> None:
     assert not (folder / "left.json").exists()
 
 
+def test_sigterm_ends_a_shim_once_it_has_neither_processes_nor_a_host(base: Path) -> None:
+    """The end of a machine's shutdown waits for every process."""
+    folder = base / "units" / "u.service"
+    folder.mkdir(parents=True)
+    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.IDLE_S_MAX = 1e9; guard.main()"
+    begin_shim(code, folder)
+    unit = Unit(base)
+    unit.run(["/bin/sleep", "1000"])
+    pid = unit.await_(Started).pid
+    unit.end()
+    os.kill(unit.shim, signal.SIGTERM)
+    again = Unit(base)
+    assert again.shim == unit.shim and alive(pid)
+    again.end()
+    os.kill(pid, signal.SIGKILL)
+    wait_until("the shim is gone", lambda: not alive(unit.shim))
+    assert json.loads((folder / "left.json").read_text())["ends"]["main"]["signal"] == signal.SIGKILL
+
+
 def test_an_environment_file_that_is_no_plain_file_is_refused_at_once(base: Path) -> None:
     """A pipe of that name would hold up the whole host."""
     unit = Unit(base)
