@@ -13,3 +13,14 @@ def client_context(authorities: str | None = None) -> ssl.SSLContext:
     context = ssl.create_default_context(cafile=authorities)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
+
+
+def apply_to_libraries() -> None:
+    """Make libraries that accept no context, such as apprise, verify as :func:`client_context` does.
+
+    This changes the defaults of the whole process, so it is only for one that does nothing else.
+    """
+    from urllib3.util import ssl_
+
+    for module in (ssl, ssl_):
+        vars(module)["VERIFY_X509_STRICT"] = ssl.VERIFY_DEFAULT

@@ -42,8 +42,12 @@ def make(
     now: float = 0.0,
     key: Any = None,
     extension: x509.ExtensionType | None = None,
+    has_key_usage: bool = True,
 ) -> Pair:
-    """A certificate that is valid between two ``days`` from now; one without ``hosts`` is an authority."""
+    """A certificate that is valid between two ``days`` from now; one without ``hosts`` is an authority.
+
+    An authority from ``openssl req -x509`` has no key usage.
+    """
     key, moment = key or ec.generate_private_key(ec.SECP256R1()), datetime.fromtimestamp(now or time.time(), UTC)
     subject, signer = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]), issuer.key if issuer else key
     builder = x509.CertificateBuilder(
@@ -56,9 +60,9 @@ def make(
     # Python 3.13 demands the identifiers of the keys, and an authority's key usage.
     builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), False)
-    if not hosts:
+    if has_key_usage and not hosts:
         builder = builder.add_extension(_SIGNS, critical=True)
-    else:
+    if hosts:
         names = [x509.DNSName(host) if isinstance(host, str) else host for host in hosts]
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     if extension is not None:

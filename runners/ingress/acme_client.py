@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
+from typing import Any
 
 import requests
 from acme import challenges, errors, messages
@@ -23,11 +24,13 @@ from josepy.interfaces import JSONDeSerializable
 from josepy.json_util import encode_b64jose, field
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
+from requests.adapters import HTTPAdapter
 
 from fleet.ingress.certificates import BUNDLE_BYTES_MAX, Source
 from fleet.ingress.issuer import Account, AcmeError, Issued, Pending, Window
 from fleet.ingress.records import IngressConfig
 from fleet.version import VERSION
+from kernel.tls_trust import client_context
 
 from . import lego, x509
 
@@ -47,6 +50,20 @@ class _NewOrder(messages.NewOrder):
     """With the field of RFC 9773 by which a renewal is exempt from rate limits."""
 
     replaces: str | None = field("replaces", omitempty=True)
+
+
+class _Adapter(HTTPAdapter):
+    """Verifies the server with a given context, also through a proxy."""
+
+    def __init__(self, context: ssl.SSLContext) -> None:
+        self._context = context
+        super().__init__()
+
+    def init_poolmanager(self, *args: Any, **kwargs: Any) -> None:
+        super().init_poolmanager(*args, **kwargs, ssl_context=self._context)
+
+    def proxy_manager_for(self, proxy: str, **kwargs: Any) -> Any:
+        return super().proxy_manager_for(proxy, **kwargs, ssl_context=self._context)
 
 
 class _Network(ClientNetwork):
@@ -182,6 +199,7 @@ def _connected(config: IngressConfig, key: bytes | None) -> Iterator[ClientV2]:
         net.verify_ssl = trusted or True  # type: ignore[assignment]  # it is passed to requests, which takes a path
         has_directory = False
         try:
+            net.session.mount("https://", _Adapter(client_context(trusted)))
             client = ClientV2(ClientV2.get_directory(config.acme, net), net)
             has_directory = bool(client.directory["newOrder"])
             yield client

@@ -9,6 +9,8 @@ import sys
 
 import msgspec
 
+from kernel import tls_trust
+
 from ..machine import priority
 from .heartbeat import ping
 from .plugins import attempt
@@ -25,6 +27,7 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # it would hold the URL
     resource.setrlimit(resource.RLIMIT_DATA, (DATA_BYTES_MAX, DATA_BYTES_MAX))
     priority.reset()
+    tls_trust.apply_to_libraries()
     outcome = ping(request.url) if request.is_heartbeat else attempt(request.url, request.message)
     sys.stdout.buffer.write(msgspec.json.encode(outcome))
 

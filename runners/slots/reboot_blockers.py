@@ -13,6 +13,8 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
+from kernel.tls_trust import client_context
+
 #: Where login programs and systemd-logind record sessions.
 UTMP, SESSIONS = Path("/run/utmp"), Path("/run/systemd/sessions")
 #: One record of utmp(5) on 64-bit Linux: type, pid, line, id, user, host, exit, session, time, address.
@@ -62,7 +64,7 @@ def query(server: str, expression: str, seconds: float) -> str:
     """
     url = f"{server.rstrip('/')}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
     try:
-        with urllib.request.urlopen(url, timeout=seconds) as response:  # noqa: S310 - the scheme is checked by the policy
+        with urllib.request.urlopen(url, timeout=seconds, context=client_context()) as response:  # noqa: S310 - the scheme is checked by the policy
             answer = json.loads(response.read(ANSWER_BYTES_MAX + 1)[: ANSWER_BYTES_MAX + 1])
     except urllib.error.HTTPError as error:
         error.close()

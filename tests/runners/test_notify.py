@@ -258,7 +258,7 @@ def sent(url: str, seconds: float = 120.0) -> Outcome:
 
 @pytest.mark.thorough
 def test_the_process_trusts_the_authorities_of_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    root = pki.make("Root")
+    root = pki.make("Root", has_key_usage=False)
     server = pki.make("server", x509.IPAddress(ip_address("127.0.0.1")), issuer=root)
     (tmp_path / "root.pem").write_bytes(root.pem)
     (tmp_path / "server.pem").write_bytes(server.pem + server.key_pem)
@@ -269,6 +269,9 @@ def test_the_process_trusts_the_authorities_of_the_machine(tmp_path: Path, monke
         assert sent(url).error.startswith("the server's certificate is not trusted")
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "root.pem"))
         assert sent(url) == sent(box.url("mailtos")) == Outcome()
+        outcomes: queue.Queue[Outcome] = queue.Queue()
+        HostSender().ping(f"https://{hook.address}/beat", lambda outcome, _: outcomes.put(outcome))
+        assert outcomes.get() == Outcome() and hook.gets == ["/beat"]
     assert hook.titles == [box.mails[0]["Subject"]] == [HELLO.title]
 
 

@@ -162,7 +162,7 @@ def scripted(about_orders: Respond, folder: Path) -> Iterator[Account]:
         headers = {"Replay-Nonce": "bm9uY2U", "Location": f"{url}/account"}
         return (201, headers, "{}") if path == "/newAccount" else (200, headers, directory * (path == "/"))
 
-    root = pki.make("Root")
+    root = pki.make("Root", has_key_usage=False)
     own = pki.make("server", IPAddress(ip_address("127.0.0.1")), issuer=root)
     (folder / "own.pem").write_bytes(own.pem + own.key_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
