@@ -7,7 +7,7 @@ others still reaches it.
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from cli.demo.lab.machine import Machine
 from cli.demo.lab.network import in_network
@@ -17,14 +17,16 @@ from ..clouds import CloudServer, MockHetzner
 ADDRESS = "198.51.100.10"
 _PORT = 8999
 ENDPOINT = f"http://127.0.0.1:{_PORT}/v1"
-#: Passes only the README's ports.  A private network of plain routes has other addresses, and stands for the tunnel.
+#: The TCP ports that the README opens.
+_OPEN_PORTS = (22, 80, 443, 7001)
+#: A private network of plain routes has other addresses, and stands for the tunnel.
 _FIREWALL = """
 add table inet cloud
 add chain inet cloud entry {{ type filter hook prerouting priority -150; }}
 add rule inet cloud entry iifname != eth0 accept
 add rule inet cloud entry ip protocol 112 drop
 add rule inet cloud entry ct state established,related accept
-add rule inet cloud entry tcp dport {{ 22, 80, 443, 7001 }} accept
+add rule inet cloud entry tcp dport {{ {ports} }} accept
 add rule inet cloud entry udp dport 7002 accept
 add rule inet cloud entry ip saddr 10.77.0.0/24 ip daddr {{ {own}, {floating} }} drop
 """
@@ -33,7 +35,8 @@ add rule inet cloud entry ip saddr 10.77.0.0/24 ip daddr {{ {own}, {floating} }}
 class Provider:
     """Hetzner Cloud, whose server N is the Nth of ``machines``.  It routes the packets of ``visitor``."""
 
-    def __init__(self, machines: Mapping[str, Machine], visitor: Machine) -> None:
+    def __init__(self, machines: Mapping[str, Machine], visitor: Machine, more_ports: Sequence[int] = ()) -> None:
+        self._ports = ", ".join(map(str, (*_OPEN_PORTS, *more_ports)))
         self.machines, self._visitor = dict(enumerate(machines.values(), 1)), visitor
         self.routed_at = 0.0
         servers = {number: CloudServer(machine.address) for number, machine in self.machines.items()}
@@ -43,7 +46,7 @@ class Provider:
 
     def connect(self, machine: Machine) -> None:
         """Set up a machine that has been switched on."""
-        machine.ok("nft", _FIREWALL.format(own=machine.address, floating=ADDRESS))
+        machine.ok("nft", _FIREWALL.format(own=machine.address, floating=ADDRESS, ports=self._ports))
         with in_network(machine.process):
             self.api.listen(_PORT, machine.name)
         # A cloud drops the packets for a dead server silently, whereas a failed ARP request would tell the visitor.

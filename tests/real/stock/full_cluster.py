@@ -27,7 +27,7 @@ from ..booted import ROOT
 from ..network import clients, images
 from ..provider import ADDRESS, ENDPOINT, Provider
 from . import StockSite, packages, stock_site
-from .customers import Customers
+from .customers import DATABASE_PORT, Customers
 from .machine import StockMachine
 
 NAMES = ("alpha", "bravo", "charlie")
@@ -182,7 +182,7 @@ def full_cluster(folder: Path) -> Iterator[FullCluster]:
     suites = dict.fromkeys(NAMES, "bookworm")
     with (
         stock_site(folder, suites, docker=True, installed=(*CEPH, *RECOMMENDED_PACKAGES), subnet="10.77.0") as site,
-        closing(Provider(site.machines, site.workstation)) as provider,
+        closing(Provider(site.machines, site.workstation, [DATABASE_PORT])) as provider,
     ):
         site.variables |= {"ARGOSY_COMPOSE": str(docker_compose.program()), "PROBE_IMAGE": images.MUSL}
         for machine in site.machines.values():
