@@ -62,6 +62,9 @@ class MachineLease:
         """
         self.id = 0
         self.held = False
+        #: the lease that is being acquired after a planned restart, or 0.  Running units depend on it as soon as it is
+        #: registered, which a starting host may learn much later, so the stand-in renews it from the beginning.
+        self.pending = 0
         #: whether a previous host process held a lease since the machine was booted
         self.resumes = False
         #: whether this lease was taken over from a host process that did not maintain endpoint records
@@ -90,6 +93,8 @@ class MachineLease:
         self._placements_known = False  # no lease is acquired before
         self._former_known = False  # whether the previous host process's lease was looked up
         self._acquiring = False
+        self._follows_restart = False  # until the first lease after a planned restart is held
+        self._pending_renewed_at = 0.0  # when the last successful renewal of the pending lease was sent
         self._renewals = 0  # in flight
         self._outlasts_restart = False
 
@@ -104,6 +109,7 @@ class MachineLease:
         if alive is not None:
             former = AliveRecord.load(alive.value)
             self.resumes = former.boot_id == self._boot_id
+            self._follows_restart = self.resumes and former.restarting
             # a restart's lease is too long to detect failures
             if self.resumes and not former.restarting and not self._is_on_trial:
                 self.id = alive.lease
@@ -174,6 +180,9 @@ class MachineLease:
     async def _acquire(self) -> None:
         self._acquiring = True
         lease, now = self._new_id(), self._turns.now()
+        with self._writing:
+            self.pending = lease if self._follows_restart else 0
+            self._pending_renewed_at = now
         try:
             seconds = await self._store.grant(lease, RESTART_S if self._is_on_trial else LEASE_S)
             self._alive_revision = await self._register(lease)
@@ -181,8 +190,9 @@ class MachineLease:
             return  # the next attempt follows soon
         finally:
             self._acquiring = False
+            self.pending = 0
         self.id = lease
-        self._extend(now, seconds)
+        self._extend(self._pending_renewed_at, seconds)
 
     def _new_id(self) -> int:
         return int(self._ports.rng.token()[:15], 16) + 1
@@ -197,6 +207,7 @@ class MachineLease:
             return
         if self._tell_shims(seconds, sent) and not self.held:
             self.held = True
+            self._follows_restart = False
             logger.info("machine %s holds lease %x", self._name, self.id)
             self._on_change()
 
@@ -207,7 +218,9 @@ class MachineLease:
     def renewed_meanwhile(self, lease: int, sent: float, seconds: float) -> None:
         """The stand-in has renewed a lease, with a request that it sent at that time.  Another thread may call."""
         with self._writing, suppress(OSError):  # the next renewal of the actor reports it
-            if lease == self.id and self.held and not self._outlasts_restart and sent + seconds > self._end():
+            if lease == self.pending:
+                self._pending_renewed_at = max(self._pending_renewed_at, sent)
+            elif lease == self.id and self.held and not self._outlasts_restart and sent + seconds > self._end():
                 self._write_deadlines(seconds, sent)
                 self._renewed_meanwhile = (lease, sent + seconds)
 

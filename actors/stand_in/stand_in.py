@@ -69,7 +69,7 @@ class StandIn:
         replica, lease = self._replica(), self._lease()
         if replica is not None:
             late = now - replica.pumped_at - replica.settings.tick_s
-        if lease is not None and lease.held:
+        if lease is not None and (lease.held or lease.pending):
             late = max(late, now - lease.kept_at - KEEP_ALIVE_S)
         return late
 
@@ -118,9 +118,11 @@ class StandIn:
 
     def _own_renewal(self, now: float) -> list[Renewal]:
         lease = self._lease()
-        if lease is None or not lease.held or now - self._renewed_at < lease.seconds * KEEP_ALIVE_SHARE:
+        if lease is None or now - self._renewed_at < lease.seconds * KEEP_ALIVE_SHARE:
             return []
-        number = lease.id
+        number = lease.id if lease.held else lease.pending
+        if not number:
+            return []
 
         def done(ttls: Ttls) -> None:
             self._is_unanswered = False

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
 
-from actors.local.lease import KILL_SHARE, LEASE_S
+from actors.local.lease import KILL_SHARE, LEASE_S, RESTART_S, MachineLease
 from actors.replica.messages import Status
 from actors.stand_in import frames
 from actors.stand_in.stand_in import HUNG_S, StandIn
@@ -17,7 +17,7 @@ from fleet.records import ALIVE, key_of
 from kernel.sim import Faults, World
 from transport.router import agent_sender
 
-from ..fleet import faults_of
+from ..fleet import FleetMachine, faults_of
 from ..stage import Stage
 
 EXCLUSIVE = "Restart=always\n[X-Fleet]\nConflicts=db@*.service\n[X-Argosy]\nOnPartition=stop\n"
@@ -64,6 +64,43 @@ def test_no_lease_and_no_term_is_lost(stage: Stage) -> None:
             machine.stall(LEASE_S + 1)
         stage.world.run(LEASE_S + 2)
         assert _kept(stage) == before, [machine.name for machine in busy]
+
+
+def _restart_home(stage: Stage, monkeypatch: pytest.MonkeyPatch, fault: Callable[[FleetMachine], object]) -> str:
+    """Restart the host of a new exclusive unit.  The fault begins before it learns that its new lease is registered."""
+    stage.put(web="Restart=always\n[X-Argosy]\nOnPartition=stop\n")
+    stage.do("unit.start", "web")
+    home = stage.machine(stage.where("web"))
+    register = MachineLease._register
+
+    async def register_before_fault(lease: MachineLease, number: int) -> int:
+        monkeypatch.undo()
+        revision = await register(lease, number)
+        stage.world.call_later(0, lambda: fault(home))
+        await lease._turns.sleep(0.01)
+        return revision
+
+    assert stage.fleet.stop_host(home)
+    monkeypatch.setattr(MachineLease, "_register", register_before_fault)
+    home.start()
+    return home.name
+
+
+def test_a_host_that_is_busy_after_a_planned_restart_keeps_its_units(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It adopts its units just while it exchanges the long lease of the restart for a short one."""
+    home = _restart_home(stage, monkeypatch, lambda machine: machine.stall(2 * LEASE_S))
+    starts = stage.fleet.books.starts
+    store = stage.machine(min(set(stage.fleet.members) - {home})).host.raft.view.store
+    assert not stage.world.run_until(lambda: key_of(ALIVE, home) not in store.live, 4 * LEASE_S)
+    assert (stage.where("web"), stage.fleet.books.starts) == (home, starts)
+
+
+def test_a_host_that_freezes_after_a_planned_restart_is_replaced(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its shims still have the deadline of the restart.  The simulator fails if the unit runs twice."""
+    home = _restart_home(stage, monkeypatch, lambda machine: machine.pause(3 * RESTART_S))
+    stage.wait(lambda: stage.where("web") not in ("", home), 2 * RESTART_S)
 
 
 def test_a_single_voter_keeps_the_leases_of_its_agents() -> None:
