@@ -1,8 +1,9 @@
-"""An agent of the previous release shares networks with one that applies the rules for large fleets."""
+"""Hosts of the previous release share networks with those that apply the rules for large fleets."""
 
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -42,12 +43,24 @@ def check_traffic(site: Site) -> None:
         assert is_blocked(site, "blog", site.address_of(f"web{number}"))
 
 
-def test_services_are_reached_and_isolated_across_versions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def check_repair(site: Site) -> None:
+    """Flush inner parts of the tables that change by differences, and wait until they are back."""
+    pool = re.findall(r"map (service-\S+)", site[3].ok("nft", "list", "table", "ip", "argosy-services"))[0]
+    parts = {"chain ip argosy-isolation between_members": "drop", f"map ip argosy-services {pool}": "elements"}
+    for part, content in parts.items():
+        site[3].ok("nft", f"flush {part}")
+        wait_until(f"the repair of the {part}", lambda: content in site[3].ok("nft", f"list {part}"))
+
+
+@pytest.mark.parametrize("has_previous_voter", [False, True])
+def test_services_are_reached_and_isolated_across_versions(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_previous_voter: bool
+) -> None:
     previous = install_previous(tmp_path / "previous")
     (tmp_path / "large").mkdir()
     (tmp_path / "large" / "sitecustomize.py").write_text(LARGE)
     current = f"{tmp_path / 'large'}{os.pathsep}{ROOT}"
-    monkeypatch.setenv("PYTHONPATH", current)
+    monkeypatch.setenv("PYTHONPATH", f"{tmp_path / 'large'}{os.pathsep}{previous}" if has_previous_voter else current)
 
     def restart(number: int, search_path: str) -> None:
         site.kill(number)
@@ -58,11 +71,15 @@ def test_services_are_reached_and_isolated_across_versions(tmp_path: Path, monke
     def is_previous(name: str) -> bool:
         rows = site.json("machine", "list")
         old = [row["name"] for row in rows if row["version"] == version_of(previous)]
-        return old == [name] and all(row["state"] == "ready" for row in rows)
+        return sorted(old) == ["h1"] * has_previous_voter + [name] and all(row["state"] == "ready" for row in rows)
 
     with running_site(tmp_path, 1, 2) as site:
         site.ok("network", "enable", "--mode", "routes")
-        restart(2, str(previous))
+        monkeypatch.setenv("PYTHONPATH", current)
+        if has_previous_voter:
+            restart(3, current)
+        else:
+            restart(2, str(previous))
         wait_until("h2 runs the previous release", lambda: is_previous("h2"))
         networks = dict.fromkeys(("shop.network", "blog.network"), "[Network]\n")
         site.submit(networks | {f"{name}.container": text for name, text in UNITS.items()})
@@ -70,6 +87,9 @@ def test_services_are_reached_and_isolated_across_versions(tmp_path: Path, monke
         assert "chain service-" not in site[3].ok("nft", "list", "table", "ip", "argosy-services")
         check_traffic(site)
         assert "map service-" in site[3].ok("nft", "list", "table", "ip", "argosy-services")
+        assert [len(row["endpoints"]) for row in site.json("service", "list") if row["service"] == "web"] == [2]
+        assert site.json("ingress", "list") == []
+        check_repair(site)
         site.ok("unit", "restart", "web2", "web3")
         check_traffic(site)
 
