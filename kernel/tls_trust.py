@@ -10,7 +10,10 @@ def client_context(authorities: str | None = None) -> ssl.SSLContext:
 
     Python 3.13 would also demand extensions that private authorities often omit, and that Docker and etcd do without.
     """
-    context = ssl.create_default_context(cafile=authorities)
+    return _without_strictness(ssl.create_default_context(cafile=authorities))
+
+
+def _without_strictness(context: ssl.SSLContext) -> ssl.SSLContext:
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
@@ -22,5 +25,6 @@ def apply_to_libraries() -> None:
     """
     from urllib3.util import ssl_
 
-    for module in (ssl, ssl_):
-        vars(module)["VERIFY_X509_STRICT"] = ssl.VERIFY_DEFAULT
+    create = ssl.create_default_context
+    vars(ssl)["create_default_context"] = lambda *args, **kwargs: _without_strictness(create(*args, **kwargs))
+    vars(ssl_)["VERIFY_X509_STRICT"] = ssl.VERIFY_DEFAULT
