@@ -50,17 +50,18 @@ def psql(address: str) -> list[str]:
 class Customers:
     """An order is a row in PostgreSQL, and an upload is a line in a file of the shared volume."""
 
-    def __init__(self, site: StockSite) -> None:
+    def __init__(self, site: StockSite, order_pause_s: float = _ORDER_PAUSE_S) -> None:
         self.orders: list[Receipt] = []
         self.uploads: list[Receipt] = []
         self._site = site
+        self._order_pause_s = order_pause_s
         self._done = threading.Event()
 
     @contextmanager
     def writing(self, *, uploads: bool = True) -> Iterator[None]:
         """Write until the context ends."""
         self._done.clear()
-        pauses = {self._order: _ORDER_PAUSE_S}
+        pauses = {self._order: self._order_pause_s}
         if uploads:
             pauses[self._upload] = _UPLOAD_PAUSE_S
         threads = [
@@ -97,7 +98,7 @@ class Customers:
                     if not select.select([client.stdout], [], [], _ANSWER_S)[0] or not client.stdout.readline():
                         return
                     self.orders.append(Receipt(number, name, sent_at, time.monotonic()))
-                    self._done.wait(_ORDER_PAUSE_S)
+                    self._done.wait(self._order_pause_s)
             finally:
                 client.kill()
 

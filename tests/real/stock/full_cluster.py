@@ -37,6 +37,9 @@ ROUTED = ("web", *WRITERS)
 NEVER_DUE = "2099-01-01"
 _EVERY_TWO_MINUTES = "*:0/2"
 _REPOSITORY_PORT = 8000
+#: Seconds between two requests of a client.  Replicated writes take CPU time from the upgrade.
+_READ_PAUSE_S = 0.5
+_WRITE_PAUSE_S = 2.0
 #: Seconds for a step that moves units or data, on a busy machine.
 STEP_S = 5 * PATIENCE_S
 #: What Ceph's FUSE clients need after each boot, and systemd-nspawn leaves out.
@@ -103,7 +106,11 @@ class FullCluster:
         trust = ssl.create_default_context(cadata=self.site.ok("certificate", "authority"))
         connect = partial(clients.connect, self.site.workstation.process, ADDRESS, tls=trust)
         visitors = {
-            service: clients.Steady(partial(connect, f"{service}.till.test"), pause_s=0.5, path="/cgi-bin/write")
+            service: clients.Steady(
+                partial(connect, f"{service}.till.test"),
+                pause_s=_WRITE_PAUSE_S if service in WRITERS else _READ_PAUSE_S,
+                path="/cgi-bin/write",
+            )
             for service in ROUTED
         }
         with ExitStack() as stack:
@@ -187,7 +194,7 @@ def full_cluster(folder: Path) -> Iterator[FullCluster]:
         site.variables |= {"ARGOSY_COMPOSE": str(docker_compose.program()), "PROBE_IMAGE": images.MUSL}
         for machine in site.machines.values():
             _equip(machine)
-        cluster = FullCluster(site, provider, Customers(site))
+        cluster = FullCluster(site, provider, Customers(site, _WRITE_PAUSE_S))
         with mock.patch.dict(site.variables, PYTHONPATH=str(install_previous(folder / "previous"))):
             _set_up(cluster)
         yield cluster
