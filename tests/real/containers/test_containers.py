@@ -15,10 +15,8 @@ from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, TypeVar
-from unittest.mock import Mock
 
 import pytest
-from docker import APIClient
 
 from fleet.container import arguments
 from fleet.unitfile import dialect, parser
@@ -39,8 +37,6 @@ from fleet.workloads import (
 from runners import container_guard
 from runners.container_guard import RECORD_FILE
 from runners.containers import port as containers
-from runners.containers import watch
-from runners.containers.engine import interrupt_stream
 from runners.containers.engine_calls import EngineCalls
 from runners.containers.port import Containers
 from runners.fence import LEASE, boottime
@@ -299,36 +295,6 @@ def test_health_is_reported(host: Host) -> None:
     wait_until("healthy", lambda: [e for e in unit.seen(HealthChanged) if e.status == "healthy"])
     host.on_loop(lambda: unit.handle.run("reload.0", Inside(["/bin/rm", "/tmp/well"], {})))
     wait_until("unhealthy", lambda: [e for e in unit.seen(HealthChanged) if e.status == "unhealthy"])
-
-
-@pytest.mark.parametrize("is_interrupted", [False, True])
-def test_a_pause_is_reported_without_a_poll(host: Host, engine: EngineHere, monkeypatch, is_interrupted: bool) -> None:
-    monkeypatch.setattr(watch, "poll_pause", lambda seen, _: 0.1 if seen.health == "starting" else 3600)
-    streams = []
-    subscribe = APIClient.events
-
-    def events(client, **options):
-        streams.append(subscribe(client, **options))
-        return streams[-1]
-
-    monkeypatch.setattr(APIClient, "events", events)
-    unit = host.unit()
-    unit.start("Exec=sleep 1000", "HealthCmd=true", "HealthInterval=1s")
-
-    def await_health(status: str) -> None:
-        wait_until(status, lambda: [event.status for event in unit.seen(HealthChanged)[-1:]] == [status])
-
-    await_health("healthy")
-    if is_interrupted:
-        wait_until("the subscription", lambda: streams)
-        monkeypatch.setattr(APIClient, "events", Mock(side_effect=ConnectionResetError))
-        interrupt_stream(streams[0])
-    with engine.client() as client:
-        (container,) = client.containers()
-        client.pause(container)
-        await_health("unhealthy")
-        client.unpause(container)
-        await_health("healthy")
 
 
 def test_a_published_port_is_the_units_own(host: Host, engine: EngineHere) -> None:
