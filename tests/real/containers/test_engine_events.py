@@ -13,9 +13,9 @@ from runners.containers.engine import interrupt_stream
 
 from ...waiting import wait_until
 from ..engine import EngineHere
-from .test_containers import Host, engine, host, pytestmark
+from .test_containers import Host, engine, host, make_host, pytestmark
 
-__all__ = ["engine", "host", "pytestmark"]
+__all__ = ["engine", "host", "make_host", "pytestmark"]
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
