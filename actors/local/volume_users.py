@@ -35,6 +35,7 @@ class UsedVolumes:
     def on_current(self, placement: Placement) -> None:
         """No earlier run of the unit is left."""
         self._set(placement.unit, set(dict(placement.mounts)))
+        self._mark_known(placement.unit)
 
     def on_found(self, unplaced: Iterable[str]) -> None:
         """All placements are known, and these other units are ending."""
@@ -44,6 +45,9 @@ class UsedVolumes:
     def on_gone(self, unit: str, placement: Placement | None) -> None:
         """Nothing of a unit runs; it may have been placed here again."""
         self._set(unit, set(dict(placement.mounts)) if placement is not None else set())
+        self._mark_known(unit)
+
+    def _mark_known(self, unit: str) -> None:
         if self._unknown and unit in self._unknown:
             self._unknown.remove(unit)
             self._announce()
