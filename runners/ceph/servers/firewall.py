@@ -7,8 +7,7 @@ from collections.abc import Sequence
 from fleet.network.records import BRIDGE
 from fleet.storage.cluster import MONITOR_PORT
 
-from ...network.firewall import Table, delete_chains, set_chains
-from ...network.programs import run_program
+from ...network.firewall import Table, delete_chains, set_chains, transactions
 from .config import FIRST_PORT, LAST_PORT
 
 TABLE, CHAIN = "argosy-storage", "ARGOSY-STORAGE"
@@ -40,7 +39,7 @@ chain arrive {{
 }}
 }}
 """
-    run_program(["nft", "-f", "-"], script)
+    transactions.run(script)
 
 
 class Firewall:
