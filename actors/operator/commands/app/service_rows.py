@@ -6,6 +6,7 @@ from fleet.apps.parts import Seen
 from fleet.apps.records import AppRecord, Change, Contents, Deployment, Part, Phase, Stage
 from fleet.apps.release import is_at_work
 from fleet.causes import Cause
+from fleet.cluster.stalls import STALLS
 from fleet.records import RolloutPhase
 
 from ...fleet_mirror import FleetMirror
@@ -30,11 +31,9 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
             u for u, run in one.runs.items() if run.is_launched and not (is_timed and (part.is_job or run.has_ended))
         ]
         units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
-        down = [run for run in units if fleet.is_outdated or not one.is_up(run)]
+        down = list(units) if fleet.is_outdated else [run for run in units if not one.is_up(run)]
         state, detail = _condition(part, one, units, down)
-        unseen = [
-            run for run in units if fleet.has_stalled_copy(run) and run not in down and not one.runs[run].has_ended
-        ]
+        unseen = _unseen(fleet, one, units)
         if unseen and not down:
             state = "unknown" if len(unseen) == len(units) else "degraded"
             detail = f"the machine of {unseen[0]} is stalled"
@@ -51,6 +50,15 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
         cause = _cause(one, down) if state in ("failed", "degraded") else None
         found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause))
     return found
+
+
+def _unseen(fleet: FleetMirror, seen: Seen, units: list[str]) -> list[str]:
+    """Return the units that were running when their machine stalled."""
+    if fleet.is_outdated or not fleet.items(STALLS):
+        return []
+    return [
+        unit for unit in units if seen.is_up(unit) and not seen.runs[unit].has_ended and fleet.has_stalled_copy(unit)
+    ]
 
 
 def _cause(seen: Seen, down: list[str]) -> Cause:
