@@ -14,7 +14,7 @@ from cli.provision import local_cluster
 from cli.session import ClientSession
 
 from .ports import free_offset
-from .programs import begin, flags
+from .programs import ROOT, begin, flags
 from .waiting import until
 
 MACHINES = 3
@@ -24,9 +24,19 @@ class ArgosyCluster:
     """Machines are numbered from 0; their names are m1, m2, ..."""
 
     def __init__(
-        self, folder: Path, machines: int = MACHINES, slots: bool = False, engine: str = "", store: str = ""
+        self,
+        folder: Path,
+        machines: int = MACHINES,
+        slots: bool = False,
+        engine: str = "",
+        store: str = "",
+        source: Path = ROOT,
     ) -> None:
-        """``slots``: its machines take releases; ``engine``: where containers run; ``store``: an etcd for the log."""
+        """``slots``: its machines take releases; ``engine``: where containers run; ``store``: an etcd for the log.
+
+        The hosts run from the tree ``source``.
+        """
+        self._source = source
         self.folder = folder
         self.machines = machines
         self._engine = engine
@@ -45,7 +55,7 @@ class ArgosyCluster:
                 config.write_text(f'engine = "{self._engine}"\n' + config.read_text())
         options = flags(machines=str(self.machines), dir=str(self.folder), port_offset=str(self.offset))
         command = [sys.executable, "-m", "cli.main", "up", "--no-default", *options, *self._slots, *self._store]
-        self._process = begin(command, self.folder / "bench-up.log", "SIGTERM")
+        self._process = begin(command, self.folder / "bench-up.log", "SIGTERM", PYTHONPATH=str(self._source))
         until("the context of the cluster", (self.folder / "context.toml").exists)
         self.await_whole()
         self.take_long_turns()  # those of the start

@@ -13,13 +13,13 @@ from pathlib import Path
 from unittest.mock import patch
 
 from tests import docker_compose
-from tests.previous import install_previous, version_of
+from tests.previous import version_of
 from tests.real.network import images
 from tests.real.network.site import Site
-from tests.test_tidy import ROOT
 
 from .footprint import CONTAINERS, SETTLE_S
 from .lab import Lab, median
+from .sources import uncompiled_sources
 from .table import Row
 from .traffic.sites import HOST, with_ingress
 from .usage import cpu_s
@@ -66,8 +66,8 @@ class _Subject:
 
 def small_cluster(lab: Lab) -> list[Row]:
     """Run a cluster of each version at the same time, so that both see the same load."""
-    previous = install_previous(lab.folder / "previous")
-    with _running(lab, ROOT) as ours, _running(lab, previous) as theirs:
+    current, previous = uncompiled_sources(lab)
+    with _running(lab, current) as ours, _running(lab, previous) as theirs:
         subjects = (ours, theirs)
         hosts = [subject.fill_a_follower() for subject in subjects]
         time.sleep(SETTLE_S)

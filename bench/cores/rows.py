@@ -14,10 +14,11 @@ from ..compose_fleet import STARTING_MAX
 from ..hollow_apps import Size
 from ..hollow_rows import NOT_REACHED
 from ..lab import Lab
+from ..sources import uncompiled_sources
 from ..table import Row
 from . import calibration
 from .charges import Charges, Cost
-from .runs import Run, run, uncompiled_sources
+from .runs import Run, run
 
 #: The agents of a large fleet that are not light.
 _FULL_AGENTS = 50

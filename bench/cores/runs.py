@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import msgspec
-
-from tests.previous import install_previous
 
 from ..hollow_apps import Size
 from ..lab import Lab
@@ -37,15 +33,3 @@ def run(lab: Lab, scenario: str, size: Size, charges: Charges, *options: str, so
         finally:
             process.kill()
     return steps
-
-
-def uncompiled_sources(lab: Lab) -> tuple[Path, Path]:
-    """Return this version and the previous release, both uncompiled and with this version's benchmarks."""
-    current = lab.folder / "current"
-    previous = lab.folder / "previous"
-    if not current.exists():
-        project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-        for package in (*project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"], "bench"):
-            shutil.copytree(ROOT / package, current / package, ignore=shutil.ignore_patterns("*.so", "results"))
-        shutil.copytree(current / "bench", install_previous(previous) / "bench", dirs_exist_ok=True)
-    return current, previous

@@ -1,0 +1,72 @@
+"""The store's rates and the failover of three machines, beside the previous release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.previous import version_of
+
+from . import losses, v2_api
+from .hosts import ArgosyCluster
+from .lab import Lab, in_turns, median
+from .sources import uncompiled_sources
+from .table import Row
+
+#: The share by which a figure may be worse, because rounds of one version differ by about that much.
+_TOLERANCE = 0.1
+_CONNECTIONS = 64
+#: The script and the query of each load. The writes come first, because they create the keys.
+_LOADS = {
+    "v2 PUT 256 B": ("put.lua", ""),
+    "v2 GET, local": ("get.lua", ""),
+    "v2 GET, quorum": ("get.lua", "?quorum=true"),
+}
+#: Seconds of each turn of a load.
+_LOAD_S = 3.0
+#: How often each version loses a follower, and its leader.
+_LOSSES = 3
+
+
+def regressions(lab: Lab) -> list[Row]:
+    """The store and failovers of this version and the previous release in turn, both uncompiled."""
+    lab.need("wrk")
+    current, previous = uncompiled_sources(lab)
+    peer = f"Argosy {version_of(previous)}"
+    with _running(lab, current) as ours, _running(lab, previous) as theirs:
+        clusters = {"argosy": ours, peer: theirs}
+        urls = {name: cluster.url(cluster.leader()) for name, cluster in clusters.items()}
+        rows = []
+        for work, (script, query) in _LOADS.items():
+            loads = v2_api.take_turns(lab, urls, script, _CONNECTIONS, query, seconds=_LOAD_S)
+            rows.append(v2_api.compare(f"{work}, c={_CONNECTIONS}", loads, peer, 1 - _TOLERANCE))
+        return rows + [_failover(clusters, peer, role) for role in ("follower", "leader")]
+
+
+def _failover(clusters: dict[str, ArgosyCluster], peer: str, role: str) -> Row:
+    seconds = in_turns(_LOSSES, clusters, lambda name: losses.lose(clusters[name], [role])[role][0])
+    ours = median(seconds["argosy"])
+    theirs = median(seconds[peer])
+    return Row(
+        f"a {role} loses power, until its units are healthy elsewhere",
+        f"{ours:.2f} s",
+        f"{peer} {theirs:.2f} s",
+        f"{ours / theirs:.2f}x",
+        f"<= {1 + _TOLERANCE:g}x",
+        ours / theirs <= 1 + _TOLERANCE,
+        data=seconds,
+    )
+
+
+@contextmanager
+def _running(lab: Lab, source: Path) -> Iterator[ArgosyCluster]:
+    cluster = ArgosyCluster(lab.folder / f"{source.name}-cluster", source=source)
+    try:
+        cluster.start()
+        versions = {machine["version"] for machine in cluster.ask("machine.list")}
+        if versions != {version_of(source)}:
+            raise RuntimeError(f"the hosts of {source} run {', '.join(versions)}")
+        yield cluster
+    finally:
+        cluster.stop()

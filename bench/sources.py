@@ -1,0 +1,27 @@
+"""The source trees of this version and of the previous release, for rows that compare them."""
+
+from __future__ import annotations
+
+import compileall
+import shutil
+import tomllib
+from pathlib import Path
+
+from tests.previous import install_previous
+
+from .lab import Lab
+from .programs import ROOT
+
+
+def uncompiled_sources(lab: Lab) -> tuple[Path, Path]:
+    """Return this version and the previous release. Both have only byte code, and this version's benchmarks."""
+    current = lab.folder / "current"
+    previous = lab.folder / "previous"
+    if not current.exists():
+        project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+        for package in (*project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"], "bench", "deploy"):
+            shutil.copytree(ROOT / package, current / package, ignore=shutil.ignore_patterns("*.so", "results"))
+        shutil.copy(ROOT / "pyproject.toml", current)
+        compileall.compile_dir(current, quiet=1)
+        shutil.copytree(current / "bench", install_previous(previous) / "bench", dirs_exist_ok=True)
+    return current, previous
