@@ -35,6 +35,7 @@ from fleet.unitfile.spec import Condition, UnitSpec
 from kernel.actor import Actor, Ref, handles
 from metrics.sample import Sample
 
+from .network.attachments import Detach, StillAttached
 from .ports import Ports
 from .storage.messages import MountBroke
 from .unit import messages
@@ -379,6 +380,13 @@ class UnitManager(Actor):
             self._executor.hooks.clean_up(self.service.spec, is_restarting=False)
         self._owner.offer(Gone(self.unit))
         return True
+
+    @handles(StillAttached)
+    def _on_still_attached(self, message: StillAttached) -> None:
+        """Release the address of a stopped unit, because a crash may have prevented that when it stopped."""
+        is_idle = self.service is not None and self.service.is_idle and not self._is_starting
+        if is_idle and self.workload.link is Link.UP and self.workload.empty:
+            message.reply_to.offer(Detach(self.unit))
 
     @handles(Halt)
     def _on_halt(self, _: Halt) -> bool:

@@ -26,7 +26,7 @@ from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, Netw
 from fleet.network.seal import VirtualAddresses
 from fleet.workloads import Containers
 from kernel._aliases import keep_old_names
-from kernel.actor import Timer, handles
+from kernel.actor import Ref, Timer, handles
 from kernel.mailbox import Promise
 
 from ..store_client import StoreClient
@@ -59,6 +59,13 @@ class Detach:
     """Tell: the container of a unit has stopped."""
 
     unit: str
+
+
+@dataclass(frozen=True, slots=True)
+class StillAttached:
+    """Tell a supervisor: its unit has an address.  It sends :class:`Detach` if the unit has stopped."""
+
+    reply_to: Ref
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,10 +234,13 @@ class Attachments(StoreClient):
             self._changed()
 
     def _forget_departed(self) -> None:
-        """Detach the units that left while nobody could tell this actor."""
+        """Detach the units that left or stopped while nobody could tell this actor."""
         self._sweep = None
         for unit in sorted(self._attached.keys() - set(self._containers.existing())):
             self._on_detach(Detach(unit))
+        for unit in self._attached:
+            if (supervisor := self.system.find(f"units/{unit}")) is not None:
+                supervisor.offer(StillAttached(self.actor_ref))
         self._plan_sweep()
 
     def _plan_sweep(self) -> None:

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address
 import pytest
 from msgspec.structs import replace
 
-from actors.network.attachments import LINGER_S, Attach, Detach
+from actors.network.attachments import LINGER_S, SWEEP_S, Attach, Detach
 from actors.network.departures import RETURN_S
 from actors.replica.messages import Propose
 from brain import commands
@@ -174,6 +174,22 @@ def test_an_address_passes_to_another_application_only_behind_new_rules(site: Co
 
 
 @pytest.mark.parametrize("site", [3], indirect=True)
+@pytest.mark.parametrize("loses_power", [False, True])
+def test_a_unit_that_stops_around_a_crash_releases_its_address(site: Connected, loses_power: bool) -> None:
+    home = site.where(WEB)
+    others = tuple(one for one in site.containers(home) if one.unit != f"{WEB}.service")
+    if loses_power:
+        site.machine(home).crash(power=True)
+        site.do("unit.stop", WEB, no_block=True)
+        site.machine(home).start()
+    else:
+        site.do("unit.stop", WEB)
+        restart_host(site, home)
+    site.world.run(SWEEP_S + 2 * LINGER_S)
+    assert others and site.containers(home) == others
+    assert not site.differences()
+
+
 @pytest.mark.parametrize("unused", [1, 3])
 def test_restarts_never_take_the_address_of_another_unit(site: Connected, monkeypatch, unused: int) -> None:
     home = site.where(WEB)
@@ -224,3 +240,8 @@ def test_a_refused_difference_is_followed_by_the_whole_table(site: Connected, ta
 def test_rules_and_names_follow_the_store_amid_faults(seed: int) -> None:
     with nullcontext() if seed % 2 else large_rules():
         play(seed)
+
+
+def test_the_seed_that_stops_a_unit_while_its_machine_has_no_power() -> None:
+    with large_rules():
+        play(1241)
