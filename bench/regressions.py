@@ -23,8 +23,9 @@ _LOADS = {
     "v2 GET, local": ("get.lua", ""),
     "v2 GET, quorum": ("get.lua", "?quorum=true"),
 }
-#: Seconds of each turn of a load.
-_LOAD_S = 3.0
+#: The turns of each load, and their seconds. Short turns let both versions meet the same speed of a shared processor.
+_TURNS = 16
+_LOAD_S = 1.0
 #: How often each version loses a follower, and its leader.
 _LOSSES = 3
 
@@ -39,7 +40,7 @@ def regressions(lab: Lab) -> list[Row]:
         urls = {name: cluster.url(cluster.leader()) for name, cluster in clusters.items()}
         rows = []
         for work, (script, query) in _LOADS.items():
-            loads = v2_api.take_turns(lab, urls, script, _CONNECTIONS, query, seconds=_LOAD_S)
+            loads = v2_api.take_turns(lab, urls, script, _CONNECTIONS, query, _TURNS, _LOAD_S)
             rows.append(v2_api.compare(f"{work}, c={_CONNECTIONS}", loads, peer, 1 - _TOLERANCE))
         return rows + [_failover(clusters, peer, role) for role in ("follower", "leader")]
 

@@ -33,6 +33,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("units", type=int, help="containers, or plain units")
     parser.add_argument("applications", type=int, nargs="?", default=1)
     parser.add_argument("--light", type=int, default=0, help="the number of light agents")
+    parser.add_argument("--ingresses", type=int, help="by default, every tenth machine runs one, up to ten")
     parser.add_argument("--starting", type=int, default=3_000, help="containers whose deployments may be in progress")
     parser.add_argument("--shared", action="store_true", help="let all hosts share two cores")
     parser.add_argument("--charges", help="the charges as JSON; by default they are measured")
@@ -42,6 +43,8 @@ def _arguments() -> argparse.Namespace:
         parser.error("use at least 5 machines, and no more light agents than machines")
     if not 1 <= options.applications <= options.units // 2 or options.starting < 1:
         parser.error("use at least 2 units for each application, and let at least 1 be starting")
+    if options.ingresses is not None and not 1 <= options.ingresses <= options.machines // 2:
+        parser.error("use at least 1 ingress, on at most half of the machines")
     return options
 
 
@@ -72,7 +75,7 @@ def main() -> None:
     options = _arguments()
     logging.basicConfig(level=logging.WARNING)
     size = Size(options.machines, options.units, options.applications)
-    ingresses = 0 if options.scenario == "plain" else size.ingresses
+    ingresses = 0 if options.scenario == "plain" else options.ingresses or size.ingresses
     layout = Layout(size.machines, options.light, ingresses, options.shared)
     garbage_collector.tune()
     with tempfile.TemporaryDirectory(prefix="argosy-cores-") as folder:

@@ -27,6 +27,8 @@ _UPDATE_REQUESTS = 50
 _UPDATE_SHARE = 1 / 3
 _START_SHARE = 1 / 2
 _LISTING_SHARE = 1 / 20
+#: The ingresses for which that number holds. Each one hears of every replacement, and confirms it.
+_UPDATE_INGRESSES = 2
 #: The share by which a prediction may differ from a run with real clocks.
 _TOLERANCE = 0.3
 #: What each step of a large fleet measures.
@@ -49,13 +51,16 @@ def _charges(lab: Lab) -> Charges:
 class _Comparison:
     """A scenario on this version and on the previous release, without nft's charge."""
 
-    def __init__(self, lab: Lab, scenario: str, size: Size, light: int) -> None:
+    def __init__(self, lab: Lab, scenario: str, size: Size, light: int, ingresses: int) -> None:
+        options = (f"--light={light}", f"--ingresses={ingresses}")
         charges = replace(_charges(lab), nft=Cost())
         sources = uncompiled_sources(lab)
         with ThreadPoolExecutor(len(sources)) as pool:  # Side by side, both meet the same load of the computer.
-            runs = [pool.submit(run, lab, scenario, size, charges, f"--light={light}", source=one) for one in sources]
+            runs = [pool.submit(run, lab, scenario, size, charges, *options, source=one) for one in sources]
         self._runs = [one.result() for one in runs]
-        self._note = f"{light} light agents; the peer is {version_of(sources[1])}; both are uncompiled"
+        self._note = (
+            f"{light} light agents, {ingresses} ingresses; the peer is {version_of(sources[1])}; both are uncompiled"
+        )
 
     def row(self, work: str, step: str, figure: str, *, limit: float | None = None, share: float | None = None) -> Row:
         """Compare a figure. Its goal, if any, is an absolute ``limit`` or a ``share`` of the previous release's."""
@@ -77,7 +82,7 @@ class _Comparison:
 def updating(lab: Lab) -> list[Row]:
     """What starting and updating a service with a replica on each machine costs, against the previous release."""
     count = lab.effort.replicas
-    both = _Comparison(lab, "update", Size(count, count + 1, 1), light=0)
+    both = _Comparison(lab, "update", Size(count, count + 1, 1), light=0, ingresses=_UPDATE_INGRESSES)
     start = f"the leader's CPU time for starting a container, on {count} machines"
     update = f"for updating one of {count} replicas"
     return [
@@ -90,7 +95,7 @@ def updating(lab: Lab) -> list[Row]:
 def listing(lab: Lab) -> list[Row]:
     """The CPU time of `app list` among many containers, against the previous release."""
     size = Size(*lab.effort.compose_fleet)
-    both = _Comparison(lab, "listing", size, light=size.machines)
+    both = _Comparison(lab, "listing", size, light=size.machines, ingresses=size.ingresses)
     work = f"`app list` among {size.containers:,} containers"
     return [
         both.row(f"{work}, at rest", "rest", "leader_ms", share=_LISTING_SHARE),
