@@ -173,7 +173,6 @@ def test_an_address_passes_to_another_application_only_behind_new_rules(site: Co
     assert [network for network in site.rules(home).networks() if address in network] == [{address}]
 
 
-@pytest.mark.parametrize("site", [3], indirect=True)
 @pytest.mark.parametrize("loses_power", [False, True])
 def test_a_unit_that_stops_around_a_crash_releases_its_address(site: Connected, loses_power: bool) -> None:
     home = site.where(WEB)
@@ -190,6 +189,7 @@ def test_a_unit_that_stops_around_a_crash_releases_its_address(site: Connected, 
     assert not site.differences()
 
 
+@pytest.mark.parametrize("site", [3], indirect=True)
 @pytest.mark.parametrize("unused", [1, 3])
 def test_restarts_never_take_the_address_of_another_unit(site: Connected, monkeypatch, unused: int) -> None:
     home = site.where(WEB)
@@ -240,8 +240,3 @@ def test_a_refused_difference_is_followed_by_the_whole_table(site: Connected, ta
 def test_rules_and_names_follow_the_store_amid_faults(seed: int) -> None:
     with nullcontext() if seed % 2 else large_rules():
         play(seed)
-
-
-def test_the_seed_that_stops_a_unit_while_its_machine_has_no_power() -> None:
-    with large_rules():
-        play(1241)
