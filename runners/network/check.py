@@ -24,7 +24,9 @@ SEARCH_S, SEARCH_BYTES = 0.8, 16
 #: Seconds between the repetitions of a request.
 REPEAT_S = 0.25
 #: Bytes of a small ping, and of the headers of IPv4 and ICMP.
-SMALL_PING_BYTES, _IP_HEADER, _ICMP_HEADER = 64, 20, 8
+SMALL_PING_BYTES = 64
+_IP_HEADER = 20
+_ICMP_HEADER = 8
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0
 _DNS_PORT = 53
 

@@ -71,7 +71,8 @@ def test_services_are_reached_and_isolated_across_versions(
     def is_previous(name: str) -> bool:
         rows = site.json("machine", "list")
         old = [row["name"] for row in rows if row["version"] == version_of(previous)]
-        return sorted(old) == ["h1"] * has_previous_voter + [name] and all(row["state"] == "ready" for row in rows)
+        expected = ["h1", name] if has_previous_voter else [name]
+        return sorted(old) == expected and all(row["state"] == "ready" for row in rows)
 
     with running_site(tmp_path, 1, 2) as site:
         site.ok("network", "enable", "--mode", "routes")
