@@ -64,13 +64,11 @@ def needs_volume(image: str, command: Sequence[str]) -> bool:
 
 
 def fate(waits: bool) -> str:
-    """What becomes of a movable volume, for a plan."""
+    """Describe for a plan what becomes of a movable volume.  The cluster decides later whether to replicate it."""
+    condition = "a drain moves it along; if it is not replicated and its machine is lost"
     if waits:
-        return "a drain moves it along; if its machine is lost, the service waits for that, or for a restore"
-    return (
-        "a drain moves it along; if its machine is lost, the service starts empty on another "
-        "(a named volume would make it wait)"
-    )
+        return f"{condition}, the service waits for the machine, or for a restore"
+    return f"{condition}, the service starts empty on another (a named volume would make it wait)"
 
 
 def can_name(path: str) -> bool:

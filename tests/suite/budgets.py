@@ -9,8 +9,7 @@ from .durations import Duration
 from .targets import REAL, Target
 
 #: Seconds as in the table of durations; a 2 GHz Xeon takes 1.4 times as long.  On two of its cores, `make test` then fits
-#: into 10 minutes with the setup of a fresh machine, and `.ci/run` into 30 minutes.  `make test-all` has yet to come down
-#: to 7200, which is the goal of 60 minutes.
+#: into 10 minutes with the setup of a fresh machine, and `.ci/run` into 30 minutes.
 BUDGETS_S = {"make test": 600, ".ci/run": 2100, "make test-all": 13000}
 
 

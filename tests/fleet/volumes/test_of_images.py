@@ -56,6 +56,7 @@ def test_only_a_database_waits_for_a_lost_machine(image: str, path: str, policy:
     spec, notes = kept([path], image=image)
     assert spec.on_volume_loss == policy
     assert ("starts empty" in notes) == (policy == "start-empty")
+    assert "if it is not replicated" in notes
     assert spec.keeps_running("keep", has_timer=False)
 
 
