@@ -37,6 +37,10 @@ REQUESTS_MAX = 512
 _START = "import runpy, sys; sys.path.append(sys.argv[1]); runpy.run_module('bindings', run_name='__main__')"
 
 
+class _HelperEnded(StorageTimeout):
+    """The process ended before it answered: it was replaced, or Ceph's library crashed."""
+
+
 class _Answer(msgspec.Struct):
     number: int  # 0: the helper could not connect
     value: object = None
@@ -97,7 +101,7 @@ class _Process:
             self.kill()
 
     def _read(self) -> None:
-        failure: StorageError = StorageTimeout("the connection to the storage was closed before it answered")
+        failure: StorageError | None = None
         with self._socket.makefile("rb") as lines, suppress(OSError, msgspec.DecodeError):
             for line in lines:
                 answer = msgspec.json.decode(line, type=_Answer)
@@ -111,8 +115,11 @@ class _Process:
                 else:
                     future.set_result(answer.value)
         self.kill()
-        if self._child.wait() == 1:
+        status = self._child.wait()
+        if status == 1:
             failure = StorageError(f"{SYSTEM_PYTHON} cannot load Ceph's bindings; run: apt-get install {BINDINGS}")
+        elif failure is None:
+            failure = _HelperEnded(f"the connection to the storage was closed before it answered (status {status})")
         with self._lock:
             self._failure = failure
             self._socket.close()
@@ -123,7 +130,9 @@ class _Process:
 class Helper:
     """Requests block, may come from many threads at once, and raise :class:`StorageError`."""
 
-    def __init__(self) -> None:
+    def __init__(self, retries: int = 0) -> None:
+        """A request whose process ends is sent again up to ``retries`` times, so it must then be idempotent."""
+        self._retries = retries
         self._lock = threading.Lock()
         self._connection: Connection | None = None
         self._process: _Process | None = None
@@ -164,10 +173,10 @@ class Helper:
 
     def do(self, subject: str, method: str, *arguments: object, timeout_s: float = OPERATION_S) -> object:
         """Call a method in :mod:`runners.ceph.bindings`; ``subject`` is ``commands`` or a kind of volume."""
-        try:
-            return self._running().request(timeout_s, subject, method, arguments).result(timeout_s)
-        except TimeoutError:
-            raise StorageTimeout(f"the storage did not answer within {timeout_s:g} s", errno.ETIMEDOUT) from None
+        for _ in range(self._retries):
+            with suppress(_HelperEnded):
+                return self._request(timeout_s, subject, method, arguments)
+        return self._request(timeout_s, subject, method, arguments)
 
     def ask(self, answer: type[T], subject: str, method: str, *arguments: object, timeout_s: float = OPERATION_S) -> T:
         """As :meth:`do`, for an answer of this type."""
@@ -175,6 +184,12 @@ class Helper:
 
     def _command(self, daemon: str, timeout_s: float, *arguments: object) -> bytes:
         return base64.b64decode(self.ask(str, "commands", daemon, *arguments, timeout_s=timeout_s))
+
+    def _request(self, timeout_s: float, *request: object) -> object:
+        try:
+            return self._running().request(timeout_s, *request).result(timeout_s)
+        except TimeoutError:
+            raise StorageTimeout(f"the storage did not answer within {timeout_s:g} s", errno.ETIMEDOUT) from None
 
     def _running(self) -> _Process:
         with self._lock:

@@ -28,10 +28,10 @@ _TRIAL = "argosy-connection-check"
 class Ceph:
     """A helper process of its own: that of the volumes lacks the administrator's key."""
 
-    def __init__(self, monitor_s: float = 0.0) -> None:
-        """``monitor_s`` replaces :data:`MONITOR_S`."""
+    def __init__(self, monitor_s: float = 0.0, retries: int = 0) -> None:
+        """``monitor_s`` replaces :data:`MONITOR_S`, and ``retries`` is passed to :class:`Helper`."""
         self._monitor_s = monitor_s
-        self._helper = Helper()
+        self._helper = Helper(retries)
 
     def connect(self, cluster: StorageCluster, user: str, key: str) -> Self:
         """Open the connection in the background, unless it is open with these settings."""

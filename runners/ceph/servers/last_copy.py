@@ -30,6 +30,8 @@ from .survey import OsdMap, Surveyor
 
 #: Seconds that the monitor has for a command.  Nothing else could answer in its place.
 _COMMAND_S = 30.0
+#: How often a command is sent again if Ceph's client crashes.  No host is running that would try again later.
+_RETRIES = 2
 
 
 class LastCopy:
@@ -63,7 +65,7 @@ class LastCopy:
         files.note_lost(self._lost)
         _keep_only_monitor(files.config, member)
         key = run_tool("ceph-authtool", files.keyring, "--print-key", f"--name=client.{ADMINISTRATOR}").strip()
-        with standalone.isolated_network(member.address), closing(Ceph(_COMMAND_S)) as ceph:
+        with standalone.isolated_network(member.address), closing(Ceph(_COMMAND_S, _RETRIES)) as ceph:
             ceph.connect(self._cluster, ADMINISTRATOR, key)
             with standalone.running(files.config, Daemon.MONITOR, member.daemon, partial(ceph.run, "fsid")):
                 self._continue_alone(ceph, files.config, member)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
 
 import pytest
 
 from host.recovery.probes import serving_members
+from runners.ceph import helper
 from runners.ceph.servers import last_copy
 from runners.ceph.servers.files import servers_folder
 from runners.ceph.servers.last_copy import LastCopy
@@ -61,6 +63,24 @@ def contents(folder: Path) -> dict[Path, bytes]:
     return {file.relative_to(folder): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
+@contextmanager
+def client_that_crashes_at(command: str) -> Iterator[None]:
+    """The helper process dies when it is first given this command."""
+    send = helper._Process._send
+    with pytest.MonkeyPatch.context() as patch:
+
+        def send_or_crash(process, *message) -> None:
+            if command in str(message):
+                patch.undo()
+                process.kill()
+            else:
+                send(process, *message)
+
+        patch.setattr(helper._Process, "_send", send_or_crash)
+        yield
+        assert helper._Process._send is send, f"{command} was never sent"
+
+
 def test_a_stale_copy_is_refused_before_anything_is_rewritten(lab: Lab) -> None:
     monitor = lab.files[1].config.with_name("mon")
     before = contents(monitor)
@@ -83,7 +103,8 @@ def test_a_recovery_that_is_interrupted_again_and_again_keeps_every_write(lab: L
             with pytest.raises(KeyboardInterrupt):
                 copy.recover()
         assert examine(copy) == "", step
-    assert contents(copy.recover()) == original
+    with client_that_crashes_at("mon rm"):
+        assert contents(copy.recover()) == original
 
     for kind in ("mon", "osd"):
         lab.start(kind, 0)
