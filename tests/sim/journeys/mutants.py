@@ -127,12 +127,12 @@ MUTANTS = {
         f"{_EXPOSURE}.transfer.Transfer.counterparts",
         lambda real, transfer, service: real(transfer, service) if service in transfer.target else [],
         Rule.PROTECTION,
-        18,
+        386,
     ),
     "path_falls_to_shorter_route": Mutant(f"{_EXPOSURE}.routing._Routing._guard", _nothing, Rule.PROTECTION, 5741),
     # Every feature respects a failed migration.
     "updates_do_not_wait": Mutant("fleet.claims.of_failed_migration", _nothing, Rule.UPDATES, 1333),
-    "way_back_expires": Mutant("fleet.apps.way_back.held_copies", lambda *_: set(), Rule.ADVICE, 47),
+    "way_back_expires": Mutant("fleet.apps.way_back.held_copies", lambda *_: set(), Rule.ADVICE, 281),
     "last_attempt_is_undone": Mutant(
         "fleet.apps.maintenance.with_attempt",
         lambda real, window, release: real(structs.replace(window, migration=0), release),

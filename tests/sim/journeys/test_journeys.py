@@ -30,8 +30,8 @@ def test_a_random_journey_catches_a_planted_defect(name):
     mutant = MUTANTS[name]
     with planted(name):
         journey = travel(mutant.seed)
-    advice = f"if the steps have changed, find another seed with 'python -m tests.sim.journeys --mutant {name}'"
-    assert journey.violation is not None, advice
+    search = f"python -m tests.sim.journeys --mutant {name} --seeds 17:500 --no-shorten"
+    assert journey.violation is not None, f"if the steps have changed, find another seed with '{search}'"
     assert journey.violation.rule is mutant.rule, journey.report()
 
 
