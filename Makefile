@@ -179,6 +179,7 @@ test-fast: $(COLLECTED)
 	$(PYTEST) $(SUITE) -m '$(QUICK)' --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
 
 # Every test once.  Those of the merge check have run uncompiled before each merge, so here they run compiled.
+test-all: export PYTEST_ADDOPTS := --maxfail=0 $(PYTEST_ADDOPTS)
 test-all:
 	$(if $(RESUME),,rm -f build/test-thorough.jsonl build/test-compiled.jsonl)
 	$(MAKE) --keep-going -j1 test-thorough test-compiled
