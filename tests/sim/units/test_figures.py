@@ -144,7 +144,8 @@ def test_unanswered_usage_reports_are_sent_no_more_often(stage, monkeypatch) -> 
         raise TimeoutError("the voter is busy")
 
     monkeypatch.setattr(collector, "interval_s", lambda _: 30.0)
-    stage.world.run(5)
+    stage.world.run(10)  # An agent learns the interval with its next report, which may be 6 s away after its start.
     monkeypatch.setattr(collector, "is_known", refuse)
-    stage.world.run(45)
+    stage.wait(lambda: "a1" in senders)
+    stage.world.run(20)
     assert senders.count("a1") == 1
