@@ -14,6 +14,10 @@ from fleet.scheduling.placement import Candidate, Placements
 from fleet.unitfile import parser
 
 RULES = ["Spread=machine", "Spread=zone", "Memory=64M", "Spread=zone\nCpu=0.5", "Affinity=zone=a\nSpread=machine"]
+#: The merge check runs these tests uncompiled.
+counts_reads = pytest.mark.skipif(
+    placement.__file__.endswith(".so"), reason="compiled code reads attributes directly, so no read can be counted"
+)
 
 
 def _spec(unit, rules):
@@ -54,6 +58,7 @@ def test_the_order_is_that_of_ranking_all_machines(seed):
         assert placement.ranked(spec, state) == _all_ranked(spec, state)
 
 
+@counts_reads
 @pytest.mark.parametrize("rules", RULES[:4])
 def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monkeypatch):
     def ranked_among(machines):
@@ -73,6 +78,7 @@ def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monk
     assert 0 < ranked_among(600) == ranked_among(30)
 
 
+@counts_reads
 def test_an_empty_machine_that_refuses_does_not_make_a_placement_rank_all_others(monkeypatch):
     state = Placements()
     for number in range(30):

@@ -167,7 +167,7 @@ def test_an_address_passes_to_another_application_only_behind_new_rules(site: Co
     text = f"[Container]\nImage=app\nNetwork=blog.network\n[X-Fleet]\nMachineID={home}\n"
     site.fleet.do("unit.submit", files=[{"name": "blog.container", "content": text}])
     site.do("unit.start", "blog", no_block=True)
-    assert site.world.run_until(lambda: site.where("blog"), 30)
+    assert site.world.run_until(lambda: bool(site.where("blog")), 30)
     assert site.address("blog") == address and site.world.now > stopped_at + LINGER_S - 1
     assert address in site.rules(lagging, translation.TABLE).targets(virtual)
     assert [network for network in site.rules(home).networks() if address in network] == [{address}]
