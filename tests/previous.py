@@ -12,8 +12,10 @@ import pytest
 
 from .test_tidy import ROOT
 
-#: The commit of the previous release, 0.6.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
-PREVIOUS = FORMAT_0_6 = "2866ec06cd07a6accd759ddb0c9ae81a348e738b"
+#: The commit of the previous release, 0.7.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
+PREVIOUS = FORMAT_0_7 = "65a68da590b8621b729e50707f2e142fc7692307"
+#: Release 0.6.0.
+FORMAT_0_6 = "2866ec06cd07a6accd759ddb0c9ae81a348e738b"
 #: Release 0.5.0.
 FORMAT_0_5 = "b075f83cf34932a69abd970e555572e7c85767c4"
 #: Release 0.4.0.
