@@ -136,9 +136,14 @@ class Lost(Event, frozen=True):
 
 
 class Pulling(Event, frozen=True):
-    """The engine is pulling the image of a container that is being started."""
+    """The engine is pulling the image of a container that is being started. It is repeated as the pull advances."""
 
     image: str
+    #: the bytes that have arrived, and those of the layers whose size is known so far
+    received: int = 0
+    size: int = 0
+    #: why the last attempt has failed, while the pull waits for the next
+    refusal: str = ""
 
 
 class Pulled(Event, frozen=True):

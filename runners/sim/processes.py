@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from pathlib import PurePath
 from typing import Any
 
+from fleet.causes import cause_of_pull
 from fleet.container.arguments import ContainerRun, ImageSource
 from fleet.records.machines import Devices
 from fleet.unitfile.secrets import Secret
@@ -23,6 +24,7 @@ from fleet.workloads import (
     Ended,
     EngineSilent,
     Event,
+    Failed,
     Handle,
     Hello,
     Inside,
@@ -34,6 +36,8 @@ from fleet.workloads import (
     Probe,
     Process,
     Processes,
+    Pulled,
+    Pulling,
     Runner,
     RunningProcess,
     Session,
@@ -44,6 +48,7 @@ from kernel.sim import SimMachine, SimTimer
 
 from ..storage_watch import Verdict
 from .guard import SimGuard
+from .images import SimImageStore, SimPull
 from .ledger import ProcessLedger
 
 #: Virtual seconds until an image was fetched.
@@ -193,6 +198,8 @@ class Workloads:
         self.are_hung = False
         #: the volumes that every image declares
         self.image_volumes: tuple[str, ...] = ()
+        #: the images in the engine; None if containers start without one
+        self.images: SimImageStore | None = None
 
     def _refused(self) -> dict[str, bool]:
         followers = (shim for shim in self.shims.values() if shim.fenced and shim.follows and shim.main is not None)
@@ -268,7 +275,8 @@ class SimHandle(Handle):
         self._on_event = on_event
         self._closed = False
         self._shim: _Shim | None = None
-        self._awaited = ""  # the step whose start waits for the engine
+        self._awaited = ""  # the step whose start waits for the engine, or for an image
+        self._pull: SimPull | None = None
         owner.machine.later(0.02, self._connect)
 
     def _connect(self) -> None:
@@ -322,8 +330,11 @@ class SimHandle(Handle):
     def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
         if self._shim is None or not self._shim.alive or self._closed:
             return
+        images = self._owner.workloads.images
         if isinstance(command, ContainerRun) and not self._owner.workloads.has_engine:
             self._await_engine(step, command)
+        elif isinstance(command, ContainerRun) and images is not None and not images.has(command.source.image):
+            self._await_image(step, command, images)
         elif isinstance(command, ContainerRun):
             self._shim.follows = command.follows
             self._shim.start(step, True, int(command.create["Labels"]["argosy.generation"]))
@@ -342,12 +353,33 @@ class SimHandle(Handle):
         self.report(EngineSilent("the engine does not answer"))
         self._owner.machine.later(_ENGINE_RETRY_S, again)
 
+    def _await_image(self, step: str, command: ContainerRun, images: SimImageStore) -> None:
+        def done(error: str) -> None:
+            self._awaited = ""
+            self._pull = None
+            if error:
+                self.report(Failed(step, True, error, cause=cause_of_pull(command.source.image, error)))
+                self.report(Empty())
+            else:
+                self.report(Pulled())
+                self.run(step, command)
+
+        self._awaited = step
+        self.report(Pulling(command.source.image))
+        self._pull = SimPull(images, command.source, self.report, done)
+
+    def _cancel_pull(self) -> None:
+        if self._pull is not None:
+            self._pull.cancel()
+            self._pull = None
+
     def kill(self, number: int, whole: bool) -> None:
         """Signal; the workload takes a moment to end."""
         del whole
         shim = self._shim
         if shim is None or self._closed:
             return
+        self._cancel_pull()
         if step := self._awaited:
             self._awaited = ""
             self._owner.machine.later(0.001, lambda: shim.emit(Ended(step, True, signal=number)))
@@ -410,6 +442,7 @@ class SimHandle(Handle):
 
     def close(self) -> None:
         self._closed = True
+        self._cancel_pull()
         if self._shim is not None and self._shim.listener is self:
             self._shim.listener = None
 
@@ -550,8 +583,15 @@ class SimContainers(SimRunner, Containers):
     def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
         """The registry lacks whatever has the tag ``missing``."""
         del unit
+        if self.workloads.images is not None:
+            SimPull(self.workloads.images, source, lambda _: None, done)
+            return
         why = f"image {source.image} could not be pulled: manifest unknown"
         self.machine.later(IMAGE_S, lambda: done(why if source.image.endswith(":missing") else ""))
+
+    def is_pulling(self) -> bool:
+        images = self.workloads.images
+        return images is not None and self.machine.world.now < images.busy_until
 
     def find_version(self, done: Callable[[str], None]) -> None:
         delay_s = min(self.workloads.engine_delay_s, ENGINE_HUNG_S)

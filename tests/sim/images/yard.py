@@ -10,11 +10,13 @@ from typing import Any
 from actors.operator.access import FromToken
 from actors.operator.command import Command
 from cli.images.docker import Present
+from fleet.images import names as image_names
 from fleet.images.port import LocalImage
 from kernel.errors import Failed
 from kernel.sim import SimMachine, World
 from runners.images.layers import LayerFiles
 from runners.images.space import Space
+from runners.sim.images import SimImageStore, SimRegistry
 
 from ...image_archives import MIB, write_archive
 from ..fleet import Fleet
@@ -33,6 +35,7 @@ class SimEngine:
         self.asked: list[str] = []  # of the registry
         self.indexes: dict[str, dict[str, str]] = {}  # by image: the platform of each digest
         self.is_busy = False  # the registry refuses to send indexes
+        self.store: SimImageStore | None = None  # what containers start from, if the yard has a registry
 
     def brought(self) -> list[str]:
         return list(self.pulled)
@@ -48,10 +51,14 @@ class SimEngine:
         return self.is_short
 
     def find(self, image: str) -> LocalImage | None:
-        return self.images.get(image)
+        if self.store is None:
+            return self.images.get(image)
+        return self.images.get(image, LocalImage(image_names.split(image)[2])) if self.store.has(image) else None
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
         self.asked.append(image)
+        if self.store is not None and self.store.registry.refusal:
+            raise Failed(self.store.registry.refusal)
         if image not in self.registry:
             raise Failed("the registry does not answer")
         return self.registry[image]
@@ -125,6 +132,9 @@ class _Download:
 class Yard(Shell):
     """Voters ``m1``..., and agents ``a1``...; commands go to ``m1``, or to the first machine that is on."""
 
+    #: If :meth:`prepare` sets one, each engine has only the images that it has pulled from it.
+    registry: SimRegistry | None = None
+
     def __init__(self, world: World, folder: Path, size: int = 3, agents: int = 0) -> None:
         self.world, self.folder, self.relay = world, folder, self.ask
         names = [*(f"m{n}" for n in range(1, size + 1)), *(f"a{n}" for n in range(1, agents + 1))]
@@ -144,6 +154,10 @@ class Yard(Shell):
         """Add further ports, before the machines start."""
 
     def _port(self, machine: SimMachine) -> SimImages:
+        if self.registry is not None and machine.place.images is None:
+            engine = self.engines[machine.name]
+            engine.store = machine.place.images = SimImageStore(machine, self.registry)
+            engine.pulled = engine.store.names
         port = self.ports[machine.name] = SimImages(machine, self.disks[machine.name], self.engines[machine.name])
         return port
 
