@@ -112,6 +112,7 @@ REPORTS_OUTAGES = Feature("0.7.0", Scope.VOTERS, "a heartbeat, or a notification
 REMEMBERS_CHOICES = Feature("0.7.0", Scope.VOTERS, "remembering the routes of a removed application")
 NESTS_PATHS = Feature("0.7.0", Scope.ALL, "turning nested host paths into one volume")
 SERVES_METRICS = Feature("0.7.0", Scope.ALL, "the metrics listener")
+REPORTS_RISKS = Feature("0.8.0", Scope.VOTERS, "a notification about the new kinds of problems of this version")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

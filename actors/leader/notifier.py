@@ -20,7 +20,7 @@ from brain import commands
 from brain.commands import Operation
 from brain.store import Item, Store
 from fleet.notify import delivery, messages
-from fleet.notify.damping import Damper, Departures, during_upgrade
+from fleet.notify.damping import Damper, Departures, during_upgrade, known_kinds
 from fleet.notify.gauge import ProblemGauge
 from fleet.notify.port import SEND_S, Message, Outcome, Sender
 from fleet.notify.records import (
@@ -41,7 +41,6 @@ from fleet.notify.records import (
 from fleet.notify.services import stored_service
 from fleet.records import DONE, MACHINES, UNITS, JobEnd, MachineRecord, UnitRecord, key_of, name_in
 from fleet.troubles.trouble import Kind, Troubles
-from fleet.version import REPORTS_OUTAGES, lacking
 from kernel.actor import handles
 from kernel.errors import Missing
 from metrics.sample import Sample
@@ -115,7 +114,7 @@ class Notifier(LeaderActor):
         self._reported_at = -math.inf  # when all that was due had last been stored
         self._failure: str | None = None  # of the last look that has failed
         self._unchecked_routes = ""  # why the last look could not check the routes
-        self._is_upgraded = False
+        self._known_kinds = frozenset[str]()  # to every voter
         self._versions_due = -math.inf
         self._sending: set[str] = set()  # names of targets, also from an earlier term
         self._waiting: dict[str, tuple[int, float]] = {}  # for another's attempt: the target's revision, and until when
@@ -153,7 +152,7 @@ class Notifier(LeaderActor):
         self._gauge = ProblemGauge()
         self._reported_at = -math.inf
         self._failure = None
-        self._is_upgraded = False
+        self._known_kinds = frozenset()
         self._versions_due = -math.inf
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
@@ -200,8 +199,7 @@ class Notifier(LeaderActor):
         self._unchecked_routes = troubles.unchecked.get(Kind.ROUTE_DOWN, "")
         if not self._has_targets:
             return
-        if not self._is_upgraded:
-            troubles = during_upgrade(troubles)
+        troubles = during_upgrade(troubles, self._known_kinds)
         item = self.items(NOTIFY)[REPORTED]
         reported = Reported.load(item.value)
         changes = self._removals(reported)
@@ -227,12 +225,13 @@ class Notifier(LeaderActor):
             await self.decide([commands.modified_at(REPORTED, item.mod)], changes)
 
     async def _check_versions(self) -> None:
-        if self._is_upgraded or self.now() < self._versions_due:
+        if self._known_kinds.issuperset(Kind) or self.now() < self._versions_due:
             return
         machines = await self.ask(self.raft_ref, Query(stored_machines, False), 6.0)
         self._versions_due = self.now() + VERSIONS_S
-        if not lacking(REPORTS_OUTAGES, machines):
-            self._is_upgraded = True
+        known = known_kinds(machines)
+        if known != self._known_kinds:
+            self._known_kinds = known
             self._damper = Damper()  # What was held back is reported in one message.
 
     async def _read_departures(self) -> Departures:

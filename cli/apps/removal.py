@@ -1,11 +1,6 @@
-"""What ``app remove --volumes`` says in a terminal before it deletes data.
-
-It counts down instead of asking, because a question would block the scripts that run in a terminal.
-"""
+"""What ``app remove --volumes`` says in a terminal before it deletes data."""
 
 from __future__ import annotations
-
-import time
 
 import click
 import msgspec
@@ -23,10 +18,11 @@ from transport.errors import RemoteError
 
 from ..following import INTERRUPTED
 from ..output import show
+from ..output.countdown import COUNTDOWN_S, wait_for_cancel
 from ..session import ClientSession, die, warn
 
-#: The seconds in which Ctrl-C still cancels the removal.
-COUNTDOWN_S = 5
+__all__ = ["COUNTDOWN_S", "count_down"]
+
 #: The seconds to wait for the repository, which must not hold up a removal.
 _REPOSITORY_S = 15.0
 
@@ -55,13 +51,10 @@ def count_down(session: ClientSession, name: str) -> None:
         warn(show.cell(f"this deletes the data of {name} in the cluster of {some(m.name for m in members)}{where}:"))
         for volume, text in _last_backups(session, name, volumes).items():
             warn(show.cell(f"  {volume}: {text}"))
-        for left in range(COUNTDOWN_S, 0, -1):
-            click.echo(f"\rdeleting in {left} s; Ctrl-C cancels, and --yes skips this wait", nl=False, err=True)
-            time.sleep(1)
     except KeyboardInterrupt:
         click.echo(err=True)
         die("nothing was removed", INTERRUPTED)
-    click.echo(err=True)
+    wait_for_cancel("deleting", "nothing was removed")
 
 
 def _last_backups(session: ClientSession, name: str, volumes: list[str]) -> dict[str, str]:

@@ -14,9 +14,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ..ingress.claims import family
+from ..records import MachineRecord
 from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
 from ..troubles.planned import OUTAGES
 from ..troubles.trouble import Kind, Subject, Trouble, Troubles
+from ..version import REPORTS_OUTAGES, lacking
 from .messages import NOUNS, SITE_DOWN, one_line
 from .records import Entry, Group, Notice, Open, Reported, Waiting
 
@@ -72,9 +74,16 @@ class _Seen(NamedTuple):
     owner: str = ""  # the application, or the unit that belongs to none
 
 
-def during_upgrade(troubles: Troubles) -> Troubles:
-    """Hold back the troubles that a voter of the previous version could not follow up."""
-    held = [one if one.kind in _KINDS_OF_0_6 else replace(one, is_planned=True) for one in troubles.troubles]
+def known_kinds(machines: Collection[MachineRecord]) -> frozenset[str]:
+    """Return the kinds of troubles that every voter can follow up."""
+    if lacking(REPORTS_OUTAGES, machines):
+        return _KINDS_OF_0_6
+    return frozenset(kind for kind, row in KINDS.items() if row.needs is None or not lacking(row.needs, machines))
+
+
+def during_upgrade(troubles: Troubles, known: Collection[str] = _KINDS_OF_0_6) -> Troubles:
+    """Hold back the troubles whose kinds are not ``known`` to a voter of an earlier version."""
+    held = [one if one.kind in known else replace(one, is_planned=True) for one in troubles.troubles]
     return replace(troubles, troubles=held)
 
 

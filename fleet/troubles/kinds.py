@@ -9,6 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import NamedTuple
 
+from ..version import REPORTS_RISKS, Feature
 from .trouble import Kind
 
 #: Seconds before an alarm about something that has already failed.
@@ -51,6 +52,8 @@ class Row(NamedTuple):
     delay_s: float = PROMPT_S
     #: Why it sends no notification.  Every kind without such a reason sends one.
     exemption: str = ""
+    #: Its notifications wait for this feature, because an older leader would announce them as resolved.
+    needs: Feature | None = None
 
 
 KINDS = {
@@ -129,6 +132,13 @@ KINDS = {
         "by exactly one machine; or [that address or the DNS records](../guides/one-address.md) would not follow a "
         "failover.",
         delay_s=OUTAGE_S,
+    ),
+    Kind.SECRET_MISSING: Row(
+        Check.UNITS,
+        ("missing secret of", "units with missing secrets"),
+        "A running unit could not start again, because "
+        "[its secret was deleted](../guides/secrets.md#deleting-a-secret).",
+        needs=REPORTS_RISKS,
     ),
     Kind.VOLUME_LEFT: Row(
         Check.UNITS,

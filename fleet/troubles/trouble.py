@@ -28,6 +28,7 @@ class Kind(StrEnum):
     UNIT_UNPLACED = "unit-unplaced"
     UNIT_UNHEALTHY = "unit-unhealthy"
     ROUTE_DOWN = "route-down"
+    SECRET_MISSING = "secret-missing"  # noqa: S105 - not a password
     VOLUME_LEFT = "volume-left"  # on a lost machine, by a unit that has started empty on another
     BACKUP_FAILED = "backup-failed"
     BACKUP_OVERDUE = "backup-overdue"

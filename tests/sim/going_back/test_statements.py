@@ -50,7 +50,7 @@ def test_in_a_terminal_a_countdown_precedes_the_deletion_of_volumes(owner, monke
     backup = owner.back_up()
     monkeypatch.setattr("cli.output.show.is_for_person", lambda: True)
     with monkeypatch.context() as patch:
-        patch.setattr("cli.apps.removal.time.sleep", press_ctrl_c)
+        patch.setattr("cli.output.countdown.time.sleep", press_ctrl_c)
         said = owner.run("app remove shop --volumes", status=130)
     assert "cluster of m1" in said and f"shop.rows: last backup {backup}" in said and "nothing was removed" in said
     assert owner.services()
