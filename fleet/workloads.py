@@ -161,6 +161,8 @@ class HealthChanged(Event, frozen=True):
 
     status: str
     detail: str = ""
+    #: Docker calls a paused container unhealthy, until a check passes after the pause.
+    is_from_pause: bool = False
 
 
 class StartAsked(Event, frozen=True):

@@ -27,6 +27,7 @@ from fleet.records import (
     ORDERS,
     PLACES,
     ROLLOUTS,
+    SECRETS,
     STATES,
     TIMERS,
     UNITS,
@@ -96,6 +97,7 @@ MIRRORED = (
     ROUND,
     STALLS,
     PROBES,
+    SECRETS,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.
 OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000

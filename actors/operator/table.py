@@ -422,6 +422,7 @@ _ROWS = (
     _define(access_verbs.CHECK, LOOK, _check),
     _define(secret.SET, ADMINISTER, secrets.put),
     _define(secret.DELETE, ADMINISTER, secrets.delete),
+    _define(secret.USERS, ADMINISTER, secrets.list_users, is_logged=False),
     _define(secret.LIST, ADMINISTER, secrets.list_names, is_logged=False),
     _define(secret.ROTATE, ADMINISTER, secrets.rotate),
     _define(secret.RECOVERY_KEY, ADMINISTER, secrets.show_recovery_key),

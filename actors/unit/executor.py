@@ -16,6 +16,7 @@ from fleet.healing import HEAL
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
+from fleet.unitfile.parser import secret_names
 from kernel.actor import Timer
 
 from .commands import Commands
@@ -229,8 +230,10 @@ class Executor:
         if ends_run and event.status == "unhealthy" and service.is_up:
             self._health.fatal = self._health.detail
         self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
-        if container_spec is not None and container_spec.health_on_failure == HEAL:
-            self._healer.on_check(event.status)
+        if event.is_from_pause:
+            self._healer.cancel()
+        elif container_spec is not None and container_spec.health_on_failure == HEAL:
+            self._healer.on_check(event.status, secret_names(service.spec))
 
     def _heal(self) -> None:
         """Replace the unhealthy container, unless it is ending anyway."""

@@ -104,6 +104,16 @@ class UpdateMirror:
         placed.update(names_in(STATES, key)[1] for key in self.items(self._states))
         return tuple(sorted(placed - STORAGE_UNITS.keys()))
 
+    def running_files(self) -> dict[str, str]:
+        """The file of each running unit that a drain would stop."""
+        files = {}
+        for key, item in self.items(self._placements).items():
+            unit = names_in(PLACES, key)[1]
+            state = self.items(self._states).get(self._states + unit.encode())
+            if unit not in STORAGE_UNITS and state is not None and StateRecord.load(state.value).active == "active":
+                files[unit] = PlaceRecord.load(item.value).content
+        return files
+
     def condition(self) -> tuple[tuple[str, ...], bool, dict[str, bool]]:
         """This machine's problems, whether its engine answers, and whether each of its started units is healthy."""
         units = {}

@@ -39,6 +39,7 @@ from .chunks import in_slots
 from .distribution import DistributionWatch
 from .download import Download
 from .health import Health
+from .lost_secrets import LostSecrets
 from .mirror import UpdateMirror, updates_of
 from .releases import Releases, Target
 from .turn import OwnTurn
@@ -149,6 +150,8 @@ class Updater(StoreClient):
         """Mirror the releases, this machine's orders and its units."""
         self._is_running = True
         self._stored = UpdateMirror(self.identity, self.mirror)
+        specifiers = self.identity.specifiers(self._ports.processes.boot_id)
+        self._secrets = LostSecrets(self, self.system, self._stored, specifiers)
         self._releases = Releases(self._product, self._stored.items)
         self._started = self._drain_began = self.now()
         self.start_task(self._run())
@@ -229,6 +232,11 @@ class Updater(StoreClient):
             self._again_at = 0.0
         return self._turn
 
+    @property
+    def _is_automatic(self) -> bool:
+        """Whether the next drain is for an update, and not for a reboot that a person has ordered."""
+        return self._turn is None or self._turn.record.installs
+
     def _purpose(self, facts: Facts) -> str:
         return self._turn.record.purpose if self._turn is not None else f"update to {facts.target}"
 
@@ -267,6 +275,7 @@ class Updater(StoreClient):
             window=policy.closed(now),
             blocker=self._stored.blocking_unit(policy.block_units)
             or self._stored.blocking_storage()
+            or (self._secrets.blocker if self._is_automatic else "")
             or self._health.blocker(policy.blockers()),
             no_quorum=self._no_quorum,
             again_at=self._again_at,
@@ -373,6 +382,8 @@ class Updater(StoreClient):
             await self._release(0)
 
     async def _drain(self, facts: Facts) -> None:
+        if self._is_automatic and not await self._secrets.allow_drain():
+            return
         limit = self._stored.policy().drain_limit
         await self._set_phase(facts, "draining", limit + STOP_S + 30)
         drain = Drain(round(facts.now, 3), round(facts.now + limit, 3), self._purpose(facts), BY_UPDATER)

@@ -7,11 +7,16 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import secret as secret_verbs
 from fleet.images import logins
 from fleet.unitfile import secrets
 from kernel.host_port import host_of, is_loopback
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
 
+from ..output import show
+from ..output.countdown import wait_for_cancel
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.help import Group
@@ -36,14 +41,15 @@ def secret() -> None:
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="Read the secret from this file instead of standard input.",
 )
+@click.option("--force", is_flag=True, help="Change restic-password even if it does not open the existing backups.")
 @pass_session
-def secret_set(session: ClientSession, name: str, file: Path | None) -> None:
+def secret_set(session: ClientSession, name: str, file: Path | None, force: bool = False) -> None:
     """Store a secret from standard input or a file.
 
     It is stored byte for byte.  Units get it at their next start.
     """
     value = file.read_bytes() if file is not None else sys.stdin.buffer.read()
-    session.call(secret_verbs.SET(name=name, value=value))
+    session.call(secret_verbs.SET.of(secret_verbs.SetArguments(name=name, value=value, force=force)))
 
 
 @secret.command("list")
@@ -63,11 +69,36 @@ def _names(session: ClientSession, kind: str) -> Answer:
 
 @secret.command("delete")
 @click.argument("name")
+@click.option("--force", is_flag=True, help="Delete restic-password even if backups are set up.")
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not count down before deleting a secret in use.")
 @pass_session
-def secret_delete(session: ClientSession, name: str) -> None:
-    """Delete a secret; running units keep their copy."""
-    session.call(secret_verbs.DELETE(name=name))
+def secret_delete(session: ClientSession, name: str, force: bool = False, yes: bool = False) -> None:
+    """Delete a secret.
+
+    The units that need it are named first. Those that run keep their copy, but cannot start again until it is set.
+    """
+    users = _users(session, name)
+    if users.count:
+        warn(f"warning: these units need the secret {name} to start, or for their routes:")
+        for unit in users.units:
+            warn(show.cell(f"  {unit}"))
+        if users.count > len(users.units):
+            warn(f"  and {users.count - len(users.units)} more")
+        if not yes and show.is_for_person():
+            wait_for_cancel("deleting", "nothing was deleted")
+    session.call(secret_verbs.DELETE.of(secret_verbs.DeleteArguments(name=name, force=force)))
     click.echo(f"secret {name}: deleted")
+
+
+def _users(session: ClientSession, name: str) -> secret_verbs.Users:
+    """Return the units that need a secret.  Hosts before 0.8.0 know of none."""
+    query = secret_verbs.USERS.query(name=name)
+    try:
+        return session.try_fetch(query)
+    except (RemoteError, ClientTimeout, UnreachableError) as error:
+        if is_unknown_verb(error):
+            return secret_verbs.Users([], 0)
+    return session.fetch(query)  # This explains the error, if it has not passed.
 
 
 @secret.command("rotate")

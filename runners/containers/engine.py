@@ -35,6 +35,8 @@ PULL_SILENCE_S_MAX = 120.0
 AWAY_S_MAX = 60.0
 #: Seconds between those repetitions.
 _AWAY_PAUSE_S = 0.5
+#: Docker's default for the failed health checks after which a container is unhealthy.
+_HEALTH_RETRIES = 3
 #: Idle connections to the engine that are kept.
 IDLE_CLIENTS_MAX = 8
 #: Characters of the output of a health check that are reported.
@@ -88,6 +90,8 @@ class ContainerState:
     checked_at: float = 0.0
     #: The seconds from the end of one health check to the start of the next.
     check_interval_s: float = 0.0
+    #: It is unhealthy because it is or was paused, and not because its checks have failed.
+    is_unhealthy_from_pause: bool = False
 
     @property
     def address(self) -> str:
@@ -138,7 +142,14 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         tuple(sorted(config.get("Volumes") or ())),
         checked_at=waiting_since if results and not is_starting else 0.0,
         check_interval_s=interval_s,
+        is_unhealthy_from_pause=health.get("Status") == "unhealthy" and _was_paused(state, config),
     )
+
+
+def _was_paused(state: dict[str, Any], config: dict[str, Any]) -> bool:
+    """Tell a pause from failed checks, of which Docker needs several in a row to call a container unhealthy."""
+    retries = (config.get("Healthcheck") or {}).get("Retries") or _HEALTH_RETRIES
+    return bool(state.get("Paused") or state["Health"].get("FailingStreak", retries) < retries)
 
 
 def _check_interval_s(config: dict[str, Any]) -> float:

@@ -52,7 +52,7 @@ from .seal import UnitSeal
 from .session import ContainerSession
 from .socket_session import SocketSession
 from .start import ContainerStart, LeaseOver
-from .watch import ContainerWatch, drain
+from .watch import PAUSED, ContainerWatch, drain
 
 T = TypeVar("T")
 #: Seconds in which the engine must answer each request about a command inside a container.  This does not limit the
@@ -267,7 +267,10 @@ class ContainerHandle(Handle):
             self._on_event(event)
 
     def _report_health(self, status: str, detail: str) -> None:
-        self._report(HealthChanged(status, detail))
+        if status == PAUSED:
+            self._report(HealthChanged("unhealthy", detail, is_from_pause=True))
+        else:
+            self._report(HealthChanged(status, detail))
 
     def _report_empty(self) -> None:
         """The container is gone; if a command still runs on the machine, its end reports this."""

@@ -29,6 +29,8 @@ LOG_DRAIN_S_MAX = 5.0
 LOG_DRAIN_WAITS_MAX = 6
 #: The seconds of the first pause before polling again, after the output has ended but the container has not.
 END_PAUSE_S = 0.05
+#: The status that replaces "unhealthy" if a pause is the only reason for it.
+PAUSED = "paused"
 
 
 def health_pause(check_due: float, now: float) -> float:
@@ -153,6 +155,8 @@ class ContainerWatch:
     def report_health(self, seen: ContainerState) -> None:
         """Pass the container's health to the callback if it has changed."""
         health = (seen.health, seen.health_detail)
+        if seen.is_unhealthy_from_pause:
+            health = (PAUSED, "the container was paused, and has not passed a check since")
         if seen.health and health != self._health:
             self._health = health
             self._on_health(*health)

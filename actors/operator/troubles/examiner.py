@@ -34,11 +34,12 @@ from fleet.records import (
 )
 from fleet.scheduling.members import Members, keep
 from fleet.troubles import app_backups, hung_jobs, machines, overdue_backups, releases, units, unsafe_backups
+from fleet.troubles.missing_secrets import cannot_start_again
 from fleet.troubles.old_copies import left_behind
 from fleet.troubles.rehearsals import of_drill
 from fleet.troubles.trouble import Trouble
 from fleet.troubles.units import Copy
-from fleet.unitfile import names, parser
+from fleet.unitfile import names, needed_secrets, parser
 from fleet.unitfile.timer import TimerSpec
 from fleet.volumes import backups, old_copies
 
@@ -47,6 +48,7 @@ from ..commands.unit.edits import is_timer
 from ..completion import Completion
 from ..conditions import PROBLEMS_MAX, MachineCondition
 from ..fleet_mirror import FleetMirror
+from ..secret_users import missing_secrets, specifiers_of
 
 
 class Verdict(NamedTuple):
@@ -70,6 +72,8 @@ class Examiner:
         self.routed: Members = {}
         #: by machine: the units that are placed there, and have no state yet
         self.expected: Members = {}
+        #: by stored name of a secret: the units and templates that have mentioned it since it last changed
+        self.secret_users: dict[str, set[str]] = {}
         self._routes: dict[str, list[str]] = {}  # by unit
         self._targets: dict[str, str] = {}  # the service that each timer starts
         self._timed = Counter[str]()
@@ -84,7 +88,9 @@ class Examiner:
 
     def _examine(self, key: bytes, now: float) -> Verdict:
         if key.startswith(STATES):
-            return self._of_copy(*names_in(STATES, key), now)
+            machine, unit = names_in(STATES, key)
+            verdict = self._of_copy(machine, unit, now)
+            return Verdict([*verdict.troubles, *self._of_secrets(machine, unit)], verdict.until)
         if key.startswith(key_of(UNITS, "backup")) and key.endswith(b".timer"):
             return self._of_backup_timer(name_in(UNITS, key), now)
         if key.startswith(UNITS):
@@ -143,6 +149,21 @@ class Examiner:
             found = hung_jobs.hung(copy, state) if overdue is not None and overdue <= now else None
             until = until or (overdue if found is None else None)
         return Verdict([found] if found is not None else [], until)
+
+    def _of_secrets(self, machine: str, unit: str) -> list[Trouble]:
+        fleet = self._fleet
+        record = fleet.unit(unit)
+        if record is None or record.desired is not Desired.LAUNCHED or "Secret" not in record.on(machine).content:
+            return []
+        for name in needed_secrets.mentioned(unit, record.on(machine).content, specifiers_of(fleet, machine)):
+            self.secret_users.setdefault(name, set()).add(family(unit))
+        missing = missing_secrets(fleet, unit, machine)
+        if not missing or self._is_attended(unit):
+            return []
+        state = fleet.states_of(unit, machine).get(machine)
+        if state is None or state.active != "active":  # A start that fails is a trouble of its own.
+            return []
+        return [cannot_start_again(self.copy(unit, machine), secret) for secret in missing]
 
     def _of_unit(self, unit: str) -> Verdict:
         fleet, record = self._fleet, self._fleet.unit(unit)

@@ -21,6 +21,7 @@ from fleet.records import (
     MACHINES,
     PLACES,
     ROLLOUTS,
+    SECRETS,
     STATES,
     TIMERS,
     UNITS,
@@ -45,7 +46,7 @@ from .examiner import Examiner
 TURN_KEYS, POLL_S = 200, 0.01
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
-_FOLLOWED = (*EVIDENCE, ALIVE, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, REHEARSALS, TIMERS)
+_FOLLOWED = (*EVIDENCE, ALIVE, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, REHEARSALS, TIMERS, SECRETS)
 
 
 class TroubleIndex:
@@ -142,6 +143,10 @@ class TroubleIndex:
             machine = key.rpartition(b"/")[2].decode()
             self._due[key_of(MACHINES, machine)] = at
             self._due.update((key_of(UNITS, unit), at) for unit in self.examiner.expected.get(machine, ()))
+        elif key.startswith(SECRETS):
+            for user in sorted(self.examiner.secret_users.pop(name_in(SECRETS, key), ())):
+                for unit in (user, *self._fleet.instances(user)):
+                    self._changed[key_of(UNITS, unit)] = at
         else:
             self._due[key] = at
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from fleet.images import logins
 from fleet.unitfile import secrets
 from kernel.errors import BadRequest
@@ -30,6 +32,21 @@ class SetArguments(SecretArguments, frozen=True):
     value: bytes = b""
     username: str = ""
     password: str = ""
+    #: Change the password of the backups without trying it.  Hosts before 0.8.0 never try it.
+    force: bool = False
+
+
+class DeleteArguments(SecretArguments, frozen=True):
+    """``force`` allows deleting the password of existing backups, which hosts before 0.8.0 always do."""
+
+    force: bool = False
+
+
+class Users(Struct, frozen=True):
+    """The first units that need a secret, and the number of all.  A template stands for its instances."""
+
+    units: list[str]
+    count: int
 
 
 class RecoverArguments(Arguments, frozen=True):
@@ -39,7 +56,8 @@ class RecoverArguments(Arguments, frozen=True):
 
 
 SET = Verb("secret.set", SetArguments)
-DELETE = Verb("secret.delete", SecretArguments)
+DELETE = Verb("secret.delete", DeleteArguments)
+USERS = Verb("secret.users", SecretArguments).answering(Users)
 LIST = Verb("secret.list", Arguments)
 ROTATE = Verb("secret.rotate", Arguments)
 RECOVERY_KEY = Verb("secret.recovery-key", Arguments)

@@ -71,9 +71,7 @@ class _SecretsHook(Hook):
             if version in values:
                 values[name] = values.pop(version)
             elif version in names:
-                raise ValueError(
-                    f"secret {name} was deleted, with its old versions; set it, and deploy the application"
-                )
+                raise ValueError(f"secret {name} was deleted; set it to its former value: argosy secret set {name}")
         return values
 
     async def _current_or_last(self, names: tuple[str, ...]) -> dict[str, bytes]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -34,6 +35,14 @@ def test_a_hung_service_heals_and_is_not_disturbed_in_its_recovery(tmp_path: Pat
         before = project.containers()
         project.deploy()
         assert project.containers() == before, "the option is stored"
+
+        (machine,) = site.machines.values()
+        with closing(machine.engine()) as engine:
+            engine.pause(*before["web"])
+            wait_until("the report of the pause", lambda: "was paused" in troubles())
+            engine.unpause(*before["web"])
+        wait_until("its end", lambda: "was paused" not in troubles())
+        assert project.containers() == before
 
         project.read("web", f": > /data/dirty; : > /data/stops; {FREEZE}; : > /data/pid")
         wait_until("its successor", lambda: project.containers().get("web", before["web"]) != before["web"])

@@ -153,6 +153,25 @@ def test_a_move_to_a_disk_that_fills_up_is_rolled_back(shop: Shop) -> None:
     assert len(subprocess.check_output([*there, "ls", "-A", VOLUME]).split()) == 31
 
 
+def rotate_password(shop: Shop, repository: str) -> None:
+    """Follow the guide, after trying the two slips."""
+
+    def key(password: Path, *words: str) -> str:
+        return subprocess.check_output(
+            ["restic", "--no-cache", "-r", repository, "-p", password, "key", *words], text=True
+        )
+
+    old = shop.folder / "password"
+    new = shop.folder / "new-password"
+    new.write_text("swordfish\n")
+    change = ("secret", "set", "restic-password", "--file", str(new))
+    assert f"{repository} could not be opened with the new password" in shop.failure(*change)
+    assert repository in shop.failure("secret", "delete", "restic-password")
+    key(old, "add", "--new-password-file", str(new))
+    shop.ok(*change)
+    key(new, "remove", key(old, "list").partition("*")[2].split()[0])
+
+
 def test_a_volume_is_backed_up_and_restored(shop: Shop) -> None:
     """What was written after the backup is gone; a restore that cannot work stops nothing."""
     data, repository = shop.data("h2"), str(shop.folder / "backups")
@@ -160,6 +179,7 @@ def test_a_volume_is_backed_up_and_restored(shop: Shop) -> None:
     (data / "later").touch()
     shop.back_up(VOLUME, repository)
     first, _ = shop.json("volume", "backups", VOLUME)
+    rotate_password(shop, repository)
     (data / "rows").write_text("damaged")
     assert "Is there a repository" in shop.failure("volume", "restore", VOLUME, repository + "x")
     assert "has no backup 0000000" in shop.failure("volume", "restore", VOLUME, "--snapshot", "0000000")

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from fleet.workloads import HealthChanged
+
 from .test_depends_on import CHECKED, HEALTHY, Composed
-from .test_slowness import delay_stops, report_health, restart_host, single
+from .test_slowness import delay_stops, home, report_health, restart_host, single
 
 __all__ = ["single"]
 
@@ -93,3 +95,26 @@ def test_rare_crashes_do_not_add_up_to_a_back_off(single: Composed) -> None:
         single.world.run(11)
         single.stage.end("shop-web")
         single.stage.wait(single.running, 0.5)
+
+
+def test_a_paused_container_is_left_alone_until_its_checks_fail(single: Composed) -> None:
+    assert not single.up({"web": HEALS})
+    single.started.clear()
+    home(single, "web").place.shims["shop-web.service"].emit(HealthChanged("unhealthy", is_from_pause=True))
+    single.world.run(20)
+    assert single.running() and not single.started
+    assert seconds_to_heal(single) < 1
+
+
+def test_it_is_not_stopped_while_its_secret_is_missing(single: Composed) -> None:
+    single.fleet.do("secret.set", name="token", value=b"x")
+    text = "[Container]\nImage=example.test/web\nNetwork=none\nHealthCmd=true\nHealthOnFailure=heal\nSecret=token\n"
+    single.fleet.do("unit.submit", files=[{"name": "shop-web.service", "content": text}])
+    assert single.after("start", "web") == ["web", "web healthy"]
+    single.started.clear()
+    single.fleet.do("secret.delete", name="token")
+    report_health(single, "web", "unhealthy")
+    single.world.run(20)
+    assert single.running() and not single.started
+    single.fleet.do("secret.set", name="token", value=b"x")
+    single.stage.wait(lambda: single.started)

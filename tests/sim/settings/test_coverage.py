@@ -173,6 +173,7 @@ VERBS = {
         app.rehearsal-subjects cluster.backups cluster.plan-settings cluster.plan-takeover cluster.settings
         cluster.snapshot file.compare file.written image.resolve image.show image.unused image.volumes
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
+        secret.users
         volume.backups volume.open-dump volume.path volume.plan-restore volume.read-dump
     """,
 }

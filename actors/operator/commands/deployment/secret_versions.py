@@ -17,20 +17,18 @@ from fleet.files.records import COUNTED_BYTES_MIN, GRACE_S, SECRET_VERSIONS, Off
 from fleet.records import SECRETS, key_of, name_in
 from fleet.sizes import format_size
 from fleet.unitfile import secrets
-from kernel.errors import BadRequest, Failed, Missing, code_of
+from kernel.errors import BadRequest, Failed, Missing
 
-from ....secret_keys import Decrypt, Encrypt, Fingerprint
+from ....secret_keys import Decrypt, Fingerprint
 from ...access import Forbidden
 from ...app_rights import check_secret
 from ...call import Call
 from ...verbs.file import PinArguments
-from ..security.secrets import KEYS_S, check_value, keys_actor
+from ..security.secrets import KEYS_S, check_value, encrypted_put, keys_actor, readable_value
 from .shipped import ATTEMPTS_MAX, refuse_older_machines
 
 #: The most versions of one secret, and the most bytes of all versions in a cluster.
 VERSIONS_MAX, VERSIONS_BYTES_MAX = 100, 256 * 1024 * 1024
-#: The codes of the errors of a secret that cannot be decrypted.
-_UNREADABLE = ("missing_key", "damaged_secret")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +66,10 @@ async def pin(call: Call, args: PinArguments) -> str:
         offer, offer_key = stored.offers.get(choice.version), key_of(SECRET_VERSIONS, choice.version)
         steps: list[Operation] = []
         if not choice.is_current:
-            steps.append(await _put(call, args.name, choice.value))
+            steps.append(await encrypted_put(call, args.name, choice.value))
         if not choice.is_stored:
             await _check_room(call, args.name, stored, len(choice.value))
-            steps.append(await _put(call, choice.version, choice.value))
+            steps.append(await encrypted_put(call, choice.version, choice.value))
         if not steps and offer is not None and Offer.load(offer.value).is_fresh(call.wall()):
             return choice.version
         guards = [
@@ -127,16 +125,8 @@ async def _decrypt(call: Call, name: str, item: Item) -> bytes:
 
 
 async def _has_value(call: Call, name: str, item: Item | None, value: bytes) -> bool:
-    try:
-        return item is not None and hmac.compare_digest(await _decrypt(call, name, item), value)
-    except Exception as error:
-        if code_of(error) in _UNREADABLE:
-            return False
-        raise
-
-
-async def _put(call: Call, name: str, value: bytes) -> Operation:
-    return commands.put(key_of(SECRETS, name), await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
+    stored = await readable_value(call, name, item)
+    return stored is not None and hmac.compare_digest(stored, value)
 
 
 async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None:

@@ -13,6 +13,7 @@ from kernel.errors import BadRequest, Failed
 from ....pace import Pace
 from ...call import Call
 from ...fleet_view import view_of
+from ...secret_users import missing_secrets
 from ...verbs.cluster import PER_MINUTE, RebalanceArguments
 from ..admission import admit_and_commit
 
@@ -46,7 +47,8 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
     moves, pace = list[PlannedMove](), Pace(call.actor)
     async with view_of(call) as view:
         for move in placement.rebalancing(view.state):
-            moves += [move] if move is not None else []
+            if move is not None and not missing_secrets(call.fleet, move.unit, move.source):
+                moves.append(move)
             await pace.count(len(view.state.machines))
     if args.apply and moves:
         step = commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump())

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from brain import commands
+from brain.commands import Operation
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.keyring import Keyring
 from fleet.cluster.limits import SECRETS_LIMIT
-from fleet.files.records import SECRET_VERSIONS
+from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import logins
 from fleet.images.logins import LOGINS_MAX, Login
 from fleet.ingress.certificates import SECRETS_PREFIX
@@ -20,32 +22,67 @@ from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
 from fleet.version import LOGS_IN_BY_PATH, RAISES_LIMITS
+from fleet.volumes.backups import PASSWORD
 from kernel._aliases import keep_old_names
-from kernel.errors import ArgosyError, BadRequest, Failed, Missing
+from kernel.errors import ArgosyError, BadRequest, Failed, Missing, code_of
 
+from ....pace import Pace
 from ....replica.messages import OVERLOADED, ReplicaError
-from ....secret_keys import Decrypt, Encrypt, Export, Import, Rotate
+from ....secret_keys import Decrypt, Encrypt, Export, Fingerprint, Import, Rotate
 from ...arguments import Arguments
 from ...call import Call
-from ...verbs.secret import RecoverArguments, SecretArguments, SetArguments
+from ...secret_users import users_of
+from ...verbs.secret import DeleteArguments, RecoverArguments, SecretArguments, SetArguments, Users
+from . import backup_password, secret_repairs
 
 #: Seconds that re-encrypting all secrets may take.
 ROTATION_S = 120.0
 #: Seconds for other requests about keys, which go to all voters.
 KEYS_S = 15.0
+#: The most units that are named as the users of a secret.
+USERS_MAX = 20
 
 
 async def put(call: Call, args: SetArguments) -> bool:
-    """Store a secret; one of the same name is replaced."""
+    """Store or replace a secret.  If it was deleted, the units that pin a version of it get this value too."""
     name, value = args.stored_name(), args.value
     if args.registry:
         await _change_login(call, args, {"username": args.username, "password": args.password})
         return True
     await check_value(call, name, value)
-    stored = await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S)
-    if not await call.transaction([], [commands.put(key_of(SECRETS, name), stored)]):  # see ``clone_guard.py``
+    if name == PASSWORD and not args.force and await _replaces_value(call, name, value):
+        await backup_password.check_change(call, value)
+    own_version = secrets.version_of(name, await call.ask(keys_actor(call), Fingerprint(name, value), KEYS_S))
+    steps = [await encrypted_put(call, name, value)]
+    for version in await call.read(partial(secret_repairs.versions_to_restore, name, own_version)):
+        steps.append(await encrypted_put(call, version, value))
+        steps.append(commands.put(key_of(SECRET_VERSIONS, version), Offer(round(call.wall(), 3)).dump()))
+    if not await call.transaction([], steps):  # see ``clone_guard.py``
         raise ReplicaError(OVERLOADED, f"the clone that {name} belongs to is being changed right now; try again")
     return True
+
+
+async def encrypted_put(call: Call, name: str, value: bytes) -> Operation:
+    """Return the step that stores a secret, or a version of one."""
+    return commands.put(key_of(SECRETS, name), await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
+
+
+async def readable_value(call: Call, name: str, item: Item | None) -> bytes | None:
+    """Return the value of a stored secret, or None if it does not exist, is damaged or has lost its key."""
+    if item is None:
+        return None
+    try:
+        values: dict[str, bytes] = await call.ask(keys_actor(call), Decrypt({name: item.value}), KEYS_S)
+    except Exception as error:
+        if code_of(error) in ("missing_key", "damaged_secret"):
+            return None
+        raise
+    return values[name]
+
+
+async def _replaces_value(call: Call, name: str, value: bytes) -> bool:
+    item = await call.read(lambda store: store.live.get(key_of(SECRETS, name)))
+    return await readable_value(call, name, item) not in (None, value)
 
 
 async def _change_login(call: Call, args: SecretArguments, login: Login | None) -> None:
@@ -63,20 +100,14 @@ async def _change_login(call: Call, args: SecretArguments, login: Login | None) 
     step = commands.delete(key := key_of(SECRETS, name))
     if known:
         await check_value(call, name, value := logins.dump(known))
-        step = commands.put(key, await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
+        step = await encrypted_put(call, name, value)
     if not await call.transaction([commands.modified_at(key, item.mod if item is not None else 0)], [step]):
         raise ReplicaError(OVERLOADED, f"the logins of {args.registry} are being changed right now; try again")
 
 
 async def _logins(call: Call, name: str, item: Item | None) -> dict[str, Login]:
     """Empty if they cannot be decrypted, so that a new login can replace them."""
-    try:
-        values = await call.ask(keys_actor(call), Decrypt({name: item.value}), KEYS_S) if item is not None else {}
-    except ArgosyError as error:
-        if error.code not in ("missing_key", "damaged_secret"):
-            raise
-        return {}
-    return logins.load(values.get(name))
+    return logins.load(await readable_value(call, name, item))
 
 
 async def check_value(call: Call, name: str, value: bytes) -> None:
@@ -132,17 +163,31 @@ async def list_names(call: Call, _: Arguments) -> list[dict[str, str]]:
     return rows
 
 
+async def list_users(call: Call, args: SecretArguments) -> Users:
+    """Return the units that would miss a secret if it were deleted."""
+    name = args.stored_name()
+    await call.fleet.wait_until_ready()
+    if not await call.read(lambda store: key_of(SECRETS, name) in store.live):
+        raise Missing(f"unknown secret {name}")
+    await call.actor.events_taken()
+    units = await users_of(call.fleet, name, Pace(call.actor))
+    return Users(units[:USERS_MAX], len(units))
+
+
 async def delete(call: Call, args: SecretArguments) -> bool:
     """Delete a secret and all its versions; units that run keep their copy."""
     if args.registry:
         await _change_login(call, args, None)
         return True
     name = args.stored_name()
+    if name == PASSWORD and not (isinstance(args, DeleteArguments) and args.force):
+        await backup_password.check_deletion(call)
     key = key_of(SECRETS, name)
     versions = [key_of(below, secrets.version_of(name, "")) for below in (SECRETS, SECRET_VERSIONS)]
     steps = [commands.delete(key), *(commands.delete_range(prefix, prefix_end(prefix)) for prefix in versions)]
     if not await call.transaction([commands.compare(key, "version", "!=", 0)], steps):
         raise Missing(f"unknown secret {name}")
+    await secret_repairs.cancel_planned_moves(call)
     return True
 
 

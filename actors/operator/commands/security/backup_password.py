@@ -1,0 +1,62 @@
+"""Refuses a change of the secret ``restic-password`` that would lock the cluster out of its backups."""
+
+from __future__ import annotations
+
+from fleet.records import SECRETS, UNITS, VOLUMES, key_of, name_in, names_in
+from fleet.troubles.report import some
+from fleet.volumes import backups
+from fleet.volumes.backups import PASSWORD
+from kernel.errors import Failed
+
+from ....pace import Pace
+from ....replica.window import scan
+from ....repositories import open_repository
+from ...call import Call
+from ..backup.repository_listings import sample_on
+
+
+async def check_deletion(call: Call) -> None:
+    """Raise :class:`Failed` if the password is set, and backups to any repository are set up."""
+    addresses = {backups.without_password(address) for address, _ in await _repositories(call)}
+    if addresses and key_of(SECRETS, PASSWORD) in call.fleet.items(SECRETS):
+        raise Failed(
+            f"{PASSWORD} was not deleted: nobody can read the backups in {some(addresses)} without it. "
+            "If you have a copy of it, or no longer need them, add --force"
+        )
+
+
+async def check_change(call: Call, password: bytes) -> None:
+    """Raise :class:`Failed` unless a new password opens every repository to which backups are set up."""
+    for address, machine in await _repositories(call):
+        try:
+            await sample_on(call, machine, await open_repository(call.actor, address, {PASSWORD: password}))
+        except Exception as error:  # A repository that cannot be tried may well become unreadable, too.
+            shown = backups.without_password(address)
+            raise Failed(
+                f"{PASSWORD} was not changed: {shown} could not be opened with the new password ({error}). "
+                "Add that password to the repository with 'restic key add' first, or store it anyway with --force"
+            ) from None
+
+
+async def _repositories(call: Call) -> list[tuple[str, str]]:
+    """Return the address of each known repository, with a machine that writes to it.
+
+    The same path may be another repository on each machine, so a directory can be listed several times.
+    """
+    fleet = call.fleet
+    await fleet.wait_until_ready()
+    copies = (names_in(VOLUMES, key) for key in fleet.items(VOLUMES))
+    homes = {f"{backups.unit_stem(volume)}.service": machine for machine, volume in copies}
+    found: dict[tuple[str, str], tuple[str, str]] = {}
+    pace = Pace(call.actor)
+    for key in scan(fleet.items(UNITS), key_of(UNITS, "backup")):
+        await pace.rows()
+        unit = name_in(UNITS, key)
+        record = fleet.unit(unit)
+        address = backups.repository_in(record.content) if record is not None else ""
+        if address:
+            writers = filter(fleet.is_alive, [*fleet.machines_of(unit), homes.get(unit, "")])
+            machine = next(writers, call.host.machine)
+            identity = (address, machine if address.startswith("/") else "")
+            found.setdefault(identity, (address, machine))
+    return sorted(found.values())

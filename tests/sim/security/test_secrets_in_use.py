@@ -1,0 +1,148 @@
+"""A secret that a unit or a repository needs is not lost by a slip."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from actors.operator.verbs import unit
+from cli.session import ClientSession
+from fleet.notify.damping import known_kinds
+from fleet.records import MACHINES, MachineRecord
+from fleet.troubles.trouble import Kind
+from fleet.unitfile import needed_secrets
+from fleet.unitfile.draft import MachineSpecifiers
+from fleet.version import VERSION
+from kernel.ports import VolumeError
+from kernel.sim import Faults, World
+from runners.sim.volumes import SimVolumes
+
+from ..files.site import stored
+from ..files.test_secret_versions import given, pinned, shell
+from ..stage import Stage
+from ..updates.test_reboots import HOOK, Site
+
+__all__ = ["given", "shell"]
+
+NEEDS_TOKEN = "[X-Argosy]\nSecret=token"
+
+
+def fixes(shell):
+    return [trouble["fix"] for trouble in shell.ask("troubles", {})["troubles"]]
+
+
+@pytest.fixture
+def database(shell, given):
+    ClientSession().call(unit.SUBMIT(files=pinned(b"one")))
+    shell.ok("unit", "start", "shop-db")
+    assert not fixes(shell)
+
+
+def test_its_users_are_named_and_reported_until_it_is_set_again(shell, given, database):
+    deleted = shell.run("secret", "delete", "shop.pw")
+    assert deleted.exit_code == 0 and deleted.stdout == "secret shop.pw: deleted\n"
+    assert "shop-db.service" in deleted.stderr and "Ctrl-C" not in deleted.stderr
+    assert fixes(shell) == ["argosy secret set shop.pw --file FILE"]
+    for value in (b"mistyped", b"one", b"for the next deployment"):
+        shell.ask("secret.set", {"name": "shop.pw", "value": value})
+    assert not fixes(shell) and given == [b"one"]
+    shell.ok("unit", "restart", "shop-db")
+    assert given == [b"one", b"one"]
+
+
+def test_a_person_has_time_to_cancel_unless_it_is_unused(shell, database, monkeypatch):
+    def press_ctrl_c(_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("cli.output.show.is_for_person", lambda: True)
+    monkeypatch.setattr("cli.output.countdown.time.sleep", press_ctrl_c)
+    shell.ask("secret.set", {"name": "shop.p", "value": b"x"})
+    shell.ok("secret", "delete", "shop.p")
+    assert shell.run("secret", "delete", "shop.pw").exit_code == 130
+    shell.ok("secret", "delete", "shop.pw", "--yes")
+
+
+@pytest.mark.parametrize(
+    ("lines", "wanted"),
+    [
+        ("Secret=kept", []),
+        ("# Secret=gone", []),
+        ("Secret=gone\nSecret=", []),
+        ("Secret = gone,type=env,target=A", ["gone"]),
+        ("Secret=%H-%i", ["m1-2"]),
+        (f"Secret=kept\nSecretVersion=kept@{'0' * 32}", ["kept"]),
+    ],
+)
+def test_the_quick_search_agrees_with_the_parser(lines, wanted):
+    text = f"[Service]\nExecStart=/bin/serve\n[X-Argosy]\n{lines}\n"
+    assert needed_secrets.missing("a@2.service", text, MachineSpecifiers(name="m1"), "kept".__eq__) == wanted
+
+
+def test_rebalancing_spares_its_users():
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, 1, agents=1)
+        ask = stage.fleet.do
+        ask("secret.set", name="token", value=b"x")
+        ask("machine.drain", machine="a1")
+        stage.put(web_=NEEDS_TOKEN)
+        ask("unit.start", units=["web@{1..4}"])
+        ask("machine.undrain", machine="a1")
+        assert len(ask("cluster.rebalance", apply=True, per_minute=6)["moves"]) == 2
+        world.run(4)
+        before = stage.running()
+        ask("secret.delete", name="token")
+        world.run(15)
+        assert stage.running() == before and len(before) == 4
+        assert not ask("cluster.rebalance")["moves"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("machine", ["m1", "a1"])
+def test_an_automatic_reboot_waits_without_the_lock_and_somebody_is_told(machine):
+    with World(3, Faults()) as world:
+        site = Site(world, agents=1)
+        site.ask("notify.add", url=HOOK)
+        site.ask("secret.set", name="token", value=b"x")
+        site.put(db=f"{NEEDS_TOKEN}\n[X-Fleet]\nMachineID={machine}")
+        site.ask("unit.start", units=["db"])
+        site.ask("secret.delete", name="token")
+        site.systems[machine].available = ["linux"]
+        site.ask("release.policy", policy={"security_updates": True})
+        site.round("its secret token was deleted")
+        world.run(20)
+        assert site.where("db") == machine and not site.holders()
+        assert [what for _, what, _ in site.events] == ["install"], "what needs no drain goes on"
+        assert any("argosy secret set token" in message.body for message in site.notified)
+        site.ask("secret.set", name="token", value=b"x")
+        site.round("done")
+        assert (machine, "reboot", 0) in site.events
+
+
+def test_the_notification_waits_for_the_voters_upgrade(shell):
+    voter = MachineRecord.load(next(iter(stored(shell, MACHINES).values())))
+    assert known_kinds([replace(voter, role="voter", argosy=VERSION)]) == set(Kind)
+    before = known_kinds([replace(voter, role="voter", argosy="0.7.0")])
+    assert Kind.ROUTE_DOWN in before and Kind.SECRET_MISSING not in before
+
+
+def test_the_password_of_known_backups_changes_only_if_it_opens_them(shell, monkeypatch, tmp_path):
+    def open_repository(_, repository, create=False):
+        if repository.variables["RESTIC_PASSWORD"] not in keys:
+            raise VolumeError("restic: wrong password")
+        return []
+
+    def change(password, *options):
+        (tmp_path / "password").write_text(password)
+        return shell.run("secret", "set", "restic-password", "--file", str(tmp_path / "password"), *options)
+
+    keys = {"old"}
+    monkeypatch.setattr(SimVolumes, "snapshots", open_repository)
+    assert change("first").exit_code == change("old").exit_code == 0
+    shell.ask("cluster.backup", {"repository": "rest:https://me:hunter2@backups.test/"})
+    for refused in (change("new"), shell.run("secret", "delete", "restic-password")):
+        assert refused.exit_code == 1 and "backups.test" in refused.output and "--force" in refused.output
+        assert "hunter2" not in refused.output
+    keys = {"new"}
+    assert change("old").exit_code == 0, "an unchanged value is not tried"
+    assert change("new").exit_code == change("other", "--force").exit_code == 0
+    shell.ok("secret", "delete", "restic-password", "--force")
