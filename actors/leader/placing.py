@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+from itertools import islice
+from typing import Final
+
 from brain import commands
 from fleet.cluster.grace import PAST_STALLS, PastStalls
 from fleet.ingress.floating import INGRESS_UNITS
-from fleet.records import DONE, PlaceRecord, key_of
+from fleet.records import DONE, MOVES, PlaceRecord, key_of
 from fleet.scheduling import impairments, placement
+from fleet.scheduling.criteria import FAILOVER, FIRST_START, Occasion, Outage
 from fleet.scheduling.placement import Placements, matching
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
 from . import movable, replicated
 from .decisions import Pass
+from .inventory import moves_of
 from .relations import has_lost_its_work, place_value
 from .view import View
+
+#: A service with this many replicas is assumed to have one that runs.
+_REPLICAS_MAX: Final = 16
+#: Seconds after leaving a machine for which a unit's next placement counts as a part of that move.
+_DISPLACED_S: Final = 600.0
 
 
 def keep_data(turn: Pass) -> None:
@@ -91,7 +101,9 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             turn.unplaced[unit] = why
             continue
         missing = len(view.missing.get(spec.name.template, ()))  # includes jobs that are done
-        target, refusals = series.choose(spec, 0 if spec.is_job else missing - stuck)
+        waiting = 0 if spec.is_job else missing - stuck
+        occasion = _occasion(view, spec, places)
+        target, refusals = series.choose(spec, waiting, occasion)
         if not target and (begun := movable.free(turn, spec)):
             turn.unplaced[unit] = begun
             continue
@@ -112,6 +124,32 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             turn.final.add(unit)
     if is_replacing:  # a unit that was placed in this pass leaves only in the next
         turn.final.clear()
+
+
+def _occasion(view: View, spec: UnitSpec, places: list[str]) -> Occasion:
+    """Return what is down until a container starts. ``places`` are the lost machines that it is placed on."""
+    if spec.container is None or not (places or _was_displaced(view, spec.name.full)):
+        return FIRST_START
+    if not spec.name.template:
+        return FAILOVER
+    replicas = list(islice(view.stored.scan_instances(spec.name.template), _REPLICAS_MAX))
+    if len(replicas) == _REPLICAS_MAX or any(_serves_soon(view, replica) for replica in replicas):
+        return FAILOVER
+    return Occasion(Outage.SERVICE)
+
+
+def _was_displaced(view: View, unit: str) -> bool:
+    """Return whether a unit has just had to leave a live machine, other than for a rebalancing."""
+    moves = moves_of(view.kept(MOVES, unit))
+    return bool(moves) and moves[-1].cause != "rebalance" and view.now - moves[-1].time < _DISPLACED_S
+
+
+def _serves_soon(view: View, unit: str) -> bool:
+    """Return whether a unit runs, or is placed on a machine that has its image."""
+    state = view.placements
+    if unit not in state.where or unit not in view.specs:
+        return False
+    return view.is_well(unit) or not state.images.holders(view.specs[unit]).isdisjoint(state.where[unit])
 
 
 def _why_refused(spec: UnitSpec, refusals: dict[str, str], state: Placements) -> str:

@@ -2,26 +2,48 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, MutableMapping
 from dataclasses import dataclass, field
+from enum import Enum
+from functools import partial
 
 from sortedcontainers import SortedList
 
+from ..figures.memory import MemoryUse
 from ..network import attachments
 from ..records.machines import Devices
 from ..unitfile.spec import UnitSpec
 from ..volumes.neighbours import Neighbours
 from ..volumes.usage import Links, Volumes
+from .footprints import Footprint, service_of
+from .image_facts import ImageFacts
 from .load import Load
+from .machine_order import MachineOrder, Position
 from .members import Members, keep
 from .specs import Specs
 
 #: The maximum number of templates whose machines are cached for ``Spread=``.
 _TEMPLATES_MAX = 4_096
+#: The maximum number of templates that have an order of the machines to themselves.
+_OWN_ORDERS_MAX = 8
 #: The metadata key that stands for a machine's name in ``Spread=`` and ``Affinity=``.
 MACHINE_KEY = "machine"
 #: The metadata key that is set on the machines that have a copy of the store, which are all but the agents.
 STORE_FACT = "argosy.store"
+
+
+class Figure(Enum):
+    """What machines can be sorted by. Amounts of memory are negated, so that the best machine always comes first."""
+
+    NONE = 0
+    #: The share of the memory that is reserved or estimated.
+    MEMORY_SHARE = 1
+    #: The larger of that and the reserved share of the processors.
+    LARGER_SHARE = 2
+    UNUSED = 3
+    UNCLAIMED = 4
+    SIZE = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,18 +147,25 @@ class Placements:
     image_platforms: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
     #: If this is not None, it collects the units that are placed, removed or given another spec.
     touched: set[str] | None = None
-    #: The reserved share, the number of units and the id of each machine, in ascending order.
-    _by_share: SortedList[tuple[float, int, str]] | None = None
-    #: The same entries, by the machine's id.
-    _shares: dict[str, tuple[float, int, str]] = field(default_factory=dict)
-    #: The machines whose entries in those two indexes may be out of date.
-    _resized: set[str] = field(default_factory=set)
+    #: The machines in the order of a figure. With a template's name, its number of instances counts first.
+    _orders: dict[tuple[Figure, str], MachineOrder] = field(default_factory=dict)
+    #: For each template without an order of its own, how many machines that has made searches pass over.
+    _detours: dict[str, int] = field(default_factory=dict)
+    #: The estimated memory of the units on each machine.
+    _footprints: dict[str, Footprint] = field(default_factory=dict)
     #: The machines that have an instance of each template, and perhaps some that had one.
     _hosts: dict[str, set[str]] = field(default_factory=dict)
     #: For each metadata key that ``Spread=`` names, the value of each machine and the number of different values.
     _domains: dict[str, tuple[dict[str, str], int]] = field(default_factory=dict)
     #: The number of instances in each failure domain that has any, by template and by the key that ``Spread=`` names.
     _spreads: dict[str, dict[str, dict[str, int]]] = field(default_factory=dict)
+    images: ImageFacts = field(default_factory=ImageFacts)
+    #: The measured use of memory on each machine.
+    usage: dict[str, MemoryUse] = field(default_factory=dict)
+    #: The most that each service was last measured to use on any machine, in bytes for one unit.
+    estimates: dict[str, int] = field(default_factory=dict)
+    #: The architecture of each machine of the cluster, including the lost ones.
+    architectures: dict[str, str] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """Return a unit's spec for reading its rules, or None if it has none.
@@ -154,12 +183,14 @@ class Placements:
         self._application_volumes()
         for machine in machines:
             self.load(machine)
+            self.footprint(machine)
             self.binding(machine)
 
     def forget(self, machine: str) -> None:
         """Free the memory that is kept for a machine, after it was dropped and its units were removed."""
         self.on.pop(machine, None)
         self._loads.pop(machine, None)
+        self._footprints.pop(machine, None)
         self._spreads = {}
         self._binding.pop(machine, None)
 
@@ -176,10 +207,7 @@ class Placements:
             self._by_load.add((len(here) + 1, machine))
         here.add(unit)
         self._note_change(unit, machine)
-        if self._spreads:
-            self._count_in_domains(self.rules(unit), machine, 1)
-        if machine in self._loads:
-            self._loads[machine].count(self.rules(unit), 1)
+        self._count(self.rules(unit), machine, 1)
         if machine in self._binding and self._constrains_neighbours(unit):
             self._binding[machine].add(unit)
 
@@ -196,10 +224,7 @@ class Placements:
             self._by_load.add((len(here) - 1, machine))
         here.discard(unit)
         self._note_resized(machine)
-        if self._spreads:
-            self._count_in_domains(self.rules(unit), machine, -1)
-        if machine in self._loads:
-            self._loads[machine].count(self.rules(unit), -1)
+        self._count(self.rules(unit), machine, -1)
         if machine in self._binding:
             self._binding[machine].discard(unit)
 
@@ -240,16 +265,21 @@ class Placements:
                 keep(self._pods, known.container.pod, unit, is_member)
         for machine in self.where.get(unit, ()):
             self._note_change(unit, machine)
-            if self._spreads:
-                self._count_in_domains(before, machine, -1)
-                self._count_in_domains(spec, machine, 1)
             if machine in self._binding:
                 self._binding[machine].discard(unit)
                 if self._constrains_neighbours(unit):
                     self._binding[machine].add(unit)
-            if machine in self._loads:
-                self._loads[machine].count(before, -1)
-                self._loads[machine].count(spec, 1)
+            self._count(before, machine, -1)
+            self._count(spec, machine, 1)
+
+    def _count(self, spec: UnitSpec | None, machine: str, sign: int) -> None:
+        """Add (1) or subtract (-1) a unit with this spec in the totals of a machine."""
+        if self._spreads:
+            self._count_in_domains(spec, machine, sign)
+        if machine in self._loads:
+            self._loads[machine].count(spec, sign)
+        if machine in self._footprints:
+            self._count_memory(spec, machine, sign)
 
     def by_load(self) -> Iterable[str]:
         """Yield the ids of the machines, ordered by their number of units and then by id."""
@@ -259,8 +289,8 @@ class Placements:
             yield machine
 
     def _note_resized(self, machine: str) -> None:
-        if self._by_share is not None:
-            self._resized.add(machine)
+        for order in self._orders.values():
+            order.stale.add(machine)
 
     def _note_change(self, unit: str, machine: str) -> None:
         """Update the indexes for a unit that is new on a machine, or has got another spec."""
@@ -270,26 +300,59 @@ class Placements:
             if hosts is not None:
                 hosts.add(machine)
 
-    def _least_reserved_first(self) -> Iterable[str]:
-        """Yield the machines by their reserved share, then by their number of units, then by id."""
-        order = self._by_share
-        if order is None:
-            order = SortedList()
-            self._by_share = order
-            self._resized = set(self.machines)
-        for machine in self._resized.union(self.leaving):
-            if machine in self._shares:
-                order.remove(self._shares.pop(machine))
-            if machine in self.machines:
-                self._shares[machine] = (
-                    reserved_share(self.machines[machine], self),
-                    len(self.on.get(machine, ())),
-                    machine,
-                )
-                order.add(self._shares[machine])
-        self._resized = set(self.leaving)  # Changes of `leaving` are not reported, so those machines stay suspect.
-        for _, _, machine in order:
-            yield machine
+    def figure(self, figure: Figure, machine: Candidate) -> float:
+        """Return a figure of a machine. If its size is not known, it counts as unlimited."""
+        if figure is Figure.NONE:
+            return 0.0
+        if figure is Figure.UNUSED:
+            return -self.unused_memory(machine)
+        if figure is Figure.UNCLAIMED:
+            return -self.unclaimed_memory(machine)
+        if figure is Figure.SIZE:
+            return -float(machine.memory or math.inf)
+        share = round(self.footprint(machine.id).claimed / machine.memory, 3) if machine.memory else 0.0
+        return share if figure is Figure.MEMORY_SHARE else max(share, reserved_share(machine, self))
+
+    def most(self, figure: Figure) -> float:
+        """Return the largest amount of memory of some kind that any machine has."""
+        for position in self.ordered(figure):
+            return -position[1]
+        return 0.0
+
+    def ordered(self, figure: Figure, template: str = "") -> Iterable[Position]:
+        """Return the machines by a figure, then by their number of units, then by id.
+
+        Once the searches for a template have passed over as many machines as there are, it is worth an order of its
+        own, in which its number of instances counts first. Until then, all positions state 0 instances.
+        """
+        if (figure, template) not in self._orders and self._detours.get(template, 0) < len(self.machines):
+            template = ""
+        if (figure, template) not in self._orders:
+            own_orders = [key for key in self._orders if key[1]]
+            if len(own_orders) >= _OWN_ORDERS_MAX:
+                del self._orders[own_orders[0]]
+            self._detours.pop(template, None)
+            self._orders[figure, template] = MachineOrder(self.machines)
+        order = self._orders[figure, template]
+        # Changes of `leaving` are not reported, so those machines stay suspect.
+        suspects = list(self.leaving) if figure is Figure.LARGER_SHARE else []
+        order.stale.update(suspects)
+        positions = order.refreshed(partial(self._position, figure, template))
+        order.stale.update(suspects)
+        return positions
+
+    def _position(self, figure: Figure, template: str, machine: str) -> Position | None:
+        candidate = self.machines.get(machine)
+        if candidate is None:
+            return None
+        replicas = self.load(machine).instances.get(template, 0)
+        return replicas, self.figure(figure, candidate), len(self.on.get(machine, ())), machine
+
+    def note_detour(self, template: str) -> None:
+        """Count a machine that a search has passed over, because it already has an instance of the template."""
+        if len(self._detours) >= _TEMPLATES_MAX:
+            self._detours = {}
+        add_count(self._detours, template, 1)
 
     def _hosts_of(self, template: str) -> set[str]:
         """Return the machines that have an instance of a template, and perhaps some that had one."""
@@ -420,6 +483,69 @@ class Placements:
             for unit in self.on.get(machine, ()):
                 load.count(self.rules(unit), 1)
         return self._loads[machine]
+
+    # -- estimated memory --------------------------------------------------------------------
+
+    def set_usage(self, machine: str, usage: MemoryUse | None) -> None:
+        """Set what was measured on a machine, or forget it."""
+        if usage is None:
+            self.usage.pop(machine, None)
+        else:
+            self.usage[machine] = usage
+        self._estimate_again(machine)
+
+    def set_estimate(self, service: str, size: int) -> None:
+        """Set the bytes that a unit of a service needs on a machine where it was not measured. 0 forgets them."""
+        if size:
+            self.estimates[service] = size
+        else:
+            self.estimates.pop(service, None)
+        for machine in self._hosts_of(service) if "@." in service else self.where.get(service, ()):
+            if machine not in self.usage or service not in self.usage[machine].services:
+                self._estimate_again(machine)
+
+    def _estimate_again(self, machine: str) -> None:
+        self._footprints.pop(machine, None)
+        self._note_resized(machine)
+
+    def _count_memory(self, spec: UnitSpec | None, machine: str, sign: int) -> None:
+        if spec is None:
+            return
+        service = service_of(spec)
+        usage = self.usage.get(machine)
+        measured = usage.services.get(service, 0) if usage is not None else 0
+        may_have_ended = spec.type == "oneshot"
+        if not measured and not may_have_ended:
+            measured = self.estimates.get(service, 0)
+        self._footprints[machine].count(spec, measured, sign, may_have_ended)
+
+    def footprint(self, machine: str) -> Footprint:
+        """Return the memory of the units that are placed on a machine."""
+        if machine not in self._footprints:
+            self._footprints[machine] = Footprint()
+            for unit in self.on.get(machine, ()):
+                self._count_memory(self.rules(unit), machine, 1)
+        return self._footprints[machine]
+
+    def need(self, specs: list[UnitSpec]) -> Footprint:
+        """Return the memory that these units would take on another machine."""
+        need = Footprint()
+        for spec in specs:
+            need.count(spec, self.estimates.get(service_of(spec), 0))
+        return need
+
+    def unused_memory(self, machine: Candidate) -> float:
+        """Return the bytes that neither a machine's system nor its units are known to need. They may be negative."""
+        if not machine.memory:
+            return math.inf
+        usage = self.usage.get(machine.id)
+        system = usage.system if usage is not None else 0
+        return float(machine.memory - system - self.footprint(machine.id).used)
+
+    def unclaimed_memory(self, machine: Candidate) -> float:
+        """Return the bytes that would be left on a machine if its units took all that they may need."""
+        footprint = self.footprint(machine.id)
+        return self.unused_memory(machine) + footprint.used - footprint.claimed
 
 
 def add_count(counts: dict[str, int], name: str, difference: int) -> None:

@@ -1,9 +1,8 @@
 """The pure logic of placement, which decides on which machine a unit runs. Equal input gives an equal answer.
 
-A machine that breaks a hard rule of the unit is refused, with a reason. Of the others, the one with the fewest units is
-chosen, and then the one with the lowest id, as in CoreOS's fleet. That order changes if the unit has preferences
-(``Affinity=``, ``Spread=``, ``Placement=pack``) or reserves resources (``Cpu=``, ``Memory=``). This module also chooses
-the units to evict for one of higher priority, and the moves that rebalance a cluster.
+A machine that breaks a hard rule of the unit is refused, with a reason. Of the others, the one that ``ranking.py`` puts
+first is chosen. This module also chooses the units to evict for one of higher priority, and the moves that rebalance a
+cluster.
 
 The hard rules are in ``_placement_rules.py``, and the picture of the cluster in ``_placement_state.py``. Import their
 public names from this module.
@@ -13,7 +12,8 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import NamedTuple
 
 from ..records import PlannedMove
@@ -33,7 +33,9 @@ from ._placement_rules import (
     rules_refusal,
     siblings,
 )
-from ._placement_state import MACHINE_KEY, STORE_FACT, Candidate, Placements, add_count, reserved_share
+from ._placement_state import MACHINE_KEY, STORE_FACT, Candidate, Placements
+from .criteria import BY_PACKING, BY_RULES, BY_VOLUMES, FIRST_START, Occasion
+from .ranking import Ranking, has_preferences
 
 __all__ = [
     "BRAKE_SHARE",
@@ -53,6 +55,7 @@ __all__ = [
     "best_machine",
     "brake",
     "choose",
+    "deciding_criterion",
     "is_pinned_elsewhere",
     "lasting_refusal",
     "matching",
@@ -75,6 +78,8 @@ PREEMPT_BY = 10
 SERIES_FROM = 1_000
 #: The maximum number of instances that one machine gets in a row.
 SERIES_MAX = 40
+#: The number of machines among which the next best one is sought, to explain a choice.
+_RIVALS_MAX = 32
 
 
 class Choice(NamedTuple):
@@ -94,10 +99,10 @@ class Eviction(NamedTuple):
     victims: list[str]
 
 
-def choose(spec: UnitSpec, state: Placements) -> Choice:
+def choose(spec: UnitSpec, state: Placements, occasion: Occasion = FIRST_START) -> Choice:
     """Choose the best machine that accepts a unit, and collect the reasons of those that were tried before it."""
     refusals: dict[str, str] = {}
-    for machine in _best_first(spec, state):
+    for machine in _best_first(spec, state, occasion):
         reason = refusal(spec, state.machines[machine], state)
         if not reason:
             return Choice(machine, refusals)
@@ -146,18 +151,18 @@ class Series:
             level = total_units // filled_machines
         return level
 
-    def choose(self, spec: UnitSpec, waiting: int) -> Choice:
+    def choose(self, spec: UnitSpec, waiting: int, occasion: Occasion = FIRST_START) -> Choice:
         """Choose the machine for one instance of a template, of which ``waiting`` still have to be placed."""
         state = self._state
         template = spec.name.template
-        if waiting < SERIES_FROM or not template or _has_preferences(spec) or spec.name.full in state.failed_on:
-            return choose(spec, state)
+        if waiting < SERIES_FROM or not template or has_preferences(spec) or spec.name.full in state.failed_on:
+            return choose(spec, state, occasion)
         if state.linked(spec):
-            return choose(spec, state)
-        if self._left > 0 and template == self._template and not refusal(spec, state.machines[self._machine], state):
+            return choose(spec, state, occasion)
+        if self._left > 0 and template == self._template and self._takes_another(spec):
             self._left -= 1
             return Choice(self._machine, {})
-        choice = choose(spec, state)
+        choice = choose(spec, state, occasion)
         if choice.machine:
             self._template = template
             self._machine = choice.machine
@@ -166,118 +171,36 @@ class Series:
             self._left = min(self._levels[template] - len(state.on.get(choice.machine, ())), SERIES_MAX) - 1
         return choice
 
+    def _takes_another(self, spec: UnitSpec) -> bool:
+        state = self._state
+        return not refusal(spec, state.machines[self._machine], state) and Ranking(spec, state).is_sound(self._machine)
 
-def _has_preferences(spec: UnitSpec) -> bool:
-    """Return whether the order of machines for a unit depends on more than their number of units."""
-    return bool(spec.affinity or spec.spread or spec.cpu or spec.memory or spec.placement == "pack")
 
-
-def ranked(spec: UnitSpec, state: Placements) -> list[str]:
+def ranked(spec: UnitSpec, state: Placements, occasion: Occasion = FIRST_START) -> list[str]:
     """Return the machines from the best to the worst for a unit, whether they would accept it or not."""
-    return list(_best_first(spec, state))
+    return list(_best_first(spec, state, occasion))
 
 
-def _is_avoided(spec: UnitSpec, machine: Candidate) -> bool:
-    """Return whether a machine is a last resort for a unit, because it is flapping or its container engine is slow."""
-    return machine.flapping or (machine.engine_is_slow and spec.container is not None)
-
-
-def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
-    """Yield the machines from the best to the worst for a unit. A machine may be yielded more than once.
-
-    Machines that have related volumes come first. Those that are avoided, or on which the unit has failed, come last.
-    """
-    linked = state.linked(spec)
-    if linked:
-        yield from sorted(linked, key=_ranking(spec, state))
+def _best_first(spec: UnitSpec, state: Placements, occasion: Occasion = FIRST_START) -> Iterable[str]:
+    """Yield the machines that have related volumes, and then all machines by their rank."""
+    ranking = Ranking(spec, state, occasion)
+    yield from sorted(state.linked(spec), key=ranking.rank)
     yield from state.beside_application(spec)
-    if _has_preferences(spec):
-        yield from _preferred_first(spec, state)
-        return
-    failed = state.failed_on.get(spec.name.full, ())
-    worse = []
-    for machine in state.by_load():
-        if machine in failed or _is_avoided(spec, state.machines[machine]):
-            worse.append(machine)
-        else:
-            yield machine
-    yield from sorted(worse, key=_ranking(spec, state))
+    yield from ranking.best_first()
 
 
-def _preferred_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
-    """Yield the machines in the order of :func:`_ranking`, but rank only as many as the caller consumes.
-
-    The machines are already kept in the order of their load. Those that meet all other preferences as well as any
-    machine could are therefore the best, in that order, beginning with the domains that have the fewest siblings. The
-    others are sorted only if all of those refuse the unit.
-    """
-    instances = _instances_by_domain(spec, state)
-    rank = _ranking(spec, state, instances)
-    if spec.placement == "pack":
-        yield from sorted(state.machines, key=rank)
-        return
-    domains, domain_count = state._domains_of(spec.spread) if spec.spread else ({}, 0)
-    sibling_counts = set(instances.values())
-    if not instances or len(instances) < domain_count:
-        sibling_counts.add(0)
-    ideal_rank = (False, False, -sum([max(wish.weight, 0) for wish in spec.affinity]))
-    remaining = state._least_reserved_first() if spec.cpu or spec.memory else state.by_load()
-    for count in sorted(sibling_counts):
-        worse: list[str] = []
-        for machine in remaining:
-            if instances.get(domains.get(machine, ""), 0) == count and rank(machine)[:3] == ideal_rank:
-                yield machine
-            else:
-                worse.append(machine)
-        remaining = worse
-    yield from sorted(remaining, key=rank)
-
-
-def _instances_by_domain(spec: UnitSpec, state: Placements) -> dict[str, int]:
-    """Count the other instances of a unit's template in each failure domain, leaving out the empty domains.
-
-    A domain is a value of the metadata key that ``Spread=`` names, such as one zone.
-    """
-    if not spec.spread or not spec.name.template:
-        return {}
-    counts = state._spread_of(spec.name.template, spec.spread)
-    unit = spec.name.full
-    if unit in state.where and unit in state.units:  # The unit is not its own sibling.
-        counts = dict(counts)
-        domains = state._domains_of(spec.spread)[0]
-        for machine in state.where[unit]:
-            if machine in domains:
-                add_count(counts, domains[machine], -1)
-    return counts
-
-
-def _ranking(
-    spec: UnitSpec, state: Placements, counted: dict[str, int] | None = None
-) -> Callable[[str], tuple[bool, bool, int, int, float, int, str]]:
-    """Return the sort key that orders machines from the best to the worst for a unit.
-
-    In order of importance, it prefers a machine on which the unit has not failed, that is not avoided, that meets more
-    of its affinities, whose ``Spread=`` domain has fewer of its siblings, and that has less reserved and fewer units.
-    With ``Placement=pack``, the last two are reversed. ``counted`` is the result of :func:`_instances_by_domain`, if
-    the caller has it.
-    """
-    failed = state.failed_on.get(spec.name.full, set())
-    instances = _instances_by_domain(spec, state) if counted is None else counted
-
-    def rank(machine: str) -> tuple[bool, bool, int, int, float, int, str]:
-        candidate = state.machines[machine]
-        units = state.on.get(machine, set())
-        facts = candidate.facts if spec.affinity or spec.spread else {}
-        affinity = sum(wish.weight for wish in spec.affinity if wish.holds(facts, units))
-        unit_count = len(units)
-        share = reserved_share(candidate, state) if spec.cpu or spec.memory else 0.0
-        if spec.placement == "pack":
-            unit_count = -unit_count
-            share = -share
-        siblings_nearby = instances.get(facts.get(spec.spread, ""), 0)
-        return machine in failed, _is_avoided(spec, candidate), -affinity, siblings_nearby, share, unit_count, machine
-
-    return rank
+def deciding_criterion(spec: UnitSpec, state: Placements, chosen: str, occasion: Occasion = FIRST_START) -> str:
+    """Return what has put the machine that was just chosen ahead of the next best, as a key of ``EXPLANATIONS``."""
+    if len(state.machines) == 1:
+        return ""
+    if state.volumes.is_home(spec, chosen) or chosen in state.linked(spec) or chosen in state.beside_application(spec):
+        return BY_VOLUMES
+    ranking = Ranking(spec, state, occasion)
+    for rival in islice(ranking.best_first(), _RIVALS_MAX):
+        if rival != chosen and not refusal(spec, state.machines[rival], state):
+            criterion = ranking.rank(chosen).advantage_over(ranking.rank(rival))
+            return BY_PACKING if spec.placement == "pack" and criterion in ("share", "units") else criterion
+    return BY_RULES
 
 
 def preempt(spec: UnitSpec, state: Placements) -> Eviction:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from itertools import chain
 from typing import NamedTuple
 
 from ..scheduling import placement
+from ..scheduling.criteria import Occasion, Outage
 from ..scheduling.placement import Placements
 from ..unitfile.spec import UnitSpec
 
@@ -66,17 +68,32 @@ def choose(group: Group, state: Placements) -> str:
     with _lifted(group, state):
         if is_settled:
             most = len(placed | _fitting(group, good[0], state))
-        ranked = placement.ranked(group.units[0], state) if group.units else list(state.by_load())
-        for machine in dict.fromkeys([*good, *ranked]):
-            if most == len(group.units):
-                break
+        for machine in chain(good, _best_first(group, state)):
             if can_stay(machine, state):
                 fitting = _fitting(group, machine, state)
                 if len(fitting) > most and placed <= fitting:
                     best, most = machine, len(fitting)
+            if most == len(group.units):
+                break
         if not best and not good and not placed and group.units:
             best = placement.preempt(group.units[0], state).machine
     return best if can_stay(best, state) else ""
+
+
+def _best_first(group: Group, state: Placements) -> Iterator[str]:
+    """Yield the best machine for a lifted group. Only if the caller goes on are all machines ranked."""
+    if not group.units:
+        yield from list(state.by_load())
+        return
+    first = group.units[0]
+    in_pod = {member.name.full for member in state.in_pod(first)}
+    occasion = Occasion(
+        Outage.SERVICE,
+        architecture=state.architectures.get(min(group.homes.values(), default=""), ""),
+        companions=tuple(spec for spec in group.units[1:] if spec.name.full not in in_pod and not spec.is_job),
+    )
+    yield placement.choose(first, state, occasion).machine
+    yield from placement.ranked(first, state, occasion)
 
 
 def obstacle(spec: UnitSpec, state: Placements) -> str:

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import random
-from collections import Counter
+from dataclasses import fields
 
 import pytest
 
+from fleet.figures.memory import MemoryUse
 from fleet.scheduling import placement
+from fleet.scheduling.criteria import Occasion, Outage
+from fleet.scheduling.image_facts import ImageFacts
 from fleet.scheduling.load import Load
 from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Candidate, Placements
+from fleet.scheduling.ranking import Ranking
 from fleet.unitfile import parser
 
 RULES = ["Spread=machine", "Spread=zone", "Memory=64M", "Spread=zone\nCpu=0.5", "Affinity=zone=a\nSpread=machine"]
@@ -24,11 +28,26 @@ def _spec(unit, rules):
     return parser.load_shared(unit, f"[Service]\nExecStart=/bin/serve\n[X-Argosy]\n{rules}\n")
 
 
-def _all_ranked(spec, state):
-    together = Counter()
-    for machine, candidate in state.machines.items() if spec.spread else ():
-        together[candidate.facts.get(spec.spread, "")] += len(placement.siblings(spec, state, machine))
-    return sorted(state.machines, key=placement._ranking(spec, state, together))
+class _Images(ImageFacts):
+    def __init__(self, holders=(), failed=()):
+        self._holders = set(holders)
+        self._failed = set(failed)
+
+    def holders(self, spec):
+        return self._holders
+
+    def failed_pulls(self, spec):
+        return self._failed
+
+
+def _container(unit, rules="", limit="0"):
+    return parser.load_shared(unit, f"[Container]\nImage=web\nMemory={limit}\n[X-Argosy]\n{rules}\n")
+
+
+def _all_ranked(spec, state, occasion):
+    """Rank every machine in a copy of the state that has no indexes yet."""
+    public = {field.name: getattr(state, field.name) for field in fields(state) if not field.name.startswith("_")}
+    return sorted(state.machines, key=Ranking(spec, Placements(**public), occasion).rank)
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -36,8 +55,9 @@ def test_the_order_is_that_of_ranking_all_machines(seed):
     rng, state = random.Random(seed), Placements()
     for _ in range(600):
         machine, unit = f"m{rng.randrange(7)}", f"t{rng.randrange(3)}@{rng.randrange(12)}.service"
-        action = rng.choice(["place"] * 5 + ["machine", "machine", "drop", "remove", "spec", "leave", "fail"])
-        spec = _spec(unit, rng.choice(RULES))
+        action = rng.choice(["place"] * 5 + ["machine", "machine", "drop", "remove", "spec", "leave", "fail", "use"])
+        rules = rng.choice([*RULES, "", ""])
+        spec = rng.choice([_spec(unit, rules), _container(unit, rules, rng.choice(["0", "1g", "8g"]))])
         if action == "machine":
             zone = (("zone", rng.choice("abc")),)
             memory = 2 ** rng.randrange(30, 33)
@@ -52,10 +72,15 @@ def test_the_order_is_that_of_ranking_all_machines(seed):
             keep(state.leaving, machine, min(state.leaving.get(machine, [unit])), machine not in state.leaving)
         elif action == "fail":
             state.failed_on = {unit: {machine}}
+            state.images = _Images({f"m{rng.randrange(7)}" for _ in range(3)}, {f"m{rng.randrange(20)}"})
+        elif action == "use":
+            state.set_usage(machine, MemoryUse({spec.name.template: 2 ** rng.randrange(24, 31)}, system=2**28))
+            state.set_estimate(spec.name.template, rng.choice([0, 2**24, 2**29, 2**31]))
         elif unit not in state.where:
             state.set_spec(unit, spec)
             state.place(unit, machine)
-        assert placement.ranked(spec, state) == _all_ranked(spec, state)
+        occasion = Occasion(rng.choice(list(Outage)))
+        assert placement.ranked(spec, state, occasion) == _all_ranked(spec, state, occasion)
 
 
 @counts_reads
@@ -84,11 +109,11 @@ def test_an_empty_machine_that_refuses_does_not_make_a_placement_rank_all_others
     for number in range(30):
         state.set_machine(Candidate(f"m{number}", f"m{number}", draining=not number))
     ranked = []
-    facts = Candidate.facts
+    rank = Ranking.rank
     for number in range(40):
         spec = _spec(f"web@{number}.service", "Spread=machine")
         state.set_spec(spec.name.full, spec)
         if number == 39:
-            monkeypatch.setattr(Candidate, "facts", property(lambda one: ranked.append(one.id) or facts.__get__(one)))
+            monkeypatch.setattr(Ranking, "rank", lambda self, machine: ranked.append(machine) or rank(self, machine))
         state.place(spec.name.full, placement.choose(spec, state).machine)
     assert len(set(ranked)) == 2

@@ -1,0 +1,248 @@
+"""Orders the machines for a unit by the criteria of ``criteria.py``, without ranking all of them.
+
+An index has the machines in the order of the last criteria. The search walks along it, and knows at each step the best
+rank that any later machine could have. A machine that is at least as good as that bound is the next best of all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from collections.abc import Set as AbstractSet
+from heapq import heappop, heappush
+from typing import Final
+
+from ..unitfile.spec import UnitSpec
+from ._placement_rules import sibling_count
+from ._placement_state import MACHINE_KEY, Candidate, Figure, Placements, add_count, reserved_share
+from .criteria import CROWDED, FIRST_START, FITS, TOO_SMALL, Occasion, Outage, Rank
+from .footprints import NOMINAL_BYTES
+from .machine_order import Position
+
+#: Up to this many machines with the image are ranked at once. If there are more, the walk soon meets one.
+_HOLDERS_MAX: Final = 64
+_NO_MACHINES: Final[frozenset[str]] = frozenset()
+
+
+def has_preferences(spec: UnitSpec) -> bool:
+    """Return whether a unit's file says anything about the order of machines."""
+    return bool(spec.affinity or spec.spread or spec.cpu or spec.memory or spec.placement == "pack")
+
+
+def _fit(need: int, free: float, size: float) -> int:
+    if need <= free:
+        return FITS
+    return CROWDED if need <= size else TOO_SMALL
+
+
+class Ranking:
+    """The order of the machines for one unit. It is valid until the state changes."""
+
+    def __init__(self, spec: UnitSpec, state: Placements, occasion: Occasion = FIRST_START) -> None:
+        self._spec = spec
+        self._state = state
+        self._architecture = occasion.architecture
+        self._is_service_down = occasion.outage is Outage.SERVICE
+        self._packs = spec.placement == "pack"
+        self._need = state.need([spec, *state.in_pod(spec), *occasion.companions])
+        self._failed: AbstractSet[str] = state.failed_on.get(spec.name.full, _NO_MACHINES)
+        self._holders: AbstractSet[str] = _NO_MACHINES
+        if spec.container is not None:
+            self._failed = self._failed | state.images.failed_pulls(spec)
+            if occasion.outage is not Outage.NONE and not self._packs:
+                self._holders = state.images.holders(spec)
+
+        # Small processes are only counted, as in CoreOS's fleet.
+        self._figure = Figure.NONE
+        if spec.cpu or spec.memory:
+            self._figure = Figure.LARGER_SHARE
+        elif spec.container is not None or self._need.claimed > NOMINAL_BYTES:
+            self._figure = Figure.MEMORY_SHARE
+        self._is_sized = self._figure is not Figure.NONE and not self._packs
+
+        # Every replicated service of a Compose file gets Spread=machine, so that one is not the user's wish.
+        self._must_spread = spec.spread == MACHINE_KEY and not spec.is_compose_service
+        separates_replicas = self._is_sized or spec.spread == MACHINE_KEY or (bool(spec.spread) and not self._packs)
+        self._template = spec.name.template if separates_replicas else ""
+        self._domain_key = spec.spread if spec.name.template and spec.spread != MACHINE_KEY else ""
+        self._by_domain = self._replicas_by(self._domain_key) if self._domain_key else {}
+
+        # The best fits that any machine offers. They are looked up only after a machine has turned out to be full.
+        self._best_memory = FITS
+        self._best_claims = FITS
+        self._knows_best_fits = False
+
+    def rank(self, machine: str) -> Rank:
+        """Return how well a live machine suits the unit."""
+        state = self._state
+        candidate = state.machines[machine]
+        replicas = self._replicas_on(machine)
+        lacks_image = bool(self._holders) and machine not in self._holders
+        units = len(state.on.get(machine, ()))
+        if self._packs:
+            units = -units
+            share = -reserved_share(candidate, state) if self._figure is Figure.LARGER_SHARE else 0.0
+        else:
+            share = state.figure(self._figure, candidate)
+        return Rank(
+            has_failed=machine in self._failed,
+            is_avoided=self._is_avoided(candidate),
+            missed_affinity=self._missed_affinity(candidate),
+            spread=replicas if self._must_spread else self._replicas_near(machine),
+            changes_architecture=bool(self._architecture) and candidate.architecture != self._architecture,
+            memory=_fit(self._need.used, state.unused_memory(candidate), candidate.memory),
+            prolongs_outage=lacks_image and self._is_service_down,
+            replicas=replicas,
+            claims=self._fit_of_claims(candidate),
+            lacks_image=lacks_image,
+            share=share,
+            units=units,
+            machine=machine,
+        )
+
+    def is_sound(self, machine: str) -> bool:
+        """Return whether neither failures nor a lack of memory count against a machine."""
+        candidate = self._state.machines[machine]
+        if machine in self._failed or self._is_avoided(candidate):
+            return False
+        return self._need.used <= self._state.unused_memory(candidate) and self._fit_of_claims(candidate) == FITS
+
+    def best_first(self) -> Iterator[str]:
+        """Yield all machines by their rank, but rank only about as many as the caller consumes."""
+        if self._packs:
+            return iter(sorted(self._state.machines, key=self.rank))
+        if self._is_sized or self._architecture or has_preferences(self._spec):
+            return self._search()
+        return self._emptiest_first()
+
+    # -- single criteria ---------------------------------------------------------------------
+
+    def _is_avoided(self, machine: Candidate) -> bool:
+        return machine.flapping or (machine.engine_is_slow and self._spec.container is not None)
+
+    def _missed_affinity(self, machine: Candidate) -> int:
+        """Add up the weights of the positive affinities that do not hold, and of the negative ones that do."""
+        if not self._spec.affinity:
+            return 0
+        facts = machine.facts
+        units = self._state.on.get(machine.id, set())
+        return sum([abs(wish.weight) for wish in self._spec.affinity if wish.holds(facts, units) != (wish.weight > 0)])
+
+    def _fit_of_claims(self, machine: Candidate) -> int:
+        if not self._is_sized:
+            return FITS
+        return _fit(self._need.claimed, self._state.unclaimed_memory(machine), machine.memory)
+
+    def _replicas_on(self, machine: str) -> int:
+        return sibling_count(self._spec, self._state, machine) if self._template else 0
+
+    def _replicas_near(self, machine: str) -> int:
+        if not self._by_domain:
+            return 0
+        return self._by_domain.get(self._state._domains_of(self._domain_key)[0][machine], 0)
+
+    def _replicas_by(self, key: str) -> dict[str, int]:
+        """Count the unit's other replicas for each value of a metadata key, leaving out the values that have none."""
+        state = self._state
+        unit = self._spec.name.full
+        counts = state._spread_of(self._spec.name.template, key)
+        if unit in state.where and unit in state.units:
+            counts = dict(counts)
+            domains = state._domains_of(key)[0]
+            for machine in state.where[unit]:
+                if machine in domains:
+                    add_count(counts, domains[machine], -1)
+        return counts
+
+    # -- the search --------------------------------------------------------------------------
+
+    def _emptiest_first(self) -> Iterator[str]:
+        """Do the work of :meth:`_search` for a unit that is only counted, which usually takes no rank at all."""
+        is_exact = True
+        yielded: set[str] = set()
+        for machine in self._state.by_load():
+            is_exact = self.is_sound(machine)
+            if not is_exact:
+                break
+            yielded.add(machine)
+            yield machine
+        if not is_exact:
+            for machine in self._search():
+                if machine not in yielded:
+                    yield machine
+
+    def _search(self) -> Iterator[str]:
+        """Walk along the index once for each number of replicas that a failure domain has, lowest first."""
+        state = self._state
+        holders = self._leading_holders()
+        # The index counts the unit among the replicas of its own machine, so that position is no bound.
+        early = {machine for machine in state.where.get(self._spec.name.full, ()) if machine in state.machines}
+        early.update(holders or ())
+        heap = sorted([self.rank(machine) for machine in early])
+        remaining: Iterable[Position] = state.ordered(self._figure, self._template)
+        for level in self._domain_levels():
+            postponed: list[Position] = []
+            for position in remaining:
+                machine = position[3]
+                if machine in early:
+                    continue
+                if self._replicas_near(machine) > level:
+                    postponed.append(position)
+                    continue
+                if self._replicas_on(machine) > position[0]:
+                    state.note_detour(self._template)
+                rank = self.rank(machine)
+                heappush(heap, rank)
+                if rank.memory != FITS or rank.claims != FITS:
+                    self._look_up_best_fits()
+                bound = self._bound(position, level, holders is not None)
+                while heap and heap[0] <= bound:
+                    yield heappop(heap).machine
+            remaining = postponed
+        while heap:
+            yield heappop(heap).machine
+
+    def _domain_levels(self) -> list[int]:
+        levels = set(self._by_domain.values())
+        if not levels or len(self._by_domain) < self._state._domains_of(self._domain_key)[1]:
+            levels.add(0)
+        return sorted(levels)
+
+    def _leading_holders(self) -> list[str] | None:
+        """Return the machines that their image may put ahead of one without replicas, or None if they are many."""
+        found: list[str] = []
+        for machine in self._holders:
+            if machine in self._state.machines and (self._is_service_down or not self._replicas_on(machine)):
+                found.append(machine)
+                if len(found) > _HOLDERS_MAX:
+                    return None
+        return found
+
+    def _look_up_best_fits(self) -> None:
+        if self._knows_best_fits:
+            return
+        state = self._state
+        self._knows_best_fits = True
+        size = state.most(Figure.SIZE)
+        self._best_memory = _fit(self._need.used, state.most(Figure.UNUSED), size)
+        if self._is_sized:
+            self._best_claims = _fit(self._need.claimed, state.most(Figure.UNCLAIMED), size)
+
+    def _bound(self, position: Position, level: int, are_holders_ranked: bool) -> Rank:
+        """Return the best rank that a machine at or after a position of the index could have."""
+        replicas, share, units, machine = position
+        lacks_image = bool(self._holders) and are_holders_ranked and (self._is_service_down or not replicas)
+        return Rank(
+            has_failed=False,
+            is_avoided=False,
+            missed_affinity=0,
+            spread=replicas if self._must_spread else level,
+            changes_architecture=False,
+            memory=self._best_memory,
+            prolongs_outage=lacks_image and self._is_service_down,
+            replicas=replicas,
+            claims=self._best_claims,
+            lacks_image=lacks_image,
+            share=share,
+            units=units,
+            machine=machine,
+        )

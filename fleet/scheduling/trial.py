@@ -1,0 +1,108 @@
+"""Plays a failover in the scheduler's picture of the cluster, with the scheduler's rules, and then takes it back."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import ExitStack
+
+from ..storage import homes
+from ..unitfile.spec import UnitSpec
+from . import placement
+from .criteria import FAILOVER
+from .placement import Placements
+
+
+def destinations(machine: str, state: Placements) -> dict[str, str]:
+    """Return the machine that each unit would move to after the loss of a live machine. ``state`` is restored."""
+    with Trial(state) as trial:
+        for _ in trial.lose([machine]):
+            pass
+        return trial.targets
+
+
+class Trial(ExitStack):
+    """Changes the state as the scheduler would, until it is closed. Its methods yield after each unit."""
+
+    def __init__(self, state: Placements) -> None:
+        super().__init__()
+        self.state = state
+        #: The new machine of each unit that has got one.
+        self.targets: dict[str, str] = {}
+        #: The units that are left without a machine, each with the reason.
+        self.refused: dict[str, str] = {}
+        #: The units that were evicted, each with the unit that took its room.
+        self.evicted: dict[str, str] = {}
+        self._queue: deque[UnitSpec] = deque()
+        self._users: dict[str, set[str]] = {}  # The units that need a machine, by volume.
+
+    def lose(self, machines: Collection[str]) -> Iterator[None]:
+        """Remove live machines, and find others for their services."""
+        state = self.state
+        moving: list[UnitSpec] = []
+        for machine in machines:
+            self.callback(state.set_machine, state.machines[machine])
+            state.drop_machine(machine)
+            for unit in list(state.on.get(machine, ())):
+                spec = state.units.get(unit)
+                if spec is not None and not spec.is_global and not spec.is_job:
+                    self._remove(unit, machine)
+                    moving.append(spec)
+        yield from self.place(moving)
+
+    def place(self, specs: Iterable[UnitSpec]) -> Iterator[None]:
+        """Find machines for units that have none, and for the units that they evict."""
+        self._enqueue(specs)
+        while self._queue:
+            spec = self._queue.popleft()
+            if spec.name.full not in self.state.where:
+                self._move_volumes(spec)
+                self._place(spec)
+            yield
+
+    def _enqueue(self, specs: Iterable[UnitSpec]) -> None:
+        for spec in sorted(specs, key=lambda spec: (bool(spec.machine_of), -spec.priority, spec.name.full)):
+            self._queue.append(spec)
+            for volume in spec.volumes:
+                self._users.setdefault(volume, set()).add(spec.name.full)
+
+    def _remove(self, unit: str, machine: str) -> None:
+        self.state.remove(unit, machine)
+        self.callback(self.state.place, unit, machine)
+
+    def _move_volumes(self, spec: UnitSpec) -> None:
+        """Give a unit's block volumes a new home, and give up the lost volumes that it can do without."""
+        state = self.state
+        for volume in homes.block_volumes(spec, state):
+            group = homes.group_of(volume, state, lambda name: self._users.get(name, ()))
+            is_at_home = state.machines.keys() >= set(group.homes.values())
+            if is_at_home and spec.name.full not in self.evicted:
+                continue
+            home = homes.choose(group, state)
+            for member, former in group.homes.items() if home else ():
+                copy = state.volumes.copies(member)[former]
+                self.enter_context(state.volumes.without({former: [member]}))
+                state.volumes.set(member, home, copy)
+                self.callback(state.volumes.set, member, home, None)
+        for volume in spec.movable_volumes if spec.on_volume_loss == "start-empty" else ():
+            lost = [home for home in state.volumes.copies(volume) if home not in state.machines]
+            self.enter_context(state.volumes.without({home: [volume] for home in lost}))
+
+    def _place(self, spec: UnitSpec) -> None:
+        state = self.state
+        unit = spec.name.full
+        target, refusals = placement.choose(spec, state, FAILOVER)
+        if not target:
+            target, victims = placement.preempt(spec, state)
+            for victim in victims:
+                self._remove(victim, target)
+                self.targets.pop(victim, None)
+                self.evicted[victim] = unit
+            self._enqueue(state.units[victim] for victim in victims if not state.units[victim].is_job)
+        if target:
+            state.place(unit, target)
+            self.callback(state.remove, unit, target)
+            self.targets[unit] = target
+            return
+        reasons = (f"{state.machines[machine].name}: {why}" for machine, why in refusals.items())
+        self.refused[unit] = homes.obstacle(spec, state) or min(reasons, default="there is no other machine")
