@@ -22,6 +22,7 @@ from brain.store import Item, Store
 from fleet.notify import delivery, messages
 from fleet.notify.damping import Damper, Departures, during_upgrade, known_kinds
 from fleet.notify.gauge import ProblemGauge
+from fleet.notify.patience import Patience
 from fleet.notify.port import SEND_S, Message, Outcome, Sender
 from fleet.notify.records import (
     NOTICES,
@@ -109,6 +110,7 @@ class Notifier(LeaderActor):
         self._sender = sender
         self._damper = Damper()
         self._gauge = ProblemGauge()
+        self._patience: Patience | None = None
         self._watched_until = -math.inf
         self._looked_at = -math.inf  # when the troubles were last listed
         self._reported_at = -math.inf  # when all that was due had last been stored
@@ -150,6 +152,7 @@ class Notifier(LeaderActor):
         """What was seen in an earlier term may have changed unseen."""
         self._damper = Damper()
         self._gauge = ProblemGauge()
+        self._patience = None
         self._reported_at = -math.inf
         self._failure = None
         self._known_kinds = frozenset()
@@ -169,6 +172,7 @@ class Notifier(LeaderActor):
         if not self._has_targets:
             self._damper = Damper()
             if self.now() > self._watched_until:
+                self._patience = None
                 return Round()
         try:
             await self._report()
@@ -187,15 +191,22 @@ class Notifier(LeaderActor):
 
     async def _report(self) -> None:
         term = self.term
-        answer = await self.ask(self.system.find("control"), trouble_verbs.LIST_HERE(), 6.0)
+        answer = await self.ask(self.system.find("control"), trouble_verbs.LIST_HERE(with_held=True), 6.0)
         departures = await self._read_departures()
         if self._has_targets:
             await self._check_versions()
         if term != self.term:
             return
-        troubles = msgspec.convert(answer, Troubles)
-        self._gauge.observe(troubles, self.now())
-        self._looked_at = self.now()
+        now = self.now()
+        wall = self._ports.clock.wall()
+        stored = self.items(NOTIFY).get(WAITING)
+        waited = Waiting.load(stored.value) if stored is not None else Waiting()
+        if self._patience is None:
+            self._patience = Patience(waited.excused, now)
+        troubles = self._patience.limit(msgspec.convert(answer, Troubles), now, wall)
+        excused = self._patience.beginnings
+        self._gauge.observe(troubles, now)
+        self._looked_at = now
         self._unchecked_routes = troubles.unchecked.get(Kind.ROUTE_DOWN, "")
         if not self._has_targets:
             return
@@ -203,10 +214,6 @@ class Notifier(LeaderActor):
         item = self.items(NOTIFY)[REPORTED]
         reported = Reported.load(item.value)
         changes = self._removals(reported)
-        now = self.now()
-        wall = self._ports.clock.wall()
-        stored = self.items(NOTIFY).get(WAITING)
-        waited = Waiting.load(stored.value) if stored is not None else Waiting()
         self._damper.resume(waited, now, wall)
         if change := self._damper.observe(troubles, reported, now, wall, departures):
             # Logs are read only when a notice is due, which is then worded again.
@@ -218,9 +225,9 @@ class Notifier(LeaderActor):
             changes += [notice, commands.put(REPORTED, change.reported.dump())]
         # A trouble whose end is being reported does not wait, and neither does one whose beginning is.
         known = {*reported.open, *(change.reported.open if change else ())}
-        waiting = self._damper.waiting(known, now, wall)
-        if waiting.since.keys() != waited.since.keys():
-            changes.append(commands.put(WAITING, waiting.dump()) if waiting.since else commands.delete(WAITING))
+        waiting = Waiting(self._damper.waiting(known, now, wall).since, excused)
+        if waiting.since.keys() != waited.since.keys() or excused != waited.excused:
+            changes.append(commands.put(WAITING, waiting.dump()) if waiting != Waiting() else commands.delete(WAITING))
         if changes:
             await self.decide([commands.modified_at(REPORTED, item.mod)], changes)
 

@@ -208,7 +208,7 @@ def _seen(trouble: Trouble) -> _Seen:
     details = one_line(trouble.details) or "argosy doctor"
     entry = Entry(summary, reason, remedy, details, sites=one_line(", ".join(trouble.sites)))
     unit = one_line(trouble.unit) if trouble.kind is Kind.BACKUP_FAILED else ""
-    is_site = trouble.kind is Kind.ROUTE_DOWN and trouble.subject is Subject.ROUTE
+    is_site = trouble.kind is Kind.ROUTE_DOWN and trouble.subject in (Subject.ROUTE, Subject.APP)
     opened = Open(trouble.kind.value, name, summary, machine, unit=unit, is_site=is_site)
     return _Seen(opened, entry, trouble.app or (family(trouble.unit) if trouble.unit else name))
 

@@ -100,7 +100,7 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
             labelled = {"Sites": entry.sites, "Details": entry.details, "Reason": entry.reason, "Remedy": entry.remedy}
             yield from (f"{label}: {text}" for label, text in labelled.items() if text)
             if entry.is_flapping:
-                yield "It has come back, so its end is reported only after a longer calm."
+                yield "This problem has recurred, so it is reported as resolved only after 15 minutes without it."
         if others := [_CLUSTER if name == cluster else name for name in group.names[len(group.entries) :]]:
             unnamed = group.count - len(group.names)
             yield ""

@@ -98,6 +98,8 @@ class Waiting(Record, frozen=True):
     """The troubles whose delays are running, so that the next leader does not start them again."""
 
     since: dict[str, float] = {}  # by the trouble's id
+    #: Since when planned work has kept each application or unit down.  Leaders before 0.8.0 drop it.
+    excused: dict[str, float] = {}
 
 
 def notice_key(number: int) -> bytes:

@@ -67,7 +67,7 @@ KINDS = {
     Kind.MACHINE_LOST: Row(
         Check.MACHINES,
         ("lost machine", "lost machines"),
-        "A machine's lease expires, unless the machine is rebooting for an update.",
+        "A machine's lease expires. One that is rebooting is lost when its reboot lock is overdue or released.",
     ),
     Kind.DISK_FULL: Row(Check.DISKS, ("full disk on", "full disks"), "A machine reports a full disk."),
     Kind.DISK_LOW: Row(
@@ -128,6 +128,7 @@ KINDS = {
         Check.UNITS,
         ("routing problem of", "routing problems"),
         "A route has no healthy instance that an ingress can connect to, or answers only with server errors; "
+        "a release or a job has kept an application down for 15 minutes; "
         "the ingress is not running anywhere; the floating IP address is not held "
         "by exactly one machine; or [that address or the DNS records](../guides/one-address.md) would not follow a "
         "failover.",

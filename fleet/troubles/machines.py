@@ -75,9 +75,9 @@ _REPAIRS: dict[str, tuple[str, str]] = {
 _BEYOND_REPAIR = (ProblemCode.DISK_FAULT, ProblemCode.DISK_STALLED, ProblemCode.SYSTEM_DAMAGED)
 
 
-def lost(machine: str, name: str, orders: Orders) -> Trouble | None:
-    """A machine has no lease.  One that reboots for an update is covered by the deadline of its lock."""
-    if orders.rebooting:
+def lost(machine: str, name: str, orders: Orders, is_overdue: bool = False) -> Trouble | None:
+    """A machine has no lease.  One that reboots is lost only when it ``is_overdue``."""
+    if orders.rebooting and not is_overdue:
         return None
     is_drained = orders.drain is not None
     found = _trouble(
@@ -89,6 +89,8 @@ def lost(machine: str, name: str, orders: Orders) -> Trouble | None:
         "Start the machine. If it is permanently lost, remove it",
         argosy("machine", "remove", name),
     )
+    if orders.rebooting:
+        return replace(found, reason="it has not returned from its reboot")
     return replace(found, severity=Severity.WARNING) if is_drained else found
 
 

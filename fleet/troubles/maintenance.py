@@ -40,6 +40,8 @@ def reminders(name: str, record: AppRecord, now: float) -> list[Problem]:
     window = record.window
     if window is None or now - window.since < REMINDER_S or maintenance.is_left_open(record):
         return []
+    if window.release and record.deployment is not None:
+        return []
     opener = f"release {window.release}" if window.release else window.who
     problem = Problem(
         check=Check.UNITS,

@@ -1,11 +1,12 @@
 """Decides which troubles are the expected result of planned work, and so raise no alarm.
 
+Work excuses only what it has displaced, and each rule yields an :class:`Excuse`, which has a limit.
 See docs/decisions/monitoring.md#alerts-are-rare-and-complete.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -13,14 +14,15 @@ from msgspec.structs import replace
 from ..apps import maintenance
 from ..apps.records import AppRecord, Change, Contents, Phase, Stage
 from ..ingress.claims import family
-from ..records import Orders
+from ..records import Orders, RolloutPhase, RolloutRecord
 from ..storage.status import Health, StorageStatus
+from ..updates import rounds
+from .excuses import DEGRADED_S, MOVE_S, SERVICE_S, WORK_S, Excuse, excused
+from .held_applications import is_held
 from .trouble import Kind, Subject, Trouble, id_of
 
-#: Seconds after the beginning of a drain in which a site may be down because its units move.
-MOVE_S = 600.0
-#: Seconds for which the storage may lack a drained machine's copies, and for which it may then repair them.
-DEGRADED_S = 3600.0
+#: Seconds for which a new service may wait for its image.
+_PULL_S = 1800.0
 #: Seconds for which a machine still counts as out of service, because a script may end that before it has booted.
 RETURN_S = 45.0
 #: What a unit goes through while it is replaced or moved.
@@ -40,6 +42,8 @@ class Application:
     newest: Contents
     #: One of its services is waiting or starting, and has not failed.
     has_pending_service: bool
+    #: The rollouts that are in progress, by part.
+    rollouts: Mapping[str, RolloutRecord] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,12 +67,40 @@ class Work:
     has_reboot_round: bool
     #: The machines that have returned to service within ``DEGRADED_S``, by name.
     returned: Mapping[str, Absence] = field(default_factory=dict)
+    #: By a trouble's id, the machines whose absence may have caused it. Without an entry, any may have.
+    origins: Mapping[str, Collection[str]] = field(default_factory=dict)
+    #: The excuses of operations on volumes, by application, or by the unit or template that belongs to none.
+    volumes: Mapping[str, Sequence[Excuse]] = field(default_factory=dict)
+    #: When the round of reboots began, or last finished a turn.
+    round_since: float = 0.0
 
 
 def marked(troubles: Sequence[Trouble], work: Work) -> list[Trouble]:
     """Return the troubles, with ``is_planned`` set on those that the work explains."""
     judge = _Judge(troubles, work)
-    return [replace(trouble, is_planned=True) if judge.explains(trouble) else trouble for trouble in troubles]
+    found = []
+    for trouble in troubles:
+        if _is_wanted(trouble, work.applications.get(trouble.app)):
+            found.append(replace(trouble, is_planned=True))
+        else:
+            found.append(excused(trouble, judge.excuses(trouble), work.now))
+    return found
+
+
+def _is_wanted(trouble: Trouble, app: Application | None) -> bool:
+    """Return whether a person has asked for the outage itself, by opening a window or removing the application."""
+    if app is None or trouble.kind not in OUTAGES:
+        return False
+    record = app.record
+    if record.deployment is not None and record.deployment.phase is Phase.REMOVING:
+        return trouble.kind in _TRANSITIONS
+    return record.window is not None and not record.window.release and _is_behind_window(trouble, app)
+
+
+def _is_behind_window(trouble: Trouble, app: Application) -> bool:
+    if maintenance.is_left_open(app.record):
+        return False
+    return trouble.kind in _TRANSITIONS or family(trouble.unit) in app.newest.parts
 
 
 class _Judge:
@@ -80,83 +112,103 @@ class _Judge:
         for name, absence in work.returned.items():
             if not is_stuck and work.now < absence.until + RETURN_S:
                 self._away[name] = absence.orders
-        self._has_loss = any(
-            trouble.kind is Kind.MACHINE_LOST and not self._is_serviced(trouble) for trouble in troubles
-        )
-        self._are_units_moving = not self._has_loss and any(self._left_within(name, MOVE_S) for name in self._away)
+        self._has_loss = False
+        for name in (trouble.name for trouble in troubles if trouble.kind is Kind.MACHINE_LOST):
+            orders = self._away.get(name)
+            if orders is None or orders.rebooting or not _is_by_hand(orders):
+                self._has_loss = True
+                self._away.pop(name, None)
         self._failing = {
             family(trouble.unit) for trouble in troubles if trouble.kind in (*_CRASHES, Kind.UNIT_UNHEALTHY)
         }
-        self._awaiting_volumes = {
-            trouble.app or trouble.name
-            for trouble in troubles
-            if trouble.kind is Kind.UNIT_UNPLACED and trouble.is_planned
-        }
 
-    def explains(self, trouble: Trouble) -> bool:
-        if trouble.kind in (Kind.MACHINE_LOST, Kind.MACHINE_PROBLEM):
-            return self._is_serviced(trouble)
-        if trouble.id == id_of(Kind.STORAGE, "copies"):
-            return self._explains_missing_copies()
-        if trouble.kind not in OUTAGES:
-            return False
-        if trouble.kind is Kind.UNIT_UNPLACED and self._away and not self._has_loss:
+    def excuses(self, trouble: Trouble) -> Iterator[Excuse]:
+        """Yield the excuses for a trouble, including those that have ended."""
+        if trouble.kind in (Kind.MACHINE_LOST, Kind.MACHINE_PROBLEM) and trouble.subject is Subject.MACHINE:
+            yield from self._of_absence(trouble.name, SERVICE_S, WORK_S)
+        elif trouble.id == id_of(Kind.STORAGE, "copies"):
+            yield from self._of_missing_copies()
+        elif is_held(trouble):
+            yield Excuse(trouble.since or 0.0, WORK_S)
+        elif trouble.kind in OUTAGES:
+            yield from self._work.volumes.get(trouble.app or family(trouble.unit), ())
+            app = self._work.applications.get(trouble.app)
+            if app is not None:
+                yield from _of_release(trouble, app)
+            if not self._has_loss and self._may_follow_from_move(trouble, app):
+                for machine in self._work.origins.get(trouble.id, self._away):
+                    yield from self._of_absence(machine, MOVE_S, WORK_S)
+
+    def _may_follow_from_move(self, trouble: Trouble, app: Application | None) -> bool:
+        if trouble.kind is Kind.UNIT_UNPLACED:
             return True
-        if (trouble.app or family(trouble.unit)) in self._awaiting_volumes:
-            return True
-        app = self._work.applications.get(trouble.app)
-        if app is None:
-            is_site = trouble.subject is Subject.ROUTE or trouble.id == id_of(Kind.ROUTE_DOWN)
-            return is_site and self._are_units_moving and family(trouble.unit) not in self._failing
-        if app.record.window is not None and not maintenance.is_left_open(app.record):
-            return trouble.kind in _TRANSITIONS or family(trouble.unit) in app.newest.parts
-        if self._are_units_moving and app.has_pending_service:
-            return True
-        return trouble.kind in _TRANSITIONS and _is_being_deployed(family(trouble.unit), app)
+        if app is not None:
+            return app.has_pending_service
+        is_site = trouble.subject is Subject.ROUTE or trouble.id == id_of(Kind.ROUTE_DOWN)
+        return is_site and family(trouble.unit) not in self._failing
 
-    def _is_serviced(self, trouble: Trouble) -> bool:
-        """Return whether the trouble's subject is a machine that somebody has taken out of service to work on it."""
-        orders = self._away.get(trouble.name) if trouble.subject is Subject.MACHINE else None
-        return orders is not None and (_is_by_hand(orders) or trouble.kind is Kind.MACHINE_PROBLEM)
+    def _of_absence(self, machine: str, by_hand_s: float, by_updater_s: float) -> Iterator[Excuse]:
+        """Yield the excuses of a machine's drain, with one of the limits, and of its turn in a round of reboots."""
+        orders = self._away.get(machine, Orders())
+        if orders.drain is not None and _is_by_hand(orders):
+            yield Excuse(orders.drain.since, by_hand_s)
+        elif orders.drain is not None:  # The updater stops the last units at the deadline.
+            yield Excuse(orders.drain.deadline, by_updater_s)
+        turn = orders.turn
+        if turn is not None and turn.deadline and not turn.is_over:
+            limit_s = rounds.RETURN_S if turn.boot_id else rounds.INSTALL_S
+            yield Excuse(turn.deadline - limit_s, limit_s)
 
-    def _left_within(self, machine: str, seconds: float) -> bool:
-        """Return whether a machine was drained recently.  The updater's drains have their own deadlines."""
-        orders = self._away.get(machine)
-        if orders is None:
-            return False
-        return orders.drain is None or not _is_by_hand(orders) or self._work.now < orders.drain.since + seconds
-
-    def _explains_missing_copies(self) -> bool:
-        members = self._work.storage.members
-        if down := [member for member in members if not member.is_up]:
-            return all(self._left_within(member.name, DEGRADED_S) for member in down)
+    def _of_missing_copies(self) -> Iterator[Excuse]:
+        work = self._work
+        members = work.storage.members
+        absences = {member.name: list(self._of_absence(member.name, DEGRADED_S, DEGRADED_S)) for member in members}
+        down = [member.name for member in members if not member.is_up]
+        if down:
+            if all(any(work.now < excuse.until for excuse in absences[name]) for name in down):
+                yield from absences[down[0]]
+            return
         # A member that has returned is catching up.
-        if self._work.storage.health is Health.REPAIRING and any(one.name in self._work.returned for one in members):
-            return True
-        return self._work.has_reboot_round or any(self._left_within(member.name, DEGRADED_S) for member in members)
+        for name, excuses in absences.items():
+            yield from excuses
+            if work.storage.health is Health.REPAIRING and name in work.returned:
+                yield Excuse(work.returned[name].until, DEGRADED_S)
+        if work.has_reboot_round:
+            yield Excuse(work.round_since, DEGRADED_S)
 
 
 def _is_by_hand(orders: Orders) -> bool:
     return orders.drain is not None and orders.drain.by is None
 
 
-def _is_being_deployed(service: str, app: Application) -> bool:
-    """Return whether a release that has not failed may keep a service from working.
+def _of_release(trouble: Trouble, app: Application) -> Iterator[Excuse]:
+    """Yield the excuses of a release's window, and of its steps unless it has failed.
 
-    While a release only pulls images or runs a job, the live services must work.  Its other steps have deadlines.
+    While a release only pulls images or runs a job, the live services must work.
     """
-    deployment = app.record.deployment
-    if deployment is None:
-        return False
-    release = app.record.releases[-1]
-    if deployment.phase is Phase.REMOVING or release.is_canceled:
-        return True
-    if release.failure:
-        return False
-    if release.changes.get(service) is Change.CREATE or deployment.stopping_since:
-        return True
-    return any(
-        progress.stage not in (Stage.PLACED, Stage.DONE) and not part.is_job
-        for name, progress in deployment.progress.items()
-        if (part := app.newest.parts.get(name)) is not None
-    )
+    record = app.record
+    release = record.releases[-1]
+    if record.window is not None and _is_behind_window(trouble, app):
+        yield Excuse(max(record.window.since, release.began), WORK_S)
+    deployment = record.deployment
+    if deployment is None or trouble.kind not in _TRANSITIONS or (release.failure and not release.is_canceled):
+        return
+    service = family(trouble.unit)
+    if deployment.stopping_since:
+        yield Excuse(deployment.stopping_since, WORK_S)
+    if deployment.phase is Phase.FETCHING and release.changes.get(service) is Change.CREATE:
+        yield Excuse(release.began, _PULL_S)
+    for name, progress in deployment.progress.items():
+        if trouble.kind is Kind.UNIT_UNPLACED and name != service:
+            continue
+        rollout = app.rollouts.get(name)
+        if rollout is not None and rollout.phase in (RolloutPhase.WAITING, RolloutPhase.PAUSED):
+            continue
+        part = app.newest.parts.get(name)
+        is_replaced = part is not None and not part.is_job and progress.stage not in (Stage.PLACED, Stage.DONE)
+        may_not_listen = (
+            name == service and trouble.subject is Subject.ROUTE and release.changes.get(name) is Change.CREATE
+        )
+        if is_replaced or may_not_listen or release.is_canceled:
+            changes = rollout.changed.values() if rollout is not None else ()
+            yield Excuse(max([progress.since, *changes]), WORK_S)

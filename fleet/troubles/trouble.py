@@ -80,6 +80,7 @@ class Trouble(Struct, frozen=True, kw_only=True):
     is_planned: bool = False  # it is the expected result of what a person has asked for, so it raises no alarm
     alert_reason: str = ""  # replaces ``reason`` in notifications, if that may quote an application's output
     sites: tuple[str, ...] = ()  # the first routes of its application, if it may affect them
+    excused_until: float | None = None  # when planned work stops explaining it; see ``excuses.py``
 
 
 class Troubles(Struct, frozen=True):

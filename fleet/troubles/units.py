@@ -198,7 +198,6 @@ def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) ->
             fix = argosy("volume", "restore", volume, "REPOSITORY", "--machine", "MACHINE")
         case Obstacle(ObstacleKind.VOLUME_OPERATION):
             remedy, fix = "Wait for the operation to finish. To see its progress", argosy("volume", "list")
-            trouble = replace(trouble, is_planned=True)
         case Obstacle(ObstacleKind.PINNED):
             remedy = "Add that machine, free resources on it, or pin the unit to another machine and deploy again"
         case Obstacle(ObstacleKind.DRAIN):

@@ -5,13 +5,16 @@ from __future__ import annotations
 import pytest
 
 from fleet.apps.records import AppRecord, Change, Contents, Deployment, Phase, Release
+from fleet.notify.patience import Patience
 from fleet.records import Drain, Orders
 from fleet.storage.cluster import Phase as StoragePhase
 from fleet.storage.cluster import StorageCluster
 from fleet.storage.ledger import Ledger
 from fleet.storage.status import Health, MemberStatus, StorageStatus
 from fleet.troubles import ingress, machines, storage
-from fleet.troubles.planned import DEGRADED_S, MOVE_S, Application, Work, marked
+from fleet.troubles.excuses import DEGRADED_S, MOVE_S, SERVICE_S, WORK_S, Excuse, excused
+from fleet.troubles.planned import Application, Work, marked
+from fleet.troubles.trouble import Troubles
 from fleet.troubles.units import Copy
 
 DOWN = ingress.route_down("shop.test", Copy("shop-web.service", "shop"))
@@ -46,3 +49,26 @@ def test_a_drain_excuses_only_the_missing_copies_of_its_machine(now, health, dow
     status = StorageStatus(health, members=tuple(MemberStatus(name, name, name != down) for name in ("m1", "m2", "m3")))
     troubles = list(storage.of_storage("c", Ledger(StorageCluster("f", StoragePhase.READY), {}), status))
     assert marked(troubles, Work(now, DRAINED, {}, status, has_reboot_round=False))[0].is_planned is is_planned
+
+
+@pytest.mark.parametrize("limit_s", [0, SERVICE_S + 1, float("inf"), float("nan")])
+def test_an_excuse_needs_a_limit(limit_s):
+    with pytest.raises(ValueError, match="needs a limit"):
+        Excuse(0.0, limit_s)
+
+
+@pytest.mark.parametrize("now", [SERVICE_S - 1, SERVICE_S])
+def test_a_drained_machine_may_be_off_for_a_day(now):
+    work = Work(now, DRAINED, {}, StorageStatus(), has_reboot_round=False)
+    assert marked([machines.lost("m1", "m1", DRAINED["m1"])], work)[0].is_planned is (now < SERVICE_S)
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+def test_excuses_in_a_row_share_one_limit_across_elections(recovers):
+    patience = Patience({}, 0.0)
+    for now in range(0, int(WORK_S) + 1, 10):
+        if now % 100 == 0:
+            patience = Patience(patience.beginnings, now)
+        troubles = [] if recovers and 400 < now < 460 else [excused(DOWN, [Excuse(now, MOVE_S)], now)]
+        for trouble in patience.limit(Troubles(troubles), now, now).troubles:
+            assert trouble.is_planned is (recovers or now < WORK_S)

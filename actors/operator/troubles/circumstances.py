@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 from msgspec.structs import replace
 
 from fleet.apps.records import APPS, AppRecord
+from fleet.ingress.claims import claims_of
+from fleet.records import ROLLOUTS, RolloutRecord
 from fleet.storage.status import STATUS
 from fleet.troubles import ingress, planned
 from fleet.troubles.report import NAMES_MAX
@@ -17,8 +21,13 @@ from ...storage.access import status_of
 from ..call import Call
 from ..commands.app.app_records import contents, unit_states
 from ..fleet_mirror import FleetMirror
+from .displacements import Origins, volume_excuses
 from .examiner import Examiner
+from .held_applications import newest_contents
 from .serviced_machines import ServicedMachines
+
+#: The most units of a route that are searched for one that a drain has displaced.
+_SERVERS_MAX = 50
 
 
 async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trouble]) -> list[Trouble]:
@@ -28,22 +37,46 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
     fleet = call.fleet
     pace = Pace(call.actor)
     machines, returned = await fleet.index(ServicedMachines).find(pace)
+    origins = Origins(fleet, pace)
+    await origins.read({*machines, *returned})
     applications = {}
+    origins_by_app = {}
     sites = {}
     for name in sorted({trouble.app for trouble in troubles if trouble.app}):
         if (record := fleet.find(AppRecord, APPS, name)) is None:
             continue
-        newest = contents(fleet, name, record.releases[-1].number)
-        if not newest.parts:  # The contents of a failed release are not kept.
-            newest = contents(fleet, name, record.current)
-        is_pending = bool(machines or returned) and _has_pending_service(fleet, name, record)
-        applications[name] = planned.Application(record, newest, is_pending)
+        newest = newest_contents(fleet, name, record)
+        pending = _pending_units(fleet, name, record) if machines or returned else []
+        applications[name] = planned.Application(record, newest, bool(pending), _rollouts(fleet, record))
+        origins_by_app[name] = await origins.of(pending)
         units = [unit for part in newest.parts.values() for unit in part.units]
-        sites[name] = tuple(sorted({route for unit in units for route in examiner.routes_of(unit)})[:NAMES_MAX])
+        routes = {route for unit in units for route in examiner.routes_of(unit)}
+        if not routes:  # A release may have stopped the services.
+            parts = (part for part in newest.parts.values() if part.units)
+            routes = {claim.route for part in parts for claim in claims_of(part.units[0], part.content)}
+        sites[name] = tuple(sorted(routes)[:NAMES_MAX])
         await pace.count(len(units) + 1)
-    storage = status_of(fleet.items(STATUS).get(STATUS))
-    has_round = round_of(fleet.items(ROUND).get(ROUND)).state == "running"
-    found = planned.marked(troubles, planned.Work(call.wall(), machines, applications, storage, has_round, returned))
+
+    origins_by_trouble = {}
+    for trouble in troubles:
+        if trouble.app in applications and trouble.kind is not Kind.UNIT_UNPLACED:
+            origins_by_trouble[trouble.id] = origins_by_app[trouble.app]
+        elif trouble.kind in planned.OUTAGES and trouble.unit:
+            servers = islice(examiner.routed.get(trouble.name, ()), _SERVERS_MAX)
+            origins_by_trouble[trouble.id] = await origins.of([trouble.unit, *servers])
+    reboots = round_of(fleet.items(ROUND).get(ROUND))
+    work = planned.Work(
+        now=call.wall(),
+        machines=machines,
+        applications=applications,
+        storage=status_of(fleet.items(STATUS).get(STATUS)),
+        has_reboot_round=reboots.state == "running",
+        returned=returned,
+        origins=origins_by_trouble,
+        volumes=volume_excuses(fleet, troubles),
+        round_since=reboots.since,
+    )
+    found = planned.marked(troubles, work)
     return [
         replace(trouble, sites=sites.get(trouble.app, ())) if _may_affect_sites(trouble) else trouble
         for trouble in ingress.with_causes(found)
@@ -54,7 +87,16 @@ def _may_affect_sites(trouble: Trouble) -> bool:
     return trouble.subject is not Subject.ROUTE and trouble.kind in (*planned.OUTAGES, Kind.RELEASE_FAILED)
 
 
-def _has_pending_service(fleet: FleetMirror, name: str, record: AppRecord) -> bool:
+def _pending_units(fleet: FleetMirror, name: str, record: AppRecord) -> list[str]:
+    """Return the units of an application's services that are waiting or starting, and have not failed."""
     services = (unit for unit, part in contents(fleet, name, record.current).parts.items() if not part.is_job)
     seen = unit_states(fleet).seen(name, services).values()
-    return any(run.is_launched and run.state.is_pending for service in seen for run in service.runs.values())
+    return [unit for service in seen for unit, run in service.runs.items() if run.is_launched and run.state.is_pending]
+
+
+def _rollouts(fleet: FleetMirror, record: AppRecord) -> dict[str, RolloutRecord]:
+    """Return the rollouts that an application's release has in progress, by part."""
+    if record.deployment is None:
+        return {}
+    stored = {part: fleet.find(RolloutRecord, ROLLOUTS, part) for part in record.deployment.progress}
+    return {part: rollout for part, rollout in stored.items() if rollout is not None and not rollout.phase.is_over}

@@ -48,7 +48,11 @@ from ..commands.unit.edits import is_timer
 from ..completion import Completion
 from ..conditions import PROBLEMS_MAX, MachineCondition
 from ..fleet_mirror import FleetMirror
+from ..reboot_deadlines import is_rebooting
 from ..secret_users import missing_secrets, specifiers_of
+
+#: Seconds between two looks at the lock of a machine that is rebooting.
+_REBOOT_POLL_S = 1.0
 
 
 class Verdict(NamedTuple):
@@ -74,6 +78,8 @@ class Examiner:
         self.expected: Members = {}
         #: by stored name of a secret: the units and templates that have mentioned it since it last changed
         self.secret_users: dict[str, set[str]] = {}
+        #: by machine and unit: the application of each unit that is starting, as a job is while it runs
+        self.starting: dict[tuple[str, str], str] = {}
         self._routes: dict[str, list[str]] = {}  # by unit
         self._targets: dict[str, str] = {}  # the service that each timer starts
         self._timed = Counter[str]()
@@ -96,7 +102,7 @@ class Examiner:
         if key.startswith(UNITS):
             return self._of_unit(name_in(UNITS, key))
         if key.startswith(MACHINES):
-            return self._of_machine(name_in(MACHINES, key))
+            return self._of_machine(name_in(MACHINES, key), now)
         if key.startswith(REHEARSALS):
             return Verdict(of_drill(name := name_in(REHEARSALS, key), rehearsals_of(self._fleet, name)))
         if key.startswith(VOLUMES):
@@ -118,6 +124,7 @@ class Examiner:
 
     def _of_copy(self, machine: str, unit: str, now: float) -> Verdict:
         fleet = self._fleet
+        self.starting.pop((machine, unit), None)
         record, place = fleet.unit(unit), fleet.items(PLACES).get(key_of(PLACES, machine, unit))
         if record is None or place is None or record.desired is not Desired.LAUNCHED or self._is_attended(unit):
             return _FINE
@@ -128,6 +135,8 @@ class Examiner:
         if state is None or (state.active == "active" and state.health != "failing" and not state.restarts):
             return _FINE
         copy = self.copy(unit, machine)
+        if copy.app and state.active == "activating":
+            self.starting[machine, unit] = copy.app
         if unsafe_backups.has_flaw(record.content, state):  # also as a failure, if an earlier version wrote the file
             found = unsafe_backups.trouble(copy, record.content, state)
         elif unit.startswith("backup-") and backups.repository_in(record.content):
@@ -244,7 +253,7 @@ class Examiner:
         user = self.copy(former.units[0])._replace(machine=copy.machine)
         return Verdict([left_behind(names_in(VOLUMES, key)[1], former, user)])
 
-    def _of_machine(self, machine: str) -> Verdict:
+    def _of_machine(self, machine: str, now: float) -> Verdict:
         fleet = self._fleet
         record = fleet.find(MachineRecord, MACHINES, machine)
         if record is None:
@@ -252,9 +261,12 @@ class Examiner:
         problems, cannot_write = self.told.get(machine) or (record.problems[:PROBLEMS_MAX], record.cannot_write)
         problems = [*machines.observed_problems(fleet.verdict(machine, record)), *problems]
         found = machines.of_problems(machine, record.name, problems, cannot_write)
-        if not fleet.is_alive(machine) and (lost := machines.lost(machine, record.name, fleet.orders(machine))):
-            found.append(lost)
-        return Verdict(found)
+        if fleet.is_alive(machine):
+            return Verdict(found)
+        lost = machines.lost(machine, record.name, fleet.orders(machine), is_overdue=not is_rebooting(fleet, machine))
+        if lost is None:
+            return Verdict(found, until=now + _REBOOT_POLL_S)
+        return Verdict([*found, lost])
 
     def _of_rollout(self, key: bytes, now: float) -> tuple[Trouble, float | None] | None:
         unit = name_in(ROLLOUTS, key)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from brain import locks
 from fleet.records import LOCKS, MACHINES, ORDERS, Drain, MachineRecord, Orders, key_of, name_in
 from fleet.troubles import planned
+from fleet.troubles.excuses import DEGRADED_S
 
 from ...pace import Pace
 from ...update.updater import BY
@@ -33,7 +34,7 @@ class ServicedMachines:
         ended = {
             name: absence
             for name, absence in self._seen.items()
-            if name not in away and 0 <= now - absence.until < planned.DEGRADED_S
+            if name not in away and 0 <= now - absence.until < DEGRADED_S
         }
         self._seen = ended | {name: planned.Absence(orders, now) for name, orders in away.items()}
         return away, ended

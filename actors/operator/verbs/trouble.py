@@ -17,6 +17,8 @@ class TroublesArguments(Arguments, frozen=True):
 
     kinds: tuple[Kind, ...] = ()
     limit: int = LIMIT
+    #: Also list the applications that a release or a job has not yet kept down for too long.
+    with_held: bool = False
 
 
 class ProbeArguments(Arguments, frozen=True):

@@ -62,6 +62,11 @@ class Watched(Edge):
         is_open = proxy.wanted is not None and SITE not in proxy.wanted.layout.maintenance
         return self.machine("m1").alive and proxy.can_connect and is_open and bool(proxy.instances(SITE))
 
+    def skip(self, seconds: float) -> None:
+        """Advance the wall clocks."""
+        for machine in self.fleet.machines:
+            machine.offset += seconds
+
     def expect_outage(self) -> None:
         self.pager.note_problem()
         self.pager.watch(SITE, self.serves)

@@ -28,6 +28,7 @@ from ...arguments import Arguments, MachineArguments
 from ...call import Call
 from ...conditions import MachineCondition, conditions
 from ...fleet_mirror import FleetMirror
+from ...reboot_deadlines import is_rebooting
 from ...verbs.machine import REMOVE, MetadataArguments, RemoveArguments
 from ..admission import admit_and_commit
 from ..unit.snapshots import take_part
@@ -161,7 +162,7 @@ def _figures(fleet: FleetMirror, machine: str) -> MachineFigures:
 def state_of(fleet: FleetMirror, machine: str) -> str:
     """``ready``, ``draining``, ``drained``, ``rebooting``, ``lost``, or ``unknown`` while the cluster has no leader."""
     order = fleet.orders(machine)
-    if order.rebooting:
+    if is_rebooting(fleet, machine):
         return "rebooting"
     if not fleet.is_alive(machine):
         return "lost"

@@ -13,6 +13,7 @@ from fleet.records import LOCKS, MACHINES, UnitRecord, key_of, name_in
 from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
 from fleet.troubles import distributions, machines, reclaimed, storage, units
+from fleet.troubles.held_applications import is_held
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
 from fleet.unitfile import parser
 from fleet.updates.rounds import ROUND
@@ -30,6 +31,7 @@ from ...arguments import Arguments
 from ...call import Call
 from ...conditions import conditions
 from ...troubles.circumstances import with_circumstances
+from ...troubles.held_applications import held_applications
 from ...troubles.index import TroubleIndex
 from ...troubles.ingress import IngressTroubles
 from ...troubles.losses import with_lost_volumes
@@ -62,7 +64,7 @@ async def list_here(call: Call, args: TroublesArguments) -> Troubles:
     """The troubles as this host sees them."""
     survey = _Survey(call, tuple(dict.fromkeys(args.kinds or Kind)), min(args.limit, LIMIT_MAX))
     await survey.run(await call.status())
-    return survey.answer()
+    return survey.answer(args.with_held)
 
 
 async def low_disks(call: Call, known: Iterable[Trouble]) -> tuple[list[Trouble], list[str]]:
@@ -135,6 +137,8 @@ class _Survey:
                 self._found += await fleet.index(IngressTroubles).find(call, self._index.examiner, is_complete)
             except Exception as error:
                 self._skip(_OF_INGRESS, f"the records of the ingress could not be read: {error}")
+        if Kind.ROUTE_DOWN in self._kinds:
+            self._found += await held_applications(call, self._index.examiner)
         if Kind.HEARTBEAT in self._kinds:
             await self._check_heartbeat()
         self._found = await with_circumstances(call, self._index.examiner, self._found)
@@ -215,9 +219,11 @@ class _Survey:
     def _skip(self, kinds: Collection[Kind], why: str) -> None:
         self._unchecked = {kind: why for kind in self._kinds if kind in kinds} | self._unchecked
 
-    def answer(self) -> Troubles:
+    def answer(self, with_held: bool) -> Troubles:
         listed, counts, omitted = [], Counter[Kind](), self._omitted.copy()
         for trouble in sorted((one for one in self._found if one.kind in self._kinds), key=urgency):
+            if is_held(trouble) and trouble.is_planned and not with_held:
+                continue
             counts[trouble.kind] += 1
             if counts[trouble.kind] > self._limit:
                 omitted[trouble.kind] += 1
