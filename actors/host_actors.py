@@ -49,6 +49,7 @@ from .leader.notifier import Notifier
 from .leader.old_containers import OldContainers
 from .leader.reboots import Reboots
 from .leader.releases import Releases
+from .leader.retirements import Retirements
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
 from .leader.timers import Timers
@@ -199,6 +200,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
     system.spawn(StandbyImages, identity.id, ports, raft, router, name="standby-images", limit=LIMIT)
     system.spawn(Reboots, ports, raft, name="reboots", limit=LIMIT)
+    system.spawn(Retirements, ports, raft, name="retirements", limit=LIMIT)
     system.spawn(Rehearser, ports, raft, name="rehearsals", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)

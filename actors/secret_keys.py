@@ -109,6 +109,14 @@ class Import:
     text: str = field(repr=False)
 
 
+@dataclass(frozen=True, slots=True)
+class HandOver:
+    """Request that all keys of a leaving member are stored by its ``successors``. It fails if one does not answer."""
+
+    member: str
+    successors: tuple[str, ...]
+
+
 class SecretKeys(StoreClient):
     """Encrypts and decrypts secrets with this voter's keyring, which it keeps in sync with the other voters'."""
 
@@ -261,6 +269,16 @@ class SecretKeys(StoreClient):
         self._learn(Keyring(message.text))
         await self._ask_others(Command(_KEEP, {"keys": message.text}))
         return len(self._keyring.keys)
+
+    @handles(HandOver)
+    async def _on_hand_over(self, message: HandOver) -> None:
+        if message.member != self._machine:
+            keys = await self.ask(self._router.ref(message.member, "secret-keys"), Command(_SHARE, {}), ANSWER_S)
+            self._learn(Keyring(keys))
+        request = Command(_KEEP, {"keys": self._keyring.text()})
+        for successor in message.successors:
+            if successor != self._machine:
+                await self.ask(self._router.ref(successor, "secret-keys"), request, ANSWER_S)
 
     @handles(Command)
     def _on_command(self, command: Command) -> Any:

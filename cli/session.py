@@ -157,6 +157,13 @@ class ClientSession:
         self.close()
         self._client = None
 
+    def learn_voters(self) -> None:
+        """Put the current voters into the context file, and use them from the next command on."""
+        self.reload()
+        self.client()
+        self._refresh()
+        self.reload()
+
     def twin(self) -> ClientSession:
         """A session with the same settings and a connection of its own."""
         return ClientSession(self.context, self.endpoint, self.timeout)

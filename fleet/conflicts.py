@@ -287,7 +287,7 @@ TABLE: dict[Kind, Row] = {
         _NEEDS_SETTLED_VOLUME,
     ),
     Kind.VOLUME_MAINTENANCE: Row("repairing, forgetting or deleting a volume, or deleting a snapshot", _IS_BRIEF),
-    Kind.DRAIN: Row("`machine drain`", _MOVES_UNITS),
+    Kind.DRAIN: Row("`machine drain` or `machine retire`", _MOVES_UNITS),
     Kind.REBALANCE: Row("`cluster rebalance --apply`", _MOVES_UNITS),
     Kind.REBOOT: Row(
         "`machine reboot`, or a round of security updates that has begun or halted",

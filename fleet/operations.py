@@ -18,6 +18,7 @@ from .apps.rehearsals.records import REHEARSALS, Purpose, Rehearsals
 from .deploy.restart import RESTARTS, RestartRecord
 from .ingress import certificates
 from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
+from .retirement import records as retirement
 from .steering.records import TOUR, Tour
 from .storage import cluster as storage
 from .storage.membership import CREATE_S
@@ -133,6 +134,15 @@ def of_drain(machine: str, orders: Orders) -> Operation | None:
     return Operation("drain", machine, "draining", drain.reason, drain.deadline, cancel)
 
 
+def of_retirement(_: str, record: retirement.Retirement) -> Operation:
+    """Describe the retirement of a machine."""
+    phase = record.phase
+    if phase.is_over:
+        return Operation("retirement", record.name, phase.value, record.activity, is_over=True)
+    cancel = "" if phase is retirement.Phase.REMOVAL else f"argosy machine undrain {quote(record.name)}"
+    return Operation("retirement", record.name, phase.value, cancel=cancel, progress=record.activity)
+
+
 def of_rebalance(_: str, plan: RebalancePlan) -> Operation:
     """The moves that even out the machines."""
     return Operation("rebalance", "cluster", "moving", progress=f"{len(plan.moves)} left")
@@ -193,6 +203,7 @@ SOURCES: dict[bytes, Source] = {
     records.VOLUME_OPERATIONS: _source(VolumeOperation, of_volume),
     storage.CLUSTER: _source(storage.StorageCluster, of_storage),
     records.ORDERS: _source(Orders, of_drain),
+    retirement.RETIREMENT: _source(retirement.Retirement, of_retirement),
     records.REBALANCE: _source(RebalancePlan, of_rebalance),
     certificates.ORDERS: _source(certificates.OrderRecord, of_certificate),
     records.UPDATES: _source(UpdateStatus, of_update),

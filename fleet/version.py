@@ -113,6 +113,7 @@ REMEMBERS_CHOICES = Feature("0.7.0", Scope.VOTERS, "remembering the routes of a 
 NESTS_PATHS = Feature("0.7.0", Scope.ALL, "turning nested host paths into one volume")
 SERVES_METRICS = Feature("0.7.0", Scope.ALL, "the metrics listener")
 REPORTS_RISKS = Feature("0.8.0", Scope.VOTERS, "a notification about the new kinds of problems of this version")
+RETIRES_MACHINES = Feature("0.8.0", Scope.ALL, "'machine retire'")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

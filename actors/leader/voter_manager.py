@@ -15,11 +15,13 @@ from brain.store import Item
 from fleet.cluster import voters
 from fleet.cluster.voters import Change, Member
 from fleet.records import ELECTORATE, MACHINES, MachineRecord, VoterCount, key_of
+from fleet.retirement.records import RETIREMENT, Phase
 
 from ..ports import Ports
 from ..replica.membership import CAUGHT_UP_ENTRIES
 from ..replica.messages import ChangeConfig, ReplicaStatus, Status
 from .leader_actor import LeaderActor, Round
+from .retirements import running_retirement
 
 logger = logging.getLogger("argosy.electorate")
 
@@ -39,7 +41,7 @@ class VoterManager(LeaderActor):
     """Promotes and demotes machines, so that the cluster keeps its number of voters."""
 
     reported_as = "Electorate"
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES, RETIREMENT)
     gather_s = POLL_S
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
@@ -88,4 +90,12 @@ class VoterManager(LeaderActor):
             record = MachineRecord.load(item.value) if item is not None else None
             is_ready = has_log and record is not None and record.role == "voter" and not record.cannot_write
             members.append(Member(member, member in status.voters, silent, is_ready))
-        return members
+        leaving = self._leaving_member()
+        return [member for member in members if member.id != leaving]
+
+    def _leaving_member(self) -> str:
+        """Return the machine that is about to retire, if any. It is not counted, so that a standby takes its place."""
+        retirement = running_retirement(self.items(RETIREMENT).get(RETIREMENT))
+        if retirement is None or retirement.phase not in (Phase.VOTE, Phase.REMOVAL):
+            return ""
+        return retirement.machine

@@ -44,6 +44,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.retirement.records import RETIREMENT
 from fleet.scheduling.placement import Placements
 from fleet.steering.records import PROBES
 from fleet.storage.cluster import CLUSTER
@@ -95,6 +96,7 @@ MIRRORED = (
     USAGE,
     APPS,
     ROUND,
+    RETIREMENT,
     STALLS,
     PROBES,
     SECRETS,

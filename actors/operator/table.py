@@ -63,6 +63,10 @@ from .commands.monitoring import (
     pages,
     troubles,
 )
+from .commands.retirement import api as retirement
+from .commands.retirement import planning as retirement_planning
+from .commands.retirement import steps as retirement_steps
+from .commands.retirement import vote as retirement_vote
 from .commands.security import access, identity, permissions, secrets
 from .commands.settings import api as settings
 from .commands.system import release_chunks, release_rollouts, releases, update_policy
@@ -125,6 +129,7 @@ from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 from .verbs import notify as notify_verbs
 from .verbs import rebuild as rebuild_verbs
+from .verbs import retirement as retirement_verbs
 from .verbs import settings as settings_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
@@ -289,6 +294,11 @@ _ROWS = (
     _define(machine.CANCEL_REBOOTS, ADMINISTER, reboots.cancel),
     _define(machine.UPDATES, LOOK, reboots.show_updates),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
+    _define(retirement_verbs.PLAN, ADMINISTER, retirement_planning.plan, is_logged=False),
+    _define(retirement_verbs.RETIRE, ADMINISTER, retirement.retire),
+    _define(retirement_verbs.SHOW, LOOK, retirement.show),
+    _define(retirement_verbs.ADVANCE_HERE, ADMINISTER, retirement_steps.advance, is_logged=False),
+    _define(retirement_verbs.CAN_SIGN_HERE, ADMINISTER, retirement_vote.can_sign_here, is_logged=False),
     _define(cluster_verbs.EVENTS, LOOK, events.show),
     _define(cluster_verbs.EVENTS_HERE, ADMINISTER, events.copy, is_logged=False),
     _define(name_verbs.LIST, LOOK, names.list_names),

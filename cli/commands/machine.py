@@ -12,7 +12,7 @@ from fleet.version import UNNAMED, is_older
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import USAGE, ClientSession, die, warn
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from .lazy import LazyGroup
 from .options import answers, lists, no_block_option, pass_session
@@ -30,7 +30,7 @@ def _more_commands() -> list[click.Command]:
 
 @click.group(cls=LazyGroup, load=_more_commands)
 def machine() -> None:
-    """Add, inspect, drain, reboot and label machines."""
+    """Add, inspect, drain, reboot, label and retire machines."""
 
 
 @machine.command("list")
@@ -60,6 +60,65 @@ def machine_show(session: ClientSession, name: str) -> Answer:
 def _about_disk(disk: dict[str, Any]) -> str:
     space = f"{show.amount(disk['free_bytes'])} of {show.amount(disk['size_bytes'])} free"
     return f"{disk['path']} ({', '.join(disk['uses'])}): {show.percent(disk['used'])} used, {space}"
+
+
+@machine.command("retire")
+@click.argument("name", shell_complete=complete.machines)
+@click.option(
+    "--to",
+    default="",
+    metavar="MACHINE",
+    shell_complete=complete.machines,
+    help="The machine that gets the local volumes, except movable ones. By default, the scheduler chooses.",
+)
+@click.option(
+    "--leave",
+    multiple=True,
+    metavar="DIR",
+    help="A host path or backup repository that may stay behind, because it is shared or not needed. Repeatable.",
+)
+@click.option("--ignore-dns", is_flag=True, help="Do not check whether the name of a route resolves to the machine.")
+@click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@no_block_option
+@answers
+@pass_session
+def machine_retire(
+    session: ClientSession,
+    name: str,
+    *,
+    to: str,
+    leave: tuple[str, ...],
+    ignore_dns: bool,
+    dry_run: bool,
+    yes: bool,
+    no_block: bool,
+) -> Answer:
+    """Move everything off a working machine, and remove it.
+
+    This moves its units, local volumes, pushed images, storage copies, floating address and vote. The command shows its
+    plan first. If something cannot leave, it changes nothing and exits with status 1.
+
+    The cluster continues if you interrupt the command. Repeat it to follow the progress, or run `machine undrain` to
+    cancel. Keep the machine running until it has retired.
+    """
+    import msgspec
+
+    from actors.operator.verbs import retirement as verbs
+    from fleet.retirement.records import Phase
+
+    from .. import retirement
+
+    progress = session.fetch(verbs.SHOW.query(name)).progress
+    if progress is None or progress.phase in (Phase.FAILED, Phase.CANCELED):
+        arguments = verbs.RetireArguments(name, to, list(leave))
+        plan = retirement.fetch_plan(session, arguments, ignore_dns)
+        if dry_run or plan.blockers:
+            return Answer(msgspec.to_builtins(plan), *retirement.describe(plan), status=FAILED if plan.blockers else 0)
+        progress = retirement.begin(session, arguments, plan, yes)
+    if not dry_run and not no_block:
+        progress = retirement.follow(session, progress)
+    return retirement.outcome(progress)
 
 
 @machine.command("remove")
@@ -133,12 +192,12 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
 @answers
 @pass_session
 def machine_undrain(session: ClientSession, name: str) -> Answer:
-    """Accept units again after a drain.
+    """Accept units again after a drain, or cancel a retirement.
 
     Existing units do not move back automatically; use `cluster rebalance` to move them.
     """
     answer = session.call(machine_verbs.UNDRAIN(machine=name))
-    return Answer(answer, f"{answer['machine']}: ready")
+    return Answer(answer, f"{answer['machine']}: ready", warnings=answer.get("warnings", []))
 
 
 @machine.command("end-grace")

@@ -41,6 +41,7 @@ class Member(Record, frozen=True):
     device: str = ""  # empty: a file in its data directory
     is_monitor: bool = False  # it also runs a monitor and a metadata server
     phase: Phase = Phase.CREATING
+    is_emptying: bool = False  # it still serves, while its data is copied to the others
 
     @property
     def daemon(self) -> str:

@@ -106,6 +106,12 @@ def with_phase(cluster: StorageCluster, machines: Collection[str], phase: Phase)
     return replace(cluster, members=members)
 
 
+def emptying(cluster: StorageCluster, machine: str) -> StorageCluster:
+    """Return the record in which only this machine's data is copied to the other members, or nobody's."""
+    members = tuple(replace(member, is_emptying=member.machine == machine) for member in cluster.members)
+    return replace(cluster, members=members)
+
+
 def dissolve(cluster: StorageCluster) -> StorageCluster:
     """The record of a storage that is being removed."""
     return replace(with_phase(cluster, [one.machine for one in cluster.members], Phase.REMOVING), phase=Phase.REMOVING)

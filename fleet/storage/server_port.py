@@ -46,6 +46,7 @@ class Disk(Record, frozen=True):
     used: int = 0
     is_stuck: bool = False  # writes wait for it, since it does not answer them
     read_errors: int = 0  # since it was started; wrong checksums count, too
+    is_out: bool = False  # Ceph places no data on it
 
 
 class Group(Record, frozen=True):

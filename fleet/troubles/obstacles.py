@@ -17,6 +17,7 @@ from ..network.resolv_conf import DNS_PORT
 from ..scheduling.host_ports import HostPort, fixed_ports, is_loopback_only, is_unbound, targets_of, tcp_targets
 from ..scheduling.placement import Candidate
 from ..unitfile.spec import UnitSpec
+from ..volumes.host_paths import holder_of
 from .survival import Obstacle as Obstacle  # noqa: PLC0414 - it is part of this module's interface
 from .survival import ObstacleKind as ObstacleKind  # noqa: PLC0414 - likewise
 from .trouble import argosy
@@ -66,6 +67,20 @@ def of_container(spec: UnitSpec) -> Iterator[Obstacle]:
             remedy = "Unless all machines share that directory, turn it into a volume"
             fix = argosy("volume", "replicate", path)
             yield Obstacle(ObstacleKind.HOST_PATH, unit, reason, remedy, fix, is_certain=False)
+
+
+def data_paths(spec: UnitSpec) -> dict[str, bool]:
+    """Return the host paths that a container would miss on another machine, and whether it may write to each."""
+    paths: dict[str, bool] = {}
+    if spec.container is None:
+        return paths
+    managed = [*(directory for directory, _ in spec.container.directories), *spec.volumes]
+    for source, is_written in machine_paths(spec.container):
+        path = posixpath.normpath(source)
+        may_be_data = not _SYSTEM_PATHS.fullmatch(path) or (is_written and path.split("/")[1] in ("usr", "tmp"))
+        if may_be_data and posixpath.basename(path) not in _ENGINE_SOCKETS and not holder_of(path, managed):
+            paths[path] = is_written or paths.get(path, False)
+    return paths
 
 
 def _is_tied_to(spec: UnitSpec, path: str) -> bool:

@@ -141,6 +141,7 @@ class Servers:
                     forget_member(ceph, member)
                 except Failed as error:  # its daemons are still stopping
                     logger.info("%s has not left the storage yet: %s", member.name, error)
+        _mark_out_or_in(ceph, cluster, survey)
         config = MemberFiles(self._root, cluster.fsid, setup.member).config
         survey = self._housekeeper.tend(setup, ceph, config, survey)  # a new storage needs equal weights to get ready
         return replace(survey, by=setup.member.machine, has_aes256k=setup.seed.startswith(AES256K))
@@ -222,6 +223,19 @@ def _create_pools(ceph: Ceph, cluster: StorageCluster) -> None:
         ceph.run("osd pool create", pool=pool, pg_num=groups, pgp_num=groups)
     ceph.run("osd pool application enable", pool=cluster.pool, app="rbd")
     ceph.run("fs new", fs_name=cluster.file_system, metadata=metadata, data=data)
+
+
+def _mark_out_or_in(ceph: Ceph, cluster: StorageCluster, survey: Survey) -> None:
+    """Have Ceph move the data off a member that is being emptied, and back if that was canceled."""
+    members = {member.number: member for member in cluster.members if member.phase is Phase.READY}
+    for disk in survey.disks:
+        member = members.get(disk.number)
+        if member is None:
+            continue
+        if member.is_emptying and not disk.is_out:
+            ceph.run("osd out", ids=[str(disk.number)])
+        elif disk.is_out and disk.is_up and not member.is_emptying:
+            ceph.run("osd in", ids=[str(disk.number)])
 
 
 def forget_member(ceph: Ceph, member: Member) -> None:

@@ -37,6 +37,7 @@ class _Osd(Struct):
     osd: int
     up: int
     state: list[str]
+    weight: float = 1.0  # 0 while it is out
 
 
 class _Pool(Struct):
@@ -93,7 +94,7 @@ class Surveyor:
         """Raises :class:`Failed` if the monitors do not answer."""
         quorum, osd_map = ceph.read(_Quorum, "quorum_status"), ceph.read(OsdMap, "osd dump")
         folders = ceph.read(MetadataMap, "fs dump")
-        disks = tuple(_disk(ceph, osd) for osd in osd_map.osds)
+        disks = tuple(replace(_disk(ceph, osd), is_out=not osd.weight) for osd in osd_map.osds)
         return Survey(
             monitors=tuple(monitor.name for monitor in quorum.monmap.mons),
             quorum=quorum.quorum_names,

@@ -43,6 +43,7 @@ from fleet.records import (
     VolumePhase,
     key_of,
 )
+from fleet.retirement.records import RETIREMENT
 from fleet.steering.records import TOUR, Tour
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.updates.rounds import ROUND, RebootRound
@@ -270,6 +271,7 @@ LISTED = {
     VOLUME_OPERATIONS: Kind.VOLUME_MOVE,
     CLUSTER: Kind.STORAGE_CHANGE,
     ORDERS: Kind.DRAIN,
+    RETIREMENT: Kind.DRAIN,
     REBALANCE: Kind.REBALANCE,
     certificates.ORDERS: Kind.CERTIFICATE_ORDER,
     UPDATES: Kind.SYSTEM_UPDATE,

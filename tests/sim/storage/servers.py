@@ -56,7 +56,10 @@ class SimCeph:
         monitors = [one for one in known if one.is_monitor]
         if 2 * len(quorum) <= len(monitors):
             raise Failed("timed out")
-        current = tuple(one.number for one in disks if self._fleet.world.now >= self.current_from[one.number])[:COPIES]
+        preferred = sorted(disks, key=lambda member: member.is_emptying)
+        current = tuple(one.number for one in preferred if self._fleet.world.now >= self.current_from[one.number])[
+            :COPIES
+        ]
         survey = Survey(
             *(tuple(one.daemon for one in members) for members in (monitors, quorum, metadata)),
             serves_folders=bool(metadata),

@@ -23,6 +23,7 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments
+from ..retirement import stored as stored_retirement
 from ..volume.storage_guards import await_copies, drain_warnings
 from .machines import change_orders
 
@@ -101,8 +102,10 @@ def _moving(fleet: FleetMirror, machine: str) -> list[str]:
 async def undrain(call: Call, args: MachineArguments) -> Drained:
     """End a drain; the units that left the machine do not return by themselves."""
     machine = call.fleet.find_machine(args.machine)
+    was_retiring = await stored_retirement.cancel(call, machine)
     await change_orders(call, machine, lambda orders: replace(orders, drain=None))
-    return Drained(call.fleet.machine_name(machine), [])
+    warnings = ["its retirement is canceled; what has moved, or is being copied, does not return"]
+    return Drained(call.fleet.machine_name(machine), [], warnings if was_retiring else [])
 
 
 async def stranded(call: Call, machine: str) -> list[str]:

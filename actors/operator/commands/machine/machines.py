@@ -33,6 +33,7 @@ from ...verbs.machine import REMOVE, MetadataArguments, RemoveArguments
 from ..admission import admit_and_commit
 from ..unit.snapshots import take_part
 from ..volume.storage import check_removal
+from . import quorum
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
@@ -218,15 +219,37 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
     name = fleet.machine_name(machine)
-    if fleet.is_alive(machine) and not args.force:
-        raise BadRequest(f"{name} is alive: stop its host first, or use --force for a compromised machine")
+    await call.read(lambda store: None)  # Without a quorum, a machine that is off would still count as alive.
+    if fleet.is_alive(machine):
+        await _check_running(call, machine, args.force)
     if not args.force:
         await check_removal(call, machine)
     if machine == fleet.here and (voter := await _other_voter(call)):
         # This host could write nothing after the first step, which takes it out of the store's members.
         return bool(await call.on(voter, REMOVE(machine=machine, force=args.force), _REMOVE_S))
+    await expel(call, machine, name)
+    return True
+
+
+async def _check_running(call: Call, machine: str, is_forced: bool) -> None:
+    """Refuse to remove a running machine, unless that is forced and leaves a quorum."""
+    fleet = call.fleet
+    name = fleet.machine_name(machine)
+    status = await call.status()
+    retire = f"'argosy machine retire {name}' moves everything off it, and removes it"
+    if not is_forced:
+        if not quorum.may_stop(fleet, status, machine):
+            raise BadRequest(f"{name} is alive, and the quorum needs it, so keep it running; {retire}")
+        raise BadRequest(f"{name} is alive; {retire}. Use --force for a compromised machine")
+    if status.voters == [machine] and not status.external:
+        raise Failed(f"{name} is the only voter, so keep it running; {retire}")
+
+
+async def expel(call: Call, machine: str, name: str) -> None:
+    """Take a machine out of the store's members, and revoke its access. Repeating this completes a partial removal."""
+    record = call.fleet.find(MachineRecord, MACHINES, machine)
     lease = int(call.host.ports.rng.token()[:15], 16) + 1
-    if fleet.machines()[machine].role != "agent":
+    if record is not None and record.role != "agent":
         await call.ask(call.actor.raft_ref, ChangeConfig("remove", machine))
     groups = await call.read(lambda store: [name_in(LOCKS, key) for key, _ in store.range(LOCKS, prefix_end(LOCKS))])
     for group in groups:  # it holds no lock any more, and waits for none
@@ -235,7 +258,6 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     gone = [commands.delete(key_of(prefix, machine)) for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
     await call.transaction([], [*gone, commands.put_leased(key_of(REMOVED, machine), b"{}", lease)])
     await _delete_members(call, machine)
-    return True
 
 
 async def _delete_members(call: Call, machine: str) -> None:

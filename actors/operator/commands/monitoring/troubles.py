@@ -10,6 +10,8 @@ from msgspec.structs import replace
 
 from fleet.notify.heartbeat import troubles_of
 from fleet.records import LOCKS, MACHINES, UnitRecord, key_of, name_in
+from fleet.retirement.records import RETIREMENT, Retirement
+from fleet.retirement.troubles import of_retirement
 from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
 from fleet.troubles import distributions, machines, reclaimed, storage, units
@@ -127,6 +129,9 @@ class _Survey:
         )
         if (reboots := round_of(fleet.items(ROUND).get(ROUND))).failure:
             self._found.append(distributions.halted(call.host.cluster, reboots))
+        retirement = fleet.find(Retirement, RETIREMENT, "")
+        if retirement is not None and key_of(MACHINES, retirement.machine) in fleet.items(MACHINES):
+            self._found += of_retirement(retirement, call.wall())
         if Kind.DISK_LOW in self._kinds:
             self._found += (await low_disks(call, self._found))[0]
         if Kind.LOCK_OVERDUE in self._kinds and fleet.items(LOCKS):

@@ -177,7 +177,7 @@ def _request(operation: VolumeOperation) -> tuple[str, ...]:
     return operations.title(operation), operation.source, operation.target, *backup
 
 
-class _Wanted:
+class Wanted:
     """The units that should be placed."""
 
     def __init__(self, fleet: FleetMirror) -> None:
@@ -203,10 +203,10 @@ def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOpera
         raise Failed(f"{draft.target_name} is lost")
     if draft.kind == "restore" and view.state.volumes.kind(draft.volume) == "shared":
         home = draft.target if draft.conversion else ""
-        plan = plans.of_shared(view.state, _Wanted(fleet), draft.volume, home, view.with_volumes)
+        plan = plans.of_shared(view.state, Wanted(fleet), draft.volume, home, view.with_volumes)
     else:
         plan = _PLANNERS[draft.kind](
-            view.state, _Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
+            view.state, Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
         )
     admit(call, Request(kind, volumes=plan.volumes))
     for one in stored:

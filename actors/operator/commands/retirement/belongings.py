@@ -1,0 +1,159 @@
+"""Finds what a retirement cannot move: host paths, backup repositories, pinned units and images without a source."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+import msgspec
+
+from fleet.apps.backups.tasks import WHOLE_CLUSTER, BackupTask
+from fleet.retirement.records import Blocker, Plan
+from fleet.scheduling.placement import Placements
+from fleet.storage.cluster import CLUSTER
+from fleet.troubles.obstacles import data_paths
+from fleet.troubles.report import some
+from fleet.troubles.trouble import argosy
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import backups, host_paths, usage
+from kernel.errors import ArgosyError
+from kernel.findings import Findings, Question
+
+from ....pace import Pace
+from ...call import Call
+from ...fleet_view import view_of
+from ...troubles import image_obstacles
+from ...verbs import volume as volume_verbs
+from ..backup.volume_backups import sample_ids
+from ..deployment.app_data import SEARCH_S, survey_machines
+
+#: The most other machines that are asked whether they have a directory too.
+_ASKED_MAX = 10
+
+
+@dataclass(slots=True)
+class _Ties:
+    """What the stored units have on one machine."""
+
+    #: The units that run there, or have their data there.
+    specs: list[UnitSpec] = field(default_factory=list)
+    #: The units that are not placed now, and could never start without the machine.
+    pinned: list[str] = field(default_factory=list)
+    #: A backup's unit for each repository that is a directory, on whichever machine.
+    repositories: dict[str, UnitSpec] = field(default_factory=dict)
+    #: The other live machines, without their units.
+    others: Placements = field(default_factory=Placements)
+
+
+async def add_to_plan(call: Call, plan: Plan, left: Collection[str]) -> None:
+    """Add a blocker for everything that would stay behind, except for the directories that are ``left`` on purpose."""
+    ties = await _read_ties(call, plan)
+    movable = [spec for spec in ties.specs if not spec.is_global]
+    if ties.pinned:
+        remedy = "Remove the node.hostname constraint or MachineID=, and deploy again"
+        plan.blockers.append(Blocker(f"units are pinned to {plan.name}: {some(ties.pinned)}", remedy))
+    for obstacle in await image_obstacles.of_sources(call, movable, ties.others):
+        plan.blockers.append(Blocker(obstacle.reason, obstacle.remedy, (obstacle.fix,)))
+    for spec in ties.specs:
+        if spec.is_global and spec.application:
+            written = [path for path, is_written in data_paths(spec).items() if is_written]
+            if own := {*written, *usage.mounted(spec)}.difference(usage.asked_for(spec)):
+                plan.warnings.append(f"{spec.name.full} is global, so its data stays on {plan.name}: {some(own)}")
+    readers = {path: spec for spec in movable for path in data_paths(spec)}
+    writers = {path: spec for spec in movable for path, is_written in data_paths(spec).items() if is_written}
+    for path in await _paths_with_data(call, plan.machine, {*readers, *ties.repositories}):
+        if host_paths.holder_of(path, left):
+            plan.warnings.append(f"{path} stays on {plan.name}")
+        elif path in writers:
+            plan.blockers.append(_written_path(call, plan.name, path, writers[path]))
+        elif path in readers:
+            plan.blockers += await _read_path(call, path, readers[path], ties.others)
+        elif not await _is_shared_repository(call, plan.machine, path):
+            plan.blockers.append(_local_repository(call, plan.name, path, ties.repositories[path]))
+
+
+async def _read_ties(call: Call, plan: Plan) -> _Ties:
+    ties = _Ties()
+    pace = Pace(call.actor)
+    async with view_of(call) as view:
+        state = view.state
+        others = {key: machine for key, machine in state.machines.items() if key != plan.machine}
+        ties.others = Placements({key: machine for key, machine in others.items() if not machine.draining})
+        for unit in list(state.units):
+            await pace.count()
+            rules = state.rules(unit)
+            if rules is None:
+                continue
+            is_placed_here = unit in state.on.get(plan.machine, ())
+            if is_placed_here or state.volumes.is_home(rules, plan.machine):
+                ties.specs.append(state.units[unit])
+            pin = rules.machine_id
+            if pin and not is_placed_here and (pin == plan.name or (len(pin) >= 8 and plan.machine.startswith(pin))):
+                ties.pinned.append(unit)
+            record = call.fleet.unit(unit) if unit.startswith(("backup.", "backup-")) else None
+            if record is not None and (repository := backups.repository_in(record.content)).startswith("/"):
+                if unit.startswith("backup-") or BackupTask.of_unit(record.content) is not None:
+                    ties.repositories[host_paths.normalized(repository)] = state.units[unit]
+    return ties
+
+
+async def _paths_with_data(call: Call, machine: str, paths: set[str]) -> list[str]:
+    """Return the paths that exist on a machine and are not empty. If it cannot tell, all of them count."""
+    if not paths:
+        return []
+    question = Question(paths=tuple(sorted(paths)))
+    [answer] = await call.on_all([(machine, volume_verbs.SEARCH_HERE(question))], SEARCH_S)
+    if isinstance(answer, BaseException):
+        return sorted(paths)
+    found = msgspec.convert(answer, Findings).found
+    return sorted(path for path in paths if path in found and not found[path].is_empty)
+
+
+def _written_path(call: Call, name: str, path: str, spec: UnitSpec) -> Blocker:
+    reason = f"{spec.name.full} keeps data in the host path {path} of {name}"
+    remedy = f"If the other machines share it, or you do not need it, add '--leave {path}'. Otherwise make it a volume"
+    if not spec.application or host_paths.refusal(spec.application, path):
+        return Blocker(reason, remedy)
+    if CLUSTER in call.fleet.items(CLUSTER):
+        return Blocker(reason, remedy, (argosy("volume", "replicate", path),))
+    return Blocker(reason, remedy, (argosy("app", "deploy", "PATH", "--name", spec.application, "--adopt-path", path),))
+
+
+async def _read_path(call: Call, path: str, spec: UnitSpec, others: Placements) -> list[Blocker]:
+    """Return a blocker if a machine that the unit may move to lacks a path that it only reads."""
+    survey = await survey_machines(call, Question(paths=(path,)), sorted(others.machines)[:_ASKED_MAX])
+    lacking = list(survey.silent)
+    for machine, answer in survey.answers.items():
+        if path not in answer.found or answer.found[path].is_empty:
+            lacking.append(call.fleet.machine_name(machine))
+    if not lacking:
+        return []
+    reason = f"{spec.name.full} reads the host path {path}, which was not found on {some(lacking)}"
+    return [Blocker(reason, f"Copy it there, or add '--leave {path}' if the service works without it")]
+
+
+async def _is_shared_repository(call: Call, machine: str, path: str) -> bool:
+    """Return whether another member sees the same backups in a directory, as it does on a network share."""
+    status = await call.status()
+    members = [member for member in (*status.voters, *status.learners) if member != machine]
+    other = next(filter(call.fleet.is_alive, members), "")
+    try:
+        return bool(other and await sample_ids(call, other, path) & await sample_ids(call, machine, path))
+    except ArgosyError:
+        return False
+
+
+def _local_repository(call: Call, name: str, path: str, spec: UnitSpec) -> Blocker:
+    record = call.fleet.unit(spec.name.full)
+    task = BackupTask.of_unit(record.content) if record is not None else None
+    if task is None:
+        words = ["volume", "backup", *spec.with_volumes[:1]]
+    elif task.application == WHOLE_CLUSTER:
+        words = ["cluster", "backup"]
+    else:
+        words = ["app", "backup", task.application]
+    return Blocker(
+        f"the backup repository {path} is a directory of {name}",
+        f"To give its backups up, add '--leave {path}'. Otherwise copy it off the machine, and back up to that copy",
+        (argosy(*words, "REPOSITORY", "--every", "SCHEDULE"),),
+    )

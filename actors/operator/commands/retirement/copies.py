@@ -1,0 +1,120 @@
+"""Replaces a retiring machine's copies of the replicated storage and of pushed images."""
+
+from __future__ import annotations
+
+from brain import commands
+from brain.store import prefix_end
+from fleet.images import copies as image_copies
+from fleet.images.records import IMAGES, ImageRecord
+from fleet.records import name_in
+from fleet.retirement import storage
+from fleet.retirement.records import Blocker, Phase, Plan, Retirement
+from fleet.storage import judgement, membership
+from fleet.storage.cluster import CLUSTER, COPIES, StorageCluster
+from fleet.storage.cluster import Phase as MemberPhase
+from fleet.storage.status import STATUS
+from fleet.storage.volumes import REPLICATED
+from fleet.troubles.report import some
+from transport.handshake import AGENT
+
+from ....pace import Pace
+from ....storage.access import cluster_of, status_of
+from ....storage.server_requests import Members
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ..volume.storage_guards import own_storage
+from ..volume.volumes import is_replicated
+from . import stored
+from .pending import Pending, blocked
+
+
+async def add_to_plan(call: Call, plan: Plan) -> None:
+    """Add the machine's copies to a plan, and what keeps it in the storage."""
+    plan.images = len(await _images_on(call, plan.machine))
+    cluster = await own_storage(call)
+    if cluster is None or cluster.member(plan.machine) is None:
+        return
+    plan.storage_members = sorted(member.name for member in storage.remaining_members(cluster, plan.machine))
+    if blocker := _storage_blocker(call.fleet, cluster, plan.machine):
+        plan.blockers.append(blocker)
+
+
+def _storage_blocker(fleet: FleetMirror, cluster: StorageCluster, machine: str) -> Blocker | None:
+    remaining = storage.remaining_members(cluster, machine)
+    if len(remaining) < COPIES:
+        successors = [
+            record.name
+            for other, record in fleet.machines().items()
+            if record.role != AGENT and cluster.member(other) is None
+            if fleet.is_alive(other) and fleet.orders(other).drain is None
+        ]
+        names = (name_in(REPLICATED, key) for key in fleet.items(REPLICATED))
+        volumes = [volume for volume in names if is_replicated(fleet, volume)]
+        return storage.too_few_members(fleet.machine_name(machine), volumes, sorted(successors))
+    lost = [member.name for member in remaining if not fleet.is_alive(member.machine)]
+    return storage.lost_members(lost) if lost else None
+
+
+async def move_storage(call: Call, retirement: Retirement) -> Pending | None:
+    """Have Ceph copy the member's data to the others, and remove the member only when they have all three copies."""
+    machine = retirement.machine
+    item, unchanged = await stored.read_key(call, CLUSTER)
+    cluster = cluster_of(item)
+    if cluster is None:
+        return None
+    member = cluster.member(machine)
+    if member is None:
+        is_complete = status_of(call.fleet.items(STATUS).get(STATUS)).is_complete
+        if retirement.phase is Phase.STORAGE and not is_complete:
+            return Pending("waiting for the storage to become healthy")
+        return None
+    leaving = Pending("leaving the storage")
+    if member.phase is MemberPhase.REMOVING:
+        return leaving
+    if blocker := _storage_blocker(call.fleet, cluster, machine):
+        return blocked(blocker)
+    if membership.is_changing(cluster):
+        return Pending("waiting for another change of the storage's members")
+    if not member.is_emptying:
+        current, is_still_current = await stored.read(call)
+        if current == retirement:  # Otherwise it was canceled, and nobody would take the mark away again.
+            marked = membership.emptying(cluster, machine)
+            await call.transaction([unchanged, is_still_current], [commands.put(CLUSTER, marked.dump())])
+        return _copying(0)
+    remaining = storage.remaining_members(cluster, machine)
+    survey = await Members(call.actor, call.host.router, call.host.ports.clock, call.host.machine).tend(remaining)
+    percent = storage.copied_percent(survey, remaining)
+    if percent < 100:
+        return _copying(percent)
+    if refusal := judgement.removal_refusal(cluster, survey, machine):
+        return Pending(f"the storage still needs it: {refusal}")
+    removing = membership.with_phase(cluster, [machine], MemberPhase.REMOVING)
+    await call.transaction([unchanged], [commands.put(CLUSTER, removing.dump())])
+    return leaving
+
+
+def _copying(percent: int) -> Pending:
+    return Pending(f"copying the storage's data to the other members: {percent}%")
+
+
+async def _images_on(call: Call, machine: str) -> list[ImageRecord]:
+    held = []
+    pace = Pace(call.actor)
+    for _, item in await call.read(lambda store: list(store.range(IMAGES, prefix_end(IMAGES)))):
+        image = ImageRecord.load(item.value)
+        if machine in image.holders:
+            held.append(image)
+        await pace.count()
+    return held
+
+
+async def move_images(call: Call, retirement: Retirement) -> Pending | None:
+    """Wait until other machines have copied the pushed images, as they do by themselves for any drained machine."""
+    fleet = call.fleet
+    status = await call.status()
+    others = set(filter(fleet.is_alive, [*status.voters, *status.learners])) - {retirement.machine}
+    keepers = [voter for voter in others.intersection(status.voters) if fleet.orders(voter).drain is None]
+    needed = max(1, min(image_copies.COPIES, len(keepers)))
+    images = await _images_on(call, retirement.machine)
+    lacking = {image.name for image in images if len(others.intersection(image.holders)) < needed}
+    return Pending(f"copying images to other machines: {some(lacking)}") if lacking else None

@@ -1,0 +1,79 @@
+"""Makes the plan of a retirement. It changes nothing."""
+
+from __future__ import annotations
+
+from fleet.records import BY_UPDATER
+from fleet.retirement.records import Blocker, Plan
+from fleet.troubles.trouble import argosy
+from fleet.version import RETIRES_MACHINES
+from fleet.volumes import host_paths, kept
+from kernel.errors import BadRequest, Failed
+
+from ....leader import inventory
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs.retirement import RetireArguments
+from . import belongings, copies, stored, traffic, vote, workloads
+
+
+async def plan(call: Call, args: RetireArguments) -> Plan:
+    """Return what the retirement of a machine would do, with everything that prevents it."""
+    fleet = call.fleet
+    previous, _ = await stored.read(call)
+    await call.actor.events_taken()
+    machine = fleet.find_machine(args.machine)
+    name = fleet.machine_name(machine)
+    destination = fleet.find_machine(args.to) if args.to else ""
+    _check_arguments(fleet, args, machine, destination)
+    planned = Plan(machine=machine, name=name)
+    if previous is not None and not previous.phase.is_over and previous.machine != machine:
+        follow = argosy("machine", "retire", previous.name)
+        planned.blockers.append(Blocker(f"{previous.name} is retiring", "Wait until it has left", (follow,)))
+    planned.blockers += _work_in_progress(fleet, machine)
+    if planned.blockers:
+        return planned
+    await vote.add_to_plan(call, planned)
+    await copies.add_to_plan(call, planned)
+    await traffic.add_to_plan(call, planned)
+    await belongings.add_to_plan(call, planned, [host_paths.normalized(path) for path in args.leave])
+    await workloads.add_to_plan(call, planned, destination, preferred={})
+    planned.warnings += _data_from_before_restores(fleet, planned)
+    return planned
+
+
+def _check_arguments(fleet: FleetMirror, args: RetireArguments, machine: str, destination: str) -> None:
+    name = fleet.machine_name(machine)
+    for path in args.leave:
+        if not path.startswith("/"):
+            raise BadRequest(f"--leave {path!r}: expected the absolute path of a directory on {name}")
+    if destination and (destination == machine or not fleet.is_alive(destination)):
+        raise BadRequest(f"--to {args.to}: name a running machine other than {name}")
+    if not fleet.is_alive(machine):
+        remove = argosy("machine", "remove", name)
+        raise Failed(f"{name} is lost, so nothing can be moved off it; start it, or give it up with '{remove}'")
+    fleet.require(RETIRES_MACHINES)
+
+
+def _work_in_progress(fleet: FleetMirror, machine: str) -> list[Blocker]:
+    """Return the operations that would make a plan for this machine wrong."""
+    orders = fleet.orders(machine)
+    reasons = [
+        f"the volume {operation.volume} is being moved or restored"
+        for operation in workloads.operations_on(fleet, machine)
+        if not operation.phase.is_over
+    ]
+    if orders.rebooting or (orders.drain is not None and orders.drain.by == BY_UPDATER):
+        reasons.append(f"{fleet.machine_name(machine)} is being updated or rebooted")
+    return [Blocker(reason, "Wait until that has ended", (argosy("cluster", "operations"),)) for reason in reasons]
+
+
+def _data_from_before_restores(fleet: FleetMirror, planned: Plan) -> list[str]:
+    """Warn of the data with which a restore could be undone, because a move does not take it along."""
+    operations = inventory.volume_operations(fleet.items)
+    return [
+        f"{volume} loses {former.snapshot.label}, its data from before a restore"
+        for move in planned.moves
+        for volume in move.volumes
+        for former in kept.of_volume(operations, volume)
+        if former.is_staged and former.machine == planned.machine
+    ]

@@ -1,0 +1,132 @@
+"""Takes the units and the local volumes off a retiring machine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from fleet.records import VOLUME_OPERATIONS, VOLUMES, Desired, VolumeOperation, VolumePhase, key_of
+from fleet.retirement.evacuation import Evacuation
+from fleet.retirement.records import Blocker, Phase, Plan, Retirement, VolumeMove
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.troubles.report import some
+from fleet.volumes import operations
+from kernel.errors import Failed, StillPulling, code_of
+
+from ....agent.errors import NotAllowed
+from ....leader import inventory
+from ....pace import Pace
+from ....replica.window import scan
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...fleet_view import view_of
+from ...verbs import deploy as deploy_verbs
+from ...verbs.volume import StartMoveArguments
+from ..volume import volume_operations
+from .pending import Pending, blocked
+
+#: Seconds that the services have to become healthy on their new machines.
+_START_S = 900.0
+#: Seconds after which a machine reports that it is still pulling an image, and within which it must answer.
+_PULL_S = 5.0
+_ANSWER_S = 30.0
+
+
+async def add_to_plan(call: Call, plan: Plan, destination: str, preferred: Mapping[str, str]) -> None:
+    """Add the moves of volumes and units to a plan, and what prevents any of them."""
+    pace = Pace(call.actor)
+    async with view_of(call) as view:
+        if plan.machine not in view.state.machines:
+            raise Failed(f"{plan.name} is lost")
+        evacuation = Evacuation(plan.machine, view.state, volume_operations.Wanted(call.fleet), view.with_volumes)
+        for outcomes in (evacuation.move_volumes(destination, preferred), evacuation.move_units()):
+            for outcome in outcomes:
+                if isinstance(outcome, Blocker):
+                    plan.blockers.append(outcome)
+                elif isinstance(outcome, VolumeMove):
+                    plan.moves.append(outcome)
+                    await pace.count(len(view.with_volumes))
+                else:
+                    plan.units.append(outcome)
+                await pace.count(len(view.state.machines))
+
+
+def operations_on(fleet: FleetMirror, machine: str) -> list[VolumeOperation]:
+    """Return the volume operations that still read, write or delete files on a machine."""
+    return [
+        operation
+        for operation in inventory.volume_operations(fleet.items)
+        if machine in (operation.leftovers if operation.phase.is_over else (operation.source, operation.target))
+    ]
+
+
+def healthy_services(fleet: FleetMirror, units: Iterable[str]) -> list[str]:
+    """Return those of the units that are services which can move, and are healthy now."""
+    return [unit for unit in units if _should_run(fleet, unit) and _is_healthy(fleet, unit)]
+
+
+def _should_run(fleet: FleetMirror, unit: str) -> bool:
+    record = fleet.unit(unit)
+    if record is None or record.desired is not Desired.LAUNCHED:
+        return False
+    spec = fleet.stored_units().spec(unit)
+    return spec is not None and not spec.is_job and not spec.is_global
+
+
+def _is_healthy(fleet: FleetMirror, unit: str) -> bool:
+    record = fleet.unit(unit)
+    return record is not None and any(state.is_well(record.run_id) for state in fleet.states_of(unit).values())
+
+
+async def move(call: Call, retirement: Retirement) -> Pending | None:
+    """Move one group of volumes at a time, while the drain moves the other units."""
+    fleet = call.fleet
+    machine = retirement.machine
+    last = fleet.find(VolumeOperation, VOLUME_OPERATIONS, retirement.operation)
+    if last is not None and last.phase is VolumePhase.FAILED:
+        return Pending(f"the move of {last.volume} to {last.target_name} has failed: {last.reason}", limit_s=0.0)
+    for operation in operations_on(fleet, machine):
+        activity = "cleaning up" if operation.phase.is_over else operations.activity(operation)
+        return Pending(f"{operation.volume}: {activity}", advanced=operation.advanced)
+    down = [unit for unit in retirement.services if _should_run(fleet, unit) and not _is_healthy(fleet, unit)]
+    starting = None
+    if down and retirement.phase is Phase.UNITS:
+        starting = Pending(f"waiting for {some(down)} to become healthy", _START_S)
+    has_volumes = any(scan(fleet.items(VOLUMES), key_of(VOLUMES, machine, "")))
+    if not has_volumes and not fleet.has_units(machine):
+        return starting
+    if starting and last is not None and not set(last.units).isdisjoint(down):
+        return starting
+    plan = Plan(machine=machine, name=retirement.name)
+    await add_to_plan(call, plan, retirement.destination, retirement.targets)
+    for volume_move in plan.moves:
+        if not volume_move.is_automatic:
+            return await _fetch_images(call, volume_move) or await _begin(call, machine, volume_move)
+    if plan.blockers:
+        return blocked(plan.blockers[0])
+    left = some(fleet.units_on(machine) - STORAGE_UNITS.keys()) or "its replicated volumes"
+    return Pending(f"waiting for {left} to leave")
+
+
+async def _fetch_images(call: Call, volume_move: VolumeMove) -> Pending | None:
+    """Bring the images to the target while the units still run, so that they are down only for the copy."""
+    for unit in volume_move.stopped:
+        record = call.fleet.unit(unit)
+        if record is None:
+            continue
+        request = deploy_verbs.FETCH_HERE(unit=unit, content=record.content, within=_PULL_S)
+        [answer] = await call.on_all([(volume_move.target, request)], _ANSWER_S)
+        activity = f"{volume_move.target_name} is pulling the image of {unit}"
+        if not isinstance(answer, Exception):
+            if answer:
+                return Pending(f"{volume_move.target_name} cannot get the image of {unit}: {answer}", limit_s=0.0)
+        elif code_of(answer) == StillPulling.code:
+            return Pending(activity, advanced=call.wall())
+        elif code_of(answer) != NotAllowed.code:  # An agent gets a registry's login only together with the unit.
+            return Pending(activity)
+    return None
+
+
+async def _begin(call: Call, machine: str, volume_move: VolumeMove) -> Pending:
+    volume = volume_move.volumes[0]
+    row = await volume_operations.move(call, StartMoveArguments(volume, volume_move.target, source=machine))
+    return Pending(f"{volume}: moving to {volume_move.target_name}", operation=row.id)

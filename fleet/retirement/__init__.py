@@ -1,0 +1,1 @@
+"""The retirement of a working machine: its record, and the decisions about what must leave it first."""
