@@ -6,6 +6,8 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
+from .memory_settings import MemorySettings
+
 #: The most bytes of input in one exchange.
 PIECE_BYTES = 1024 * 1024
 #: The most requests of one observation.
@@ -64,6 +66,11 @@ class PageRequest(Struct, frozen=True):
     path: _Word
     scheme: Literal["http", "https"]  # that the visitor has used
 
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers by which the ingress tells a server which site a visitor wants."""
+        return {"Host": self.host, "X-Forwarded-Host": self.host, "X-Forwarded-Proto": self.scheme}
+
 
 PageRequests = Annotated[tuple[PageRequest, ...], Meta(max_length=REQUESTS_MAX)]
 
@@ -72,6 +79,7 @@ class Observe(Struct, frozen=True, tag=True):
     """Prints an ``Observation``."""
 
     requests: PageRequests = ()
+    reads_memory: bool = False
 
 
 class Observation(Struct, frozen=True):
@@ -80,6 +88,7 @@ class Observation(Struct, frozen=True):
     is_running: bool = False
     ports: tuple[str, ...] = ()  # such as 80/tcp
     statuses: dict[str, int] = {}  # by route, if there was an answer
+    memory: MemorySettings | None = None  # of its processes; only on request, and if they can be read
 
 
 #: The sessions that only containers have.

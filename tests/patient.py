@@ -10,6 +10,9 @@ from pathlib import Path
 _README = Path(__file__).parents[1] / "README.md"
 #: More pieces of advice than any cluster needs.
 _STEPS_MAX = 16
+#: The commands of advice that only time can settle: a day of measurements, or the storage's first copies.
+_WAITING = ("argosy doctor", "argosy storage status")
+_PLACEHOLDER = re.compile(r"\b[A-Z_]{3,}\w*")
 _EDIT = re.compile(r"^  Create (\S+) .*:\n((?:    .*\n)+)", re.MULTILINE)
 
 
@@ -20,13 +23,15 @@ def readme_compose() -> str:
 def follow(doctor: Callable[[], str], run: Callable[[str], object], folder: Path, own: Mapping[str, str]) -> list[str]:
     """Follow the first advice until none is left, and return its commands.  ``own`` fills in the placeholders."""
     followed: list[str] = []
-    while "\n\n" in (output := doctor()):
+    while True:
+        output = doctor()
         print(output)
-        advice = output.partition("\n\n")[0]
+        advice = next((block for block in output.split("\n\n")[:-1] if not block.endswith(_WAITING)), "")
+        if not advice:
+            return followed
         command = advice.splitlines()[-1].strip()
         assert command not in followed and len(followed) < _STEPS_MAX, output
         if edit := _EDIT.search(advice):
             (folder / edit[1]).write_text(textwrap.dedent(edit[2]))
-        run(re.sub(r"\b[A-Z_]{3,}\b", lambda placeholder: own[placeholder[0]], command))
+        run(_PLACEHOLDER.sub(lambda placeholder: own[placeholder[0]], command))
         followed.append(command)
-    return followed

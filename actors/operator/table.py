@@ -51,6 +51,7 @@ from .commands.kv import formats, keys, store
 from .commands.machine import cluster, drains, locks, machines, members, rebalancing, reboots, stalls
 from .commands.monitoring import (
     actors,
+    app_findings,
     doctor,
     events,
     figures,
@@ -204,7 +205,7 @@ _ROWS = (
     _define(app_verbs.RESTART, OPERATE, apps.restart),
     _define(app_verbs.REMOVE, OPERATE, clones.remove),
     _define(app_verbs.LIST, LOOK, apps.list_apps),
-    _define(app_verbs.STATUS, READ, apps.show_status),
+    _define(app_verbs.STATUS, READ, app_findings.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
     _define(app_verbs.MAINTENANCE, OPERATE, app_maintenance.set_maintenance),
     _define(app_verbs.KEEP, ADMINISTER, apps.keep_releases),

@@ -275,7 +275,7 @@ async def _drill(work: RunWork) -> None:
     if image:
         why = f"on a new machine, image {image} could not be pulled: {pull_errors[image]}"
         raise Ended(Outcome.FAILED if deleted else Outcome.INCONCLUSIVE, why)
-    if not any(service.is_checked for service in services):
+    if not any(service.is_checked or service.only_connects for service in services):
         remedy = "make a new backup once one has, or give --test"
         raise Ended(Outcome.INCONCLUSIVE, f"it starts, but no service has a health check in this backup; {remedy}")
 

@@ -74,6 +74,10 @@ class Members:
             fitness = Fitness((f"it could not be examined: {error}",))
         return Applicant(machine, record.name, address, record.memory, fitness, *distance)
 
+    async def fitness(self, machine: str, seconds: float) -> Fitness:
+        """Return what a machine offers for a disk in a file.  Raise an error if it does not answer in time."""
+        return Fitness.load(await self._ask(machine, EXAMINE, seconds, device=""))
+
     async def _distance(self, machine: str) -> tuple[float, float]:
         """The round trip, and how far the machine's clock is ahead."""
         samples: list[tuple[float, float]] = []
@@ -108,7 +112,7 @@ class Members:
         """Have a member that leaves delete its copies."""
         await self._ask(member.machine, ERASE, fsid=cluster.fsid, number=member.number)
 
-    async def _ask(self, machine: str, verb: str, **arguments: object) -> bytes:
+    async def _ask(self, machine: str, verb: str, seconds: float = ANSWER_S, /, **arguments: object) -> bytes:
         ref = self.actor.system.find(SERVER) if machine == self.here else self.router.ref(machine, SERVER)
-        answer: bytes = await self.actor.ask(ref, Command(verb, arguments), ANSWER_S)
+        answer: bytes = await self.actor.ask(ref, Command(verb, arguments), seconds)
         return answer

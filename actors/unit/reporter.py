@@ -6,6 +6,7 @@ import math
 
 from msgspec.structs import replace
 
+from fleet.container.weak_checks import only_connects
 from fleet.deploy.health import settling_time
 from fleet.endpoints import Place, fallback_routes, record_of
 from fleet.records import EndpointRecord, StateRecord
@@ -121,7 +122,8 @@ class Reporter:
             return False
         if since != self._settling:
             self._settling = since
-            self._turns.after(settling_time(spec.is_checked, spec.update.monitor), lambda: self._settle(since))
+            is_checked = spec.is_checked and not only_connects(spec.container)
+            self._turns.after(settling_time(is_checked, spec.update.monitor), lambda: self._settle(since))
         return True
 
     def _settle(self, since: float) -> None:

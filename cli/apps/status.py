@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec import to_builtins
+from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
+from fleet.troubles.report import Problem, by_fix
 from fleet.troubles.survival import Survival
 
+from ..doctor.destinations import with_destinations
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import ClientSession
@@ -33,7 +36,7 @@ _SCHEDULE_COLUMNS: show.Columns = [
 
 def read_status(session: ClientSession, name: str) -> Answer:
     """Return an application with its services, sites and units."""
-    query = app_verbs.STATUS.query(name, sites=True)
+    query = app_verbs.STATUS.query(name, sites=True, findings=True)
     reply = session.call(query.command)  # ``--json`` also has the keys that only a newer host knows.
     status = query.read(reply)
     site_list = sites.checked(session, status.sites)
@@ -50,8 +53,29 @@ def read_status(session: ClientSession, name: str) -> Answer:
         parts += [show.cell(status.maintenance_advice), ""]
     if status.schedules:
         parts += [Table(to_builtins(status.schedules), _SCHEDULE_COLUMNS), ""]
-    parts += [Table(to_builtins(status.instances), show.UNIT_USAGE_COLUMNS), "", *survival_lines(status.survival)]
-    return Answer(reply | {"sites": to_builtins(site_list)}, *parts)
+    parts += [Table(to_builtins(status.instances), show.UNIT_USAGE_COLUMNS), ""]
+    survival = status.survival
+    if status.findings is not None:
+        findings = with_destinations(session, status.findings)
+        reply |= {"findings": to_builtins(findings)}
+        parts += _finding_lines(findings)
+        parts += (show.cell(f"not checked: {reason}") for reason in status.unchecked)
+        unlisted = tuple(obstacle for obstacle in survival.obstacles if not obstacle.is_finding)
+        survival = replace(survival, obstacles=unlisted)
+    return Answer(reply | {"sites": to_builtins(site_list)}, *parts, *survival_lines(survival))
+
+
+def _finding_lines(findings: Sequence[Problem]) -> Iterator[str]:
+    """Yield the findings in short.  ``doctor`` also explains each risk, and suggests edits."""
+    for alike in by_fix(findings):
+        for finding in alike:
+            yield show.cell(f"{finding.label}: {finding.summary}")
+        first = alike[0]
+        where = f" (as root on {first.fix_on})" if first.fix_on else ""
+        yield f"  {show.cell(': '.join(filter(None, (first.remedy + where, first.fix))))}"
+    if findings:
+        yield "'argosy doctor' explains these findings."
+        yield ""
 
 
 def survival_lines(survival: Survival) -> Iterator[str]:

@@ -9,10 +9,11 @@ from pathlib import Path
 import click
 import msgspec
 
-from fleet.troubles.report import Check, Outcome, Problem, Report
+from fleet.troubles.report import Check, Outcome, Problem, Report, by_fix
 from fleet.troubles.trouble import Severity
 
 from ..doctor import local
+from ..doctor.destinations import with_destinations
 from ..doctor.examination import UNREACHABLE as NO_HOST
 from ..doctor.examination import Examination
 from ..output import screen
@@ -49,10 +50,13 @@ def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None
             USAGE,
         )
     report = Examination(session, [check for check in Check if check not in skip]).run()
-    if any(problem.app for problem in (*report.problems, *report.missing)) and not _is_emergency(report):
+    if any(problem.app for problem in report.findings) and not _is_emergency(report):
         from ..doctor.edits import with_edits  # The parser of unit files is slow to import.
 
         report = with_edits(session, report)
+    if not _is_emergency(report):
+        completed = {finding.id: finding for finding in with_destinations(session, report.findings)}
+        report = report.revised(lambda finding: completed[finding.id])
     if report.problems:
         report = local.adapted(report, Path(session.context) if session.context else default_context())
     if as_json:
@@ -71,13 +75,8 @@ def _is_emergency(report: Report) -> bool:
 
 def _lines(report: Report) -> Iterator[tuple[str, str]]:
     """The lines for people, each with its style."""
-    by_fix: dict[tuple[str, ...], list[Problem]] = {}
-    for one in sorted([*report.problems, *report.missing], key=lambda one: one.cost):
-        key = (one.details, one.remedy, one.fix, one.fix_on, one.edit, one.app if one.edit else "")
-        by_fix.setdefault(key, []).append(one)
-    missing = {one.id for one in report.missing}
-    for alike in by_fix.values():
-        yield from _problems(alike, missing)
+    for alike in by_fix(report.findings):
+        yield from _problems(alike)
     yield from ((f"note: {text}", "") for texts in report.notes.values() for text in texts)
     by_reason: dict[str, list[str]] = {}
     for gap in report.unchecked:
@@ -95,6 +94,7 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
     found = f"{count or 'no'} {noun}"
     if report.unchecked:
         found += " in what could be checked"
+    missing = report.missing
     if missing:
         found += (
             f"; {len(missing)} {'precaution is' if len(missing) == 1 else 'precautions are'} missing for production"
@@ -102,18 +102,20 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
     yield found, "bold"
 
 
-def _problems(alike: list[Problem], missing: set[str]) -> Iterator[tuple[str, str]]:
-    """Problems that have the same fix.  ``missing`` has the ids of those that are only missing precautions."""
+def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:
+    """Problems that have the same fix."""
     for reason, problems in groupby(alike, lambda one: one.reason):
         for problem in problems:
-            label = "missing" if problem.id in missing else problem.severity
-            yield f"{label}: {problem.summary}", _STYLES[problem.severity]
+            yield f"{problem.label}: {problem.summary}", _STYLES[problem.severity]
         yield f"  {reason}", ""
     if problem.details:
         yield f"  see: {problem.details}", "dim"
     if problem.edit:
         yield f"  Create {problem.edit_file} beside the Compose file of {problem.app}, or merge this into it:", ""
         yield from ((f"    {line}", "green") for line in problem.edit.splitlines())
-    yield f"  {problem.remedy}{f' (as root on {problem.fix_on})' if problem.fix_on else ''}:", ""
-    yield f"    {problem.fix}", "cyan"
+    if problem.fix:
+        yield f"  {problem.remedy}{f' (as root on {problem.fix_on})' if problem.fix_on else ''}:", ""
+        yield f"    {problem.fix}", "cyan"
+    else:
+        yield f"  {problem.remedy}.", ""
     yield "", ""

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_rehearsal, app_service, figures
 from actors.operator.verbs.app_service import Replica
+from fleet import memory_settings
 from fleet.apps.deployed import Deployed
 from fleet.apps.invocation import Invocation
 from fleet.apps.rehearsals.comparison import Subject
@@ -21,10 +22,11 @@ from fleet.apps.rehearsals.records import Purpose
 from fleet.apps.replicas import instance_spec
 from fleet.compose.context import slug
 from fleet.compose.kinds import STACK
+from fleet.container.section import ContainerSpec
 from fleet.figures.series import KEPT_S, RECENT_S, Column
 from fleet.troubles import overrides
-from fleet.troubles.report import Problem, Report
-from fleet.troubles.trouble import deploy_again
+from fleet.troubles.report import Problem, Report, some
+from fleet.troubles.trouble import argosy, deploy_again
 from fleet.unitfile.spec import UnitSpec
 
 from ..session import ClientSession
@@ -38,6 +40,9 @@ EXAMINE_S = 60.0
 _HEALTH = "no-health-check"
 _MEMORY = "no-memory-limit"
 _RESTART = "no-restart"
+_WEAK = "weak-health-check"
+_LOW = "low-memory-limit"
+_EDITABLE = (_HEALTH, _MEMORY, _RESTART, _WEAK, _LOW)
 _ALIAS = re.compile(r"^NetworkAlias=(\S+)$", re.MULTILINE)
 #: What is assumed of a project whose live release has recorded nothing.
 _UNKNOWN = Invocation("compose.override.yaml")
@@ -50,21 +55,36 @@ class _Usage(msgspec.Struct):
 
 def with_edits(session: ClientSession, report: Report) -> Report:
     """Return the report with the edits.  A problem keeps its general advice if the caller may not find out more."""
-    findings = [*report.problems, *report.missing]
+    findings = report.findings
     ids = {problem.id for problem in findings}
     needs_limits = not ids.isdisjoint((_MEMORY, "no-storage"))  # One deployment is better than two.
-    editable = (one for one in findings if one.app and one.id.partition("/")[0] in (_HEALTH, _MEMORY, _RESTART))
+    editable = [finding for finding in findings if finding.id.partition("/")[0] in _EDITABLE]
+    editable.sort(key=lambda finding: finding.id == _MEMORY)  # That one may have to wait, and must not block others.
+    applications = dict.fromkeys(name for finding in editable for name in (finding.app, *finding.shared_by) if name)
+    unmeasured: list[str] = []
     deadline = time.monotonic() + EXAMINE_S
     edited: dict[str, Problem] = {}
-    for application in list(dict.fromkeys(problem.app for problem in editable))[:APPS_MAX]:
+    for application in list(applications)[:APPS_MAX]:
         with suppress(*LOSSES, ValueError):  # A later version may have written files that this one cannot read.
             deployed = msgspec.convert(session.try_call(app_verbs.DEPLOYED(application)), Deployed | None)
             if deployed is not None:
                 override = _Override(session, application, deployed)
                 override.examine(ids, needs_limits, deadline)
-                edited |= {one.id: override.advise(one) for one in findings if override.solves(one)}
-    problems = [edited.get(problem.id, problem) for problem in report.problems]
-    return replace(report, problems=problems, missing=[edited.get(one.id, one) for one in report.missing])
+                for finding in filter(override.solves, editable):
+                    edited.setdefault(finding.id, override.advise(finding))
+                unmeasured += override.unmeasured
+    for finding in editable:
+        if finding.id == _MEMORY and unmeasured:
+            edited.setdefault(_MEMORY, _postponed(finding, unmeasured))
+    return report.revised(lambda finding: edited.get(finding.id, finding))
+
+
+def _postponed(problem: Problem, units: Collection[str]) -> Problem:
+    remedy = (
+        f"No limit is suggested for {some(units)}: {overrides.TOO_BRIEF}. "
+        "Set mem_limit: if you know what it needs, or ask again after a day of ordinary use"
+    )
+    return replace(problem, remedy=remedy, fix=argosy("doctor"))
 
 
 class _Override:
@@ -77,6 +97,9 @@ class _Override:
         self._invocation = deployed.invocation or _UNKNOWN
         self._lines: dict[str, list[str]] = {}  # by the service's name in the Compose file
         self._solved: set[str] = set()  # the ids of problems
+        self._subjects: dict[str, Subject | None] = {}
+        #: The units whose need of memory is not known yet.
+        self.unmeasured: list[str] = []
 
     def examine(self, ids: Collection[str], needs_limits: bool, deadline: float) -> None:
         """Find the lines for the problems with these ids."""
@@ -91,14 +114,19 @@ class _Override:
             if f"{_RESTART}/{unit}" in ids:
                 self._add(f"{_RESTART}/{unit}", name, list(overrides.RESTART))
             if needs_limits and not spec.container.memory:
-                self._add(_MEMORY, name, self._memory_limit(unit, name, spec))
-            if f"{_HEALTH}/{unit}" in ids and not spec.container.pod:  # A pod's ports may be another service's.
-                with suppress(*LOSSES):
-                    self._add(f"{_HEALTH}/{unit}", name, self._health_check(stem))
+                self._add(_MEMORY, name, self._memory_limit(unit, name, spec, spec.container))
+            if f"{_LOW}/{unit}" in ids:
+                self._add(f"{_LOW}/{unit}", name, self._memory_limit(unit, name, spec, spec.container))
+            for kind in (_HEALTH, _WEAK):
+                if f"{kind}/{unit}" in ids and not spec.container.pod:  # A pod's ports may be another service's.
+                    with suppress(*LOSSES):
+                        self._add(f"{kind}/{unit}", name, self._health_check(stem, replaces=kind == _WEAK))
+            if unit in self.unmeasured and name in self._lines:
+                self._lines[name].insert(0, f"# No mem_limit yet: {overrides.TOO_BRIEF}.")
 
     def solves(self, problem: Problem) -> bool:
         """Return whether the file has lines for a problem."""
-        return problem.app == self._application and problem.id in self._solved
+        return problem.concerns(self._application) and problem.id in self._solved
 
     def advise(self, problem: Problem) -> Problem:
         """Return a problem with the file as its remedy."""
@@ -112,6 +140,7 @@ class _Override:
             fix = self._invocation.command(application, *options, with_override=True)
         return replace(
             problem,
+            app=application,
             remedy=f"Commit it, and {how}",
             fix=fix,
             edit_file=self._invocation.override,
@@ -123,7 +152,25 @@ class _Override:
             self._lines.setdefault(service, []).extend(lines)
             self._solved.add(problem_id)
 
-    def _memory_limit(self, unit: str, name: str, spec: UnitSpec) -> list[str]:
+    def _memory_limit(self, unit: str, name: str, spec: UnitSpec, container: ContainerSpec) -> list[str]:
+        subject = self._subject(spec.name.prefix.removeprefix(f"{self._application}-"))
+        running = subject.seen.memory if subject is not None and subject.seen is not None else None
+        if running is None:
+            return []  # Its image may start a JVM, or name sizes of its own.
+        # Redis overwrites its command line, so the file counts too.  Only the processes tell which options a JVM got.
+        written = memory_settings.read(container.entrypoint + container.exec, container.environment, container.image)
+        settings = replace(memory_settings.combined([running, written]), heap_share=running.heap_share)
+        peak, measured_s = self._peak(unit)
+        if not overrides.knows_needs(measured_s, settings):
+            if not container.memory:
+                self.unmeasured.append(unit)
+            return []
+        reading = self._deployed.reading
+        is_under_deploy = name in self._invocation.with_deploy_limits or (reading is not None and reading.kind == STACK)
+        return overrides.memory_limit(peak, measured_s, spec.memory, bool(spec.volumes), is_under_deploy, settings)
+
+    def _peak(self, unit: str) -> tuple[float, int]:
+        """Return the most memory that a unit has used, and the seconds for which it has been measured."""
         peaks: list[float] = []
         measured_s = 0
         for seconds in (KEPT_S, RECENT_S):  # The series of a whole day lacks the current minute.
@@ -132,26 +179,25 @@ class _Override:
             peaks += steps
             whole_steps = len(steps) - 2  # The first and the last may hold a single sample.
             measured_s = max(measured_s, whole_steps * usage.step_s)
-        if not peaks:
-            return []
-        reading = self._deployed.reading
-        is_under_deploy = name in self._invocation.with_deploy_limits or (reading is not None and reading.kind == STACK)
-        return overrides.memory_limit(max(peaks), measured_s, spec.memory, bool(spec.volumes), is_under_deploy)
+        return max(peaks, default=0.0), measured_s
 
-    def _health_check(self, service: str) -> list[str]:
-        if service not in self._subjects:
+    def _health_check(self, service: str, replaces: bool) -> list[str]:
+        subject = self._subject(service)
+        if subject is None:
             return []
         answer = self._session.try_call(app_service.REPLICAS(self._application, service))
         replicas = msgspec.convert(answer, list[Replica])
-        return health_check_for(self._session, self._subjects[service], replicas[0]) if replicas else []
+        return health_check_for(self._session, subject, replicas[0], replaces) if replicas else []
 
-    @cached_property
-    def _subjects(self) -> dict[str, Subject]:
-        try:
-            answer = self._session.try_call(app_rehearsal.SUBJECTS(self._application, compares=True))
-        except LOSSES:
-            return {}
-        return {subject.name: subject for subject in msgspec.convert(answer, list[Subject])}
+    def _subject(self, service: str) -> Subject | None:
+        """Examine a service's container once.  A host before 0.8.0 answers with the ports of all services."""
+        if service not in self._subjects:
+            self._subjects[service] = None
+            with suppress(*LOSSES):
+                command = app_rehearsal.SUBJECTS(self._application, compares=True, examined=service)
+                subjects = msgspec.convert(self._session.try_call(command), list[Subject])
+                self._subjects.update((subject.name, subject) for subject in subjects)
+        return self._subjects[service]
 
     @cached_property
     def _can_rehearse(self) -> bool:

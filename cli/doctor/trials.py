@@ -1,8 +1,9 @@
-"""Tries health checks in a service's running container, so that only one that passes there is suggested."""
+"""Tries health checks in a service's running container, so that only one that gets a real answer is suggested."""
 
 from __future__ import annotations
 
 import time
+from http import HTTPStatus
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -31,21 +32,34 @@ class _Trial(NamedTuple):
     output: bytes
 
 
-def health_check_for(session: ClientSession, subject: Subject, replica: Replica) -> list[str]:
+def health_check_for(session: ClientSession, subject: Subject, replica: Replica, replaces: bool = False) -> list[str]:
     """Return the lines of the best check that passes, or none if the service seems to be unwell.
 
-    Raises the errors of a command.
+    A site's check must get the same status as a request to the address that the ingress uses.  ``replaces`` says that
+    the service has a weak check, whose timings are kept.  Raises the errors of a command.
     """
+    expected = None
+    if subject.requests:
+        statuses = subject.seen.statuses if subject.seen is not None else {}
+        expected = statuses.get(overrides.front_page(subject.requests).route)
+        if expected is None or expected >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            return []
+    is_redirect = expected is not None and expected // 100 == 3
     ports = [int(port.removesuffix("/tcp")) for port in subject.ports if port.endswith("/tcp")]
     has_failed = False
     for test in overrides.candidates(ports, subject.requests):
+        if has_failed and overrides.only_connects(test):
+            break  # It would hide what the server's own client has found.
+        if is_redirect and overrides.follows_redirects(test):
+            has_failed = True
+            continue
         trial = _run(session, replica, overrides.argv_of(test))
         if trial.status is None:
             return []
-        if trial.status == 0 and not overrides.was_redirected(trial.output):
-            return overrides.health_check(test)
+        if trial.status == 0 and expected in (None, overrides.status_in(trial.output)):
+            return overrides.health_check(test, keeps_timings=replaces)
         has_failed |= trial.status not in _CANNOT_RUN
-    return [] if has_failed else list(overrides.NO_CHECK)
+    return [] if has_failed or replaces else list(overrides.NO_CHECK)
 
 
 def _run(session: ClientSession, replica: Replica, argv: tuple[str, ...]) -> _Trial:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from ..causes import Cause
+from ..container.weak_checks import only_connects
 from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
 from ..troubles.units import RESULTS
 from ..unitfile import parser
@@ -40,7 +41,7 @@ class Run:
     is_placed: bool = True
     #: The unit is activating. For a job, this means that its command is running.
     is_starting: bool = False
-    #: The unit has a health check, and it passes.
+    #: The unit has a health check that does more than open a connection, and it passes.
     is_checked: bool = False
     #: The unit fails its health check or cannot start. This may be temporary, so it is not yet a failure.
     is_troubled: bool = False
@@ -185,7 +186,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         target if is_launched else Target(wanted.hash, True),
         is_launched,
         is_starting=state.active == "activating" and state.sub != "auto-restart",
-        is_checked=state.health == "passing",
+        is_checked=state.health == "passing" and not _only_connects(unit, wanted),
         is_troubled=is_troubled,
         has_ended=state.is_over,
         restarts=state.restarts,
@@ -225,6 +226,12 @@ def _has_check(unit: str, wanted: UnitRecord) -> bool:
     """
     spec = _spec(unit, wanted.content) if "HealthCheck" in wanted.content else None
     return spec is not None and spec.health is not None
+
+
+def _only_connects(unit: str, wanted: UnitRecord) -> bool:
+    """Return whether the unit's check is so weak that a release must watch it like a unit without one."""
+    spec = _spec(unit, wanted.content) if '"-z"' in wanted.content or "</dev/tcp/" in wanted.content else None
+    return spec is not None and spec.health is None and only_connects(spec.container)
 
 
 def _is_global(unit: str, wanted: UnitRecord) -> bool:

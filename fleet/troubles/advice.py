@@ -11,8 +11,10 @@ from msgspec.structs import replace
 from ..cluster.voters import FIRST_VOTERS
 from ..problem_codes import ProblemCode
 from ..records import MachineRecord, Role
+from ..sizes import format_size
 from ..updates import drift
 from ..version import is_older
+from .equipment import NO_EQUIPMENT, OPEN_PORTS, Equipment
 from .machines import REGAIN_QUORUM, RESTART_HOST
 from .production import REPOSITORY
 from .report import Check, Problem, some
@@ -38,7 +40,7 @@ class Voters(NamedTuple):
     standby: Sequence[str]  # members without a vote that answer
 
 
-def of_quorum(voters: Voters) -> list[Problem]:
+def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT) -> list[Problem]:
     """The cluster cannot write, or would not survive the loss of one more voter."""
     if voters.margin > 0:
         return []
@@ -53,8 +55,8 @@ def of_quorum(voters: Voters) -> list[Problem]:
         id="quorum-margin",
         summary="the cluster stops if one more voter fails",
         reason=reason if causes else f"it has only {count} {noun}",
-        remedy="Add machines until the cluster has three voters",
-        fix=argosy("machine", "add", "USER@HOST"),
+        remedy=f"{OPEN_PORTS}, and add machines until the cluster has three voters",
+        fix=equipment.add_machines(FIRST_VOTERS - count - len(voters.standby)),
         details=argosy("cluster", "status"),
     )
     if voters.margin < 0:
@@ -71,7 +73,7 @@ def of_quorum(voters: Voters) -> list[Problem]:
     if voters.margin < 0:
         return [replace(problem, remedy=REGAIN_QUORUM, fix=RESTART_HOST, fix_on=some(silent) or "each missing voter")]
     if silent:
-        fix = f"{argosy('machine', 'remove', silent[0])} && {problem.fix}"
+        fix = f"{argosy('machine', 'remove', silent[0])} && {equipment.add_machines()}"
         return [replace(problem, remedy=f"Start {silent[0]}; if it is permanently lost, replace it", fix=fix)]
     if count + len(voters.standby) >= FIRST_VOTERS > count:
         fix = argosy("cluster", "voters", str(FIRST_VOTERS))
@@ -224,6 +226,7 @@ def no_backup(volume: str, machine: str, has_service: bool, app: str = "", is_re
     return Problem(
         check=Check.BACKUPS,
         id=f"no-backup/{volume}",
+        app=app,
         machine=machine,
         summary=f"volume {volume} has no regular backup" if has_service else f"volume {volume} has no backup",
         reason=risk if not has_service else "no backup schedule is active for it",
@@ -267,6 +270,7 @@ def no_healing(unit: str, app: str, service: str) -> Problem:
     return Problem(
         check=Check.HEALTH_CHECKS,
         id=f"no-healing/{unit}",
+        app=app,
         summary=f"{unit} is not replaced when it becomes unhealthy",
         reason="if it hangs, it stays down until somebody restarts it",
         remedy="If a restart cures it, add 'x-argosy: {heal: true}' to its Compose service, or deploy with --heal",
@@ -279,6 +283,7 @@ def fails_closed(route: str, unit: str, app: str) -> Problem:
     return Problem(
         check=Check.HEALTH_CHECKS,
         id=f"fails-closed/{route}",
+        app=app,
         summary=f"the route {route} refuses visitors whenever the health check of {unit} fails",
         reason="the unit still runs, and a check can fail because of load or a minor dependency",
         remedy=f"To keep its last instances in service, add the route option fail-open, as in {route},fail-open",
@@ -286,15 +291,29 @@ def fails_closed(route: str, unit: str, app: str) -> Problem:
     )
 
 
-def no_memory_limit(units: Sequence[str], app: str) -> Problem:
+def no_memory_limit(units: Sequence[str], app: str, shared_by: tuple[str, ...] = ()) -> Problem:
     """Services can take the memory of the storage's servers; ``app``: that of the first."""
     return Problem(
         check=Check.UNITS,
         id="no-memory-limit",
+        shared_by=shared_by,
         app=app,
         summary=f"no memory limit is set for {some(units)}",
         reason="a service that uses all of a machine's memory can stall the replicated storage there for minutes",
         remedy="Set mem_limit: in Compose or MemoryMax= in [Service], and leave 1G free on each storage machine",
+        fix=deploy_again(app),
+    )
+
+
+def low_memory_limit(unit: str, app: str, limit: int, setting: str, size: int) -> Problem:
+    """A container's limit leaves no room for a size in its own settings.  Both are in bytes."""
+    return Problem(
+        check=Check.UNITS,
+        id=f"low-memory-limit/{unit}",
+        app=app,
+        summary=f"the memory limit of {unit} is too low for its {setting}",
+        reason=f"that setting lets it grow to more than {format_size(size)}, but it is killed at {format_size(limit)}",
+        remedy=f"Raise the limit, or lower {setting}",
         fix=deploy_again(app),
     )
 

@@ -40,11 +40,14 @@ _OF_RISKS = {
     "quorum-margin": Cost.OUTAGE,
     "no-storage": Cost.OUTAGE,
     "not-replicated": Cost.OUTAGE,
+    "obstacle": Cost.OUTAGE,
     "no-notifications": Cost.UNNOTICED_OUTAGE,
     "no-heartbeat": Cost.UNNOTICED_OUTAGE,
     "no-restart": Cost.UNGUARDED_SERVICE,
     "no-health-check": Cost.UNGUARDED_SERVICE,
     "no-memory-limit": Cost.UNGUARDED_SERVICE,
+    "low-memory-limit": Cost.UNGUARDED_SERVICE,
+    "weak-health-check": Cost.UNGUARDED_SERVICE,
     "unverified-backups": Cost.UNTESTED,
 }
 

@@ -39,6 +39,7 @@ def open_database(unit: str, databases: Iterable[str], app: str, closing: str = 
     return Problem(
         check=Check.UNITS,
         id=f"open-database/{unit}",
+        app=app,
         summary=f"{unit} publishes the port of {some(databases)} on all addresses",
         reason=BYPASS,
         remedy=remedy,

@@ -13,6 +13,7 @@ def no_backup(pin: str, machine: str, application: str) -> Problem:
     return Problem(
         check=Check.BACKUPS,
         id=f"no-backup/{pin}",
+        app=application,
         machine=machine,
         summary=f"a host path of {application} has no backup",
         reason=f"{pin} stands for a directory on {machine}, and backups contain only volumes",

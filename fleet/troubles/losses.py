@@ -39,6 +39,7 @@ def image_gone(tag: str, digest: str, unit: str, app: str, is_restorable: bool) 
     return Problem(
         check=Check.UNITS,
         id=f"image-gone/{digest.removeprefix('sha256:')[:12]}",
+        app=app,
         severity=Severity.CRITICAL,
         summary=f"no machine stores the image {tag}",
         reason=f"{unit} can start only on machines where Docker already has the image",

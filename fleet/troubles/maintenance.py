@@ -46,6 +46,7 @@ def reminders(name: str, record: AppRecord, now: float) -> list[Problem]:
     problem = Problem(
         check=Check.UNITS,
         id=f"maintenance/{name}",
+        app=name,
         summary=f"{name} has been in maintenance for {(now - window.since) // 3600:.0f} h",
         reason=f"{opener} opened the window, and its HTTP routes answer 503",
         remedy="If the work is done, close the window",

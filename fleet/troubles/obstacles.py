@@ -6,6 +6,8 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator
 
+from msgspec.structs import replace
+
 from ..apps.closed_ports import ClosedPort
 from ..apps.project import scoped
 from ..container.database_ports import exposed_database
@@ -20,10 +22,10 @@ from ..unitfile.spec import UnitSpec
 from ..volumes.host_paths import holder_of
 from .survival import Obstacle as Obstacle  # noqa: PLC0414 - it is part of this module's interface
 from .survival import ObstacleKind as ObstacleKind  # noqa: PLC0414 - likewise
-from .trouble import argosy
+from .trouble import argosy, deploy_again
 
 _ENGINE_SOCKETS = ("docker.sock", "containerd.sock", "podman.sock")
-#: The cluster does not know the options with which a project is deployed, such as ``--profile``.
+#: A unit's file does not have the options with which its project is deployed, such as ``--profile``.
 _USUAL = " (add your usual options)"
 #: Devices that every machine has.
 _COMMON_DEVICES = re.compile(r"/dev/(null|zero|full|u?random|fuse|net/tun|shm|log|kmsg|tty)")
@@ -110,6 +112,14 @@ def _service(spec: UnitSpec) -> str:
 
 def _deploy(spec: UnitSpec, *options: str) -> str:
     return argosy("app", "deploy", ".", "--name", spec.application, *options)
+
+
+def with_placeholder(obstacle: Obstacle, application: str) -> Obstacle:
+    """Return an obstacle whose deployment is written as in other findings, so that it gets the recorded options."""
+    options = obstacle.fix.removeprefix(argosy("app", "deploy", ".", "--name", application))
+    if options == obstacle.fix:
+        return obstacle
+    return replace(obstacle, remedy=obstacle.remedy.removesuffix(_USUAL), fix=deploy_again(application) + options)
 
 
 def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, service: str) -> Iterator[Obstacle]:

@@ -53,15 +53,20 @@ def no_cluster_backup(repository: str) -> Problem:
     )
 
 
-def no_storage(applications: Iterable[str]) -> Problem:
-    """The cluster has enough machines for replicated storage, and applications that would need it."""
+def no_storage(applications: Iterable[str], preparations: Iterable[str] = ()) -> Problem:
+    """The cluster has enough machines for replicated storage, and applications that would need it.
+
+    ``preparations`` are the commands that must precede ``storage enable``.
+    """
+    applications = tuple(applications)
     return Problem(
         check=Check.UNITS,
         id="no-storage",
+        shared_by=applications,
         summary=f"the data of {some(applications)} is not replicated",
         reason="a service is down for as long as the machine with its volume is",
         remedy="Enable replicated storage, which needs 1 GB of memory on each machine; doctor then names the volumes",
-        fix=argosy("storage", "enable"),
+        fix=" && ".join([*preparations, argosy("storage", "enable")]),
     )
 
 
@@ -100,5 +105,18 @@ def no_restart(unit: str, application: str) -> Problem:
         summary=f"{unit} has no restart policy",
         reason="if it crashes, it stays down",
         remedy="Add 'restart: unless-stopped' to its Compose service",
+        fix=deploy_again(application),
+    )
+
+
+def weak_check(unit: str, application: str, weakness: str) -> Problem:
+    """A Compose service has a health check that passes while it cannot serve."""
+    return Problem(
+        check=Check.HEALTH_CHECKS,
+        id=f"weak-health-check/{unit}",
+        app=application,
+        summary=f"{unit} has no reliable health check",
+        reason=weakness,
+        remedy="Replace the test with one that needs the same answer as a client",
         fix=deploy_again(application),
     )

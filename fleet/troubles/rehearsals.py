@@ -71,6 +71,7 @@ def of_update(app: str, run: Run, every: str = "") -> Problem:
     return Problem(
         check=Check.UNITS,
         id=f"update/{app}",
+        app=app,
         summary=f"the update of {app} ({images_of(run)}) {what.get(run.outcome or Outcome.HELD, 'was not applied')}",
         reason=run.reason,
         remedy=remedy,
@@ -84,6 +85,7 @@ def of_search(app: str, reason: str) -> Problem:
     return Problem(
         check=Check.UNITS,
         id=f"update-search/{app}",
+        app=app,
         summary=f"the search for new images of {app} has failed",
         reason=reason,
         remedy="Check the registry. If the access of whoever enabled the updates has ended, enable them again",

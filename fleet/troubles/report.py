@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from enum import StrEnum
 from itertools import islice
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from .costs import Cost, cost_of
 from .kinds import KINDS
@@ -15,6 +16,10 @@ from .trouble import TEXT_CHARS_MAX, Severity, Trouble, Troubles
 
 #: Problems that a report has of one check, beside the troubles; and the names in one sentence.
 PROBLEMS_MAX, NAMES_MAX = 100, 5
+#: The first part of the id of an obstacle to failover.
+OBSTACLE = "obstacle"
+#: The ids of the findings about the cluster that concern each application.
+_OF_EVERY_APPLICATION = ("no-quorum", "quorum-margin", "no-backup-password", "no-notifications")
 
 
 class Outcome(StrEnum):
@@ -47,6 +52,19 @@ class Problem(Struct, frozen=True, kw_only=True):
     app: str = ""
     edit_file: str = ""  # the file in the project's folder that gets the lines of ``edit`` before ``fix`` is run
     edit: str = ""
+    shared_by: tuple[str, ...] = ()  # all applications that it concerns, if there can be several
+    is_precaution: bool = False  # it is listed in ``Report.missing``, and leaves the exit status alone
+
+    @property
+    def label(self) -> str:
+        """The word that introduces it."""
+        if not self.is_precaution:
+            return self.severity
+        return OBSTACLE if self.id.partition("/")[0] == OBSTACLE else "missing"
+
+    def concerns(self, application: str) -> bool:
+        """Return whether the status of an application lists it."""
+        return application == self.app or application in self.shared_by or self.id in _OF_EVERY_APPLICATION
 
     @property
     def cost(self) -> Cost:
@@ -72,35 +90,57 @@ class Report(Struct, frozen=True):
     notes: dict[Check, list[str]] = {}  # facts that are no problems
     not_enabled: list[str] = []  # features without a check of their own, which older clients would not know
     missing: list[Problem] = []  # precautions for production, whose lack is no problem
+    order: list[str] = []  # the ids in ``problems`` and ``missing``, the most costly first
+
+    @property
+    def findings(self) -> list[Problem]:
+        """The problems and the missing precautions, in the order in which every view shows them."""
+        ranks = {finding_id: rank for rank, finding_id in enumerate(self.order)}
+        return sorted([*self.problems, *self.missing], key=lambda finding: (ranks.get(finding.id, 0), finding.cost))
+
+    def revised(self, revise: Callable[[Problem], Problem]) -> Report:
+        """Return the report with a function applied to each finding."""
+        return replace(self, problems=list(map(revise, self.problems)), missing=list(map(revise, self.missing)))
 
 
 class Findings:
-    """Collects a report.  A check is not fine until :meth:`made` says that it was made."""
+    """Collects a report.  A check is not fine until :meth:`made` says that it was made.
 
-    def __init__(self) -> None:
+    Given an ``application``, it keeps only what concerns that one.
+    """
+
+    def __init__(self, application: str = "") -> None:
+        self.application = application
         self._problems: dict[str, Problem] = {}
         self._gaps: dict[Gap, None] = {}
         self._made: dict[Check, Outcome] = {}
         self._notes: dict[Check, list[str]] = {}
         self._not_enabled: list[str] = []
-        self._missing: list[Problem] = []
+        self._missing: dict[str, Problem] = {}
+
+    def __contains__(self, finding_id: object) -> bool:
+        return finding_id in self._problems or finding_id in self._missing
+
+    def _kept(self, problems: Iterable[Problem]) -> Iterable[Problem]:
+        return (problem for problem in problems if not self.application or problem.concerns(self.application))
 
     def add(self, problems: Iterable[Problem]) -> None:
         """Add problems; of two with the same id, the first counts."""
-        for problem in problems:
+        for problem in self._kept(problems):
             self._problems.setdefault(problem.id, problem)
 
     def made(self, check: Check, problems: Iterable[Problem] = ()) -> None:
         """Note that a check was made, and what it has found."""
         self._made[check] = Outcome.OK
-        found = list(islice(problems, PROBLEMS_MAX + 1))
+        found = list(islice(self._kept(problems), PROBLEMS_MAX + 1))
         self.add(found[:PROBLEMS_MAX])
         if len(found) > PROBLEMS_MAX:
             self.skip(check, f"only the first {PROBLEMS_MAX} problems are listed")
 
     def miss(self, precautions: Iterable[Problem]) -> None:
         """Add precautions that the cluster lacks for production."""
-        self._missing += precautions
+        for precaution in self._kept(precautions):
+            self._missing.setdefault(precaution.id, replace(precaution, is_precaution=True))
 
     def note(self, check: Check, text: str) -> None:
         """Add a fact that is no problem."""
@@ -150,8 +190,34 @@ class Findings:
         outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
         outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}
         notes = {check: texts[:PROBLEMS_MAX] for check, texts in self._notes.items() if check in order}
-        missing = sorted((one for one in self._missing if one.check in order), key=lambda one: one.cost)
-        return Report(cluster, outcomes, problems, gaps, notes=notes, not_enabled=self._not_enabled, missing=missing)
+        missing = [precaution for precaution in self._missing.values() if precaution.check in order]
+        missing.sort(key=lambda precaution: precaution.cost)
+        return Report(
+            cluster,
+            outcomes,
+            problems,
+            gaps,
+            notes=notes,
+            not_enabled=self._not_enabled,
+            missing=missing,
+            order=[finding.id for alike in by_fix(sorted(problems + missing, key=_rank)) for finding in alike],
+        )
+
+
+def _rank(finding: Problem) -> tuple[Cost, str]:
+    """Keep the findings together that one override file of an application solves."""
+    is_of_one_service = finding.cost is Cost.UNGUARDED_SERVICE and not finding.shared_by
+    return finding.cost, finding.app if is_of_one_service else ""
+
+
+def by_fix(findings: Iterable[Problem]) -> list[list[Problem]]:
+    """Group the findings that have the same fix, in the order of the first of each group."""
+    groups: dict[tuple[str, ...], list[Problem]] = {}
+    for finding in findings:
+        project = finding.app if finding.edit else ""
+        key = (finding.details, finding.remedy, finding.fix, finding.fix_on, finding.edit, project)
+        groups.setdefault(key, []).append(finding)
+    return list(groups.values())
 
 
 def as_problem(trouble: Trouble) -> Problem:

@@ -11,6 +11,7 @@ from ..storage import notices
 from ..storage.cluster import COPIES_MIN, Member
 from ..storage.ledger import Ledger
 from ..storage.status import Health, Notice, StorageStatus
+from .equipment import Equipment
 from .machines import NEARLY_FULL
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
@@ -64,7 +65,11 @@ _OF_NOTICE = {
 
 
 def of_storage(
-    cluster: str, ledger: Ledger, status: StorageStatus, is_known: Callable[[str], bool] = lambda _: True
+    cluster: str,
+    ledger: Ledger,
+    status: StorageStatus,
+    is_known: Callable[[str], bool] = lambda _: True,
+    uses_docker: Callable[[], bool] = lambda: False,
 ) -> Iterator[Trouble]:
     """All troubles; none while the storage is being created or removed.
 
@@ -77,7 +82,7 @@ def of_storage(
     if gone and len(left) < COPIES_MIN and status.health in (Health.BLOCKED, Health.UNKNOWN):
         yield _stranded(cluster, left, gone)
     elif status.has_one_copy:
-        yield _one_copy(cluster, status)
+        yield _one_copy(cluster, status, Equipment(docker=uses_docker(), storage=True))
     elif status.health in _OF_HEALTH and not status.is_complete:
         severity, state, remedy = _OF_HEALTH[status.health]
         yield Trouble(
@@ -150,7 +155,7 @@ def _outdated(cluster: str, status: StorageStatus) -> Trouble:
     )
 
 
-def _one_copy(cluster: str, status: StorageStatus) -> Trouble:
+def _one_copy(cluster: str, status: StorageStatus, equipment: Equipment) -> Trouble:
     is_alone = len(status.members) == 1
     return Trouble(
         id=id_of(Kind.STORAGE, "one-copy"),
@@ -161,7 +166,7 @@ def _one_copy(cluster: str, status: StorageStatus) -> Trouble:
         summary="the replicated volumes have only one copy",
         reason=f"their data is lost if the disk of {status.members[0].name} fails" if is_alone else status.reason,
         remedy="Add two machines" if is_alone else "Keep all storage machines running until the storage is healthy",
-        fix=argosy("machine", "add", "--storage", "USER@HOST") if is_alone else argosy("storage", "status"),
+        fix=equipment.add_machines(2) if is_alone else argosy("storage", "status"),
     )
 
 

@@ -26,6 +26,7 @@ class ObstacleKind(StrEnum):
     HOST_PATH = "host-path"
     IMAGE = "image"
     PLATFORM = "platform"
+    ENGINE = "engine"
     #: A client reads a kind that only a newer host knows as this one.
     OTHER = "other"
 
@@ -43,6 +44,12 @@ class Obstacle(Struct, frozen=True):
     remedy: str  # it is printed with a colon, followed by ``fix``
     fix: str = ""  # the command; empty if only a change of the application's files helps
     is_certain: bool = True  # False: Argosy cannot tell, so the answer is at best unknown
+    is_chosen: bool = False  # the application's files ask for it
+
+    @property
+    def is_finding(self) -> bool:
+        """Whether ``doctor`` reports it."""
+        return self.is_certain and not self.is_chosen
 
 
 class Survival(Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Reads which ports a container has opened, and requests pages from it.  Everything here blocks."""
+"""Reads a container's open ports and memory settings, and requests pages from it.  Everything here blocks."""
 
 from __future__ import annotations
 
@@ -8,9 +8,12 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from http import HTTPStatus
+from pathlib import Path
 
 import msgspec
 
+from fleet import memory_settings
+from fleet.memory_settings import MemorySettings
 from fleet.sessions import Observation, Observe, PageRequest
 
 from ..machine.processes import descendants, is_in_container
@@ -22,6 +25,8 @@ from .engine import QUERY_S_MAX, Engine, Refused
 _ANSWER_S = 10.0
 #: Seconds after which no further request is sent.
 _TOTAL_S = 90.0
+#: The most processes whose settings are read.
+_PROCESSES_MAX = 200
 
 
 def observe(engine: Engine, container: str, request: Observe, hand_over: Callable[[socket.socket], None]) -> None:
@@ -47,19 +52,38 @@ def _observation(engine: Engine, container: str, request: Observe) -> Observatio
             return Observation()
         raise OSError("the container runs on a remote Docker engine, which this host cannot enter")
     ports = listeners.open_ports(pid, descendants(pid))
+    memory = memory_of(pid) if request.reads_memory else None
     statuses, deadline = {}, time.monotonic() + _TOTAL_S
     addresses = channels.enter_container(found, container) if request.requests else []
     for page in request.requests:
         if time.monotonic() < deadline:
             with suppress(OSError, http.client.HTTPException):
                 statuses[page.route] = _status(channels.first_connection(addresses, page.port), page)
-    return Observation(is_running=True, ports=ports, statuses=statuses)
+    return Observation(is_running=True, ports=ports, statuses=statuses, memory=memory)
+
+
+def memory_of(pid: int) -> MemorySettings | None:
+    """Return the settings of a process and its descendants, which include those of the image and its scripts."""
+    parts = []
+    for process in [pid, *sorted(descendants(pid))][:_PROCESSES_MAX]:
+        command = _strings(process, "cmdline")
+        assignments = (text.partition("=") for text in _strings(process, "environ"))
+        if command:
+            parts.append(memory_settings.read(command, {name: value for name, _, value in assignments}))
+    return memory_settings.combined(parts) if parts else None
+
+
+def _strings(pid: int, file: str) -> list[str]:
+    try:
+        return list(filter(None, Path(f"/proc/{pid}/{file}").read_text(errors="replace").split("\0")))
+    except OSError:  # The process has ended, or this host is not root.
+        return []
 
 
 def _status(connected: socket.socket, page: PageRequest) -> int:
     """Send the request over this connection.  No name is resolved, and no redirect is followed."""
     connected.settimeout(_ANSWER_S)
-    headers = {"Host": page.host, "X-Forwarded-Proto": page.scheme, "User-Agent": "Argosy", "Accept": "*/*"}
+    headers = page.headers | {"User-Agent": "Argosy", "Accept": "*/*"}
     with closing(http.client.HTTPConnection("container")) as connection:
         connection.auto_open = 0
         connection.sock = connected

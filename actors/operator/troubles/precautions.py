@@ -8,10 +8,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import chain
 
+from msgspec.structs import replace
+
+from fleet import memory_settings
 from fleet.apps.backups import storage, tasks
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
+from fleet.container import weak_checks
 from fleet.container.database_ports import exposed_database
+from fleet.container.section import ContainerSpec
 from fleet.ingress.claims import family
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import STORAGE_ID, UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
@@ -61,17 +66,28 @@ class Services:
     unlimited: set[str] = field(default_factory=set)  # services and templates without a memory limit
     open_databases: list[Problem] = field(default_factory=list)
     without_restart: list[Problem] = field(default_factory=list)
+    application: str = ""  # if it is set, the services of others were not read
+    weak_checks: list[Problem] = field(default_factory=list)
+    only_connecting: set[str] = field(default_factory=set)  # services whose check only opens a connection
+    low_limits: list[Problem] = field(default_factory=list)
+    unlimited_apps: set[str] = field(default_factory=set)
 
 
-async def survey(call: Call) -> Services:
+async def survey(call: Call, application: str = "") -> Services:
     """Read the timers, and then each file of a started service once, however many instances have it."""
     timers, services, of_backups = await _candidates(call)
-    found, pace, deadline = Services(backups=of_backups), Pace(call.actor), call.actor.now() + READ_S
+    if application:
+        of_backups = [unit for unit in of_backups if unit == tasks.backup_unit(application)]
+    found = Services(backups=of_backups, application=application)
+    pace = Pace(call.actor)
+    deadline = call.actor.now() + READ_S
     for number, unit in enumerate(chain(timers, services)):
         if call.actor.now() > deadline:
             found.unread_timers, found.unread = max(0, len(timers) - number), len(timers) + len(services) - number
             break
-        if (record := call.fleet.unit(unit)) is not None:
+        if application and not is_timer(unit) and app_of(call.fleet, unit) != application:
+            await pace.rows()
+        elif (record := call.fleet.unit(unit)) is not None:
             _read(call.fleet, found, unit, record)
             await pace.spend(len(record.content))
     return found
@@ -110,6 +126,9 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         found.without_restart.append(production.no_restart(family(unit), spec.application))
     if spec.type != "oneshot" and unit not in (*INGRESS_UNITS, *STORAGE_UNITS) and not _is_limited(spec, record):
         found.unlimited.add(family(unit))
+        found.unlimited_apps.add(app_of(fleet, unit))
+    if spec.container is not None:
+        _read_container(found, family(unit), spec, spec.container)
     if (
         spec.type == "oneshot"
         or spec.is_checked
@@ -122,6 +141,22 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         return
     if spec.container is None or spec.container.health_cmd != _DISABLED:
         found.unchecked[family(unit)] = unit
+
+
+def _read_container(found: Services, name: str, spec: UnitSpec, container: ContainerSpec) -> None:
+    """Judge the health check and the memory limit that a container has."""
+    weakness = weak_checks.weakness(container, has_route=bool(spec.routes))
+    if weakness and spec.is_compose_service:
+        found.weak_checks.append(production.weak_check(name, spec.application, weakness))
+    if weak_checks.only_connects(container):
+        found.only_connecting.add(name)
+    if container.memory:
+        settings = memory_settings.read(container.entrypoint + container.exec, container.environment, container.image)
+        for setting, size in settings.main_sizes.items():
+            if size >= container.memory:
+                found.low_limits.append(
+                    advice.low_memory_limit(name, spec.application, container.memory, setting, size)
+                )
 
 
 def _is_running(fleet: FleetMirror, unit: str) -> bool:
@@ -149,7 +184,8 @@ async def without_memory_limit(call: Call, services: Services) -> list[Problem]:
     if not services.unlimited or await own_storage(call) is None:
         return []
     names = sorted(services.unlimited)
-    return [advice.no_memory_limit(names, app_of(call.fleet, names[0]))]
+    applications = tuple(sorted(services.unlimited_apps - {""}))
+    return [advice.no_memory_limit(names, app_of(call.fleet, names[0]), applications)]
 
 
 def _has_health(fleet: FleetMirror, unit: str) -> bool:
@@ -188,7 +224,8 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
             has_service = any(map(fleet.unit, (f"{backups.unit_stem(volume)}.service", tasks.backup_unit(app))))
             problems.append(advice.no_backup(volume, machines[0], has_service, app, is_replicated(fleet, volume)))
             await pace.spend(0)
-    return problems, [volume for volume, machines in homes.items() if len(machines) > 1]
+    spread = [volume for volume, machines in homes.items() if len(machines) > 1]
+    return problems, [volume for volume in spread if services.application in ("", apps[volume])]
 
 
 def _app_using(fleet: FleetMirror, volume: str, copy: VolumeCopy) -> str:
@@ -204,7 +241,7 @@ async def left_out(call: Call, services: Services) -> list[str]:
     """The data that the scheduled backups of applications cannot hold."""
     fleet, found = call.fleet, list[str]()
     known: Volumes | None = None
-    for key in list(fleet.items(APPS)):
+    for key in [key_of(APPS, services.application)] if services.application else list(fleet.items(APPS)):
         if tasks.backup_unit(app := name_in(APPS, key)) in services.scheduled and key in fleet.items(APPS):
             if known is None:
                 known = await _known_volumes(call)
@@ -233,7 +270,9 @@ async def with_unsafe_backup(call: Call, services: Services) -> tuple[list[Probl
         if (record := fleet.unit(service)) is not None:
             states = list(fleet.states_of(service).values())
             if problem := unsafe_backups.judge(service, record.content, states):
-                problems.append(problem)
+                application = service.split(".")[1]
+                is_of_application = service == tasks.backup_unit(application)
+                problems.append(replace(problem, app=application) if is_of_application else problem)
             elif unsafe_backups.is_current(record.content) and unsafe_backups.last_exit(states) is None:
                 unknown.append(service)
             await pace.spend(len(record.content))

@@ -21,7 +21,7 @@ from ..call import Call
 from ..commands.app.app_records import rehearsals_of
 from ..commands.backup.app_exports import stored_specs
 from ..commands.backup.cluster_backups import is_scheduled
-from . import survival
+from . import equipment, survival
 from .precautions import Services
 
 _PASSWORD = key_of(SECRETS, backups.PASSWORD)
@@ -32,7 +32,7 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
     fleet = call.fleet
     keys = (_PASSWORD, REPORTED, HEARTBEAT)
     present = await call.read(lambda store: {key for key in keys if key in store.live}, linearizable=False)
-    names = sorted(name_in(APPS, key) for key in fleet.items(APPS))
+    names = [services.application] if services.application else sorted(name_in(APPS, key) for key in fleet.items(APPS))
     applications = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
     found = [production.NO_PASSWORD] if _PASSWORD not in present and (applications or lacks_backups) else []
     if not applications:
@@ -49,9 +49,11 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
     if stale := [name for name, state in states if state is not None and not (state.is_managed or state.has_timer)]:
         found.append(production.no_security_updates(stale))
     if not fleet.items(CLUSTER) and len((await call.status()).voters) >= FIRST_VOTERS:
-        if unreplicated := await survival.unreplicated(call):
-            found.append(production.no_storage(problem.app for problem in unreplicated))
-    return found + services.without_restart[:PROBLEMS_MAX] + await _unverified(call, saved)
+        if unreplicated := await survival.unreplicated(call, services.application):
+            preparations = await equipment.before_storage(call)
+            found.append(production.no_storage((problem.app for problem in unreplicated), preparations))
+    found += services.without_restart[:PROBLEMS_MAX] + services.weak_checks[:PROBLEMS_MAX]
+    return found + await _unverified(call, saved)
 
 
 def _repository(call: Call, applications: list[str]) -> str:

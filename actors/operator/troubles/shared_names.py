@@ -52,6 +52,8 @@ async def problems(call: Call) -> list[Problem]:
                 Problem(
                     check=Check.UNITS,
                     id=f"shared-names/{network}",
+                    app=max(owners),
+                    shared_by=tuple(sorted(owners)),
                     summary=f"in the network {network}, {some(owners)} have the same names: {some(shared)}",
                     reason=_EFFECT,
                     remedy=f"{_REMEDY}, and deploy again",

@@ -39,6 +39,7 @@ def _problem(fleet: FleetMirror, app: str, name: str, part: Part) -> Problem | N
     return Problem(
         check=Check.UNITS,
         id=f"stopped/{name}",
+        app=app,
         summary=f"{some(down)} {'is' if len(down) == 1 else 'are'} {'stopped' if stored else 'missing'}",
         reason=f"this service is part of the live release of {app}, and will not start automatically",
         remedy="Remove the service from the application, or start it",

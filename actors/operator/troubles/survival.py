@@ -10,15 +10,19 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import closing
 from typing import Literal
 
+from msgspec.structs import replace
+
 from fleet.apps.clones.records import CLONES
 from fleet.apps.path_volumes import pin_of
 from fleet.apps.records import APPS, AppRecord, Contents
+from fleet.cluster.voters import FIRST_VOTERS
 from fleet.ingress.records import SERVING
 from fleet.records import MACHINES, UNITS, key_of, name_in
 from fleet.scheduling.placement import Placements
 from fleet.scheduling.reserve import Evacuation, has_ample_room, play_loss
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
+from fleet.troubles.equipment import NO_EQUIPMENT
 from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.survival import Survival
@@ -37,7 +41,7 @@ from ..commands.traffic.ingress import items_below
 from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
-from . import image_obstacles
+from . import equipment, image_obstacles
 
 #: With more units in the cluster, the machines are not examined: the first command would wait too long for the view.
 _UNITS_MAX = 250_000
@@ -45,7 +49,8 @@ _UNITS_MAX = 250_000
 _MOVED_MAX = 2_000
 #: The most obstacles and reasons in an answer.
 _OBSTACLES_MAX, _REASONS_MAX = 100, 10
-_ADD_MACHINE = argosy("machine", "add", "USER@HOST")
+#: Stands for the command until :func:`_with_equipment` completes it.
+_ADD_MACHINE = NO_EQUIPMENT.add_machines()
 
 
 class _Ties:
@@ -114,6 +119,7 @@ async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = Tru
     if checks_capacity and not found:
         found += await _shortage(call, set(units))
         is_capacity_checked = all(obstacle.is_certain for obstacle in found)
+    found = await _with_equipment(call, ties, found)
     return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked)
 
 
@@ -133,7 +139,19 @@ async def of_release(
     machines.image_platforms[name] = platforms
     found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
     found += await _of_machines(call, ties, machines)
+    found = await _with_equipment(call, ties, found)
     return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked=False)
+
+
+async def _with_equipment(call: Call, ties: _Ties, obstacles: list[Obstacle]) -> list[Obstacle]:
+    """Complete the commands that add machines."""
+    if all(obstacle.fix != _ADD_MACHINE for obstacle in obstacles):
+        return obstacles
+    needed = await equipment.needed(call)
+    if ties.local - ties.chosen:  # The volumes of a planned release do not exist yet.
+        needed = needed._replace(storage=True)
+    fix = needed.add_machines(FIRST_VOTERS - len((await call.status()).voters))
+    return [replace(obstacle, fix=fix) if obstacle.fix == _ADD_MACHINE else obstacle for obstacle in obstacles]
 
 
 def _is_too_large(fleet: FleetMirror) -> bool:
@@ -230,7 +248,7 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
         )
     for unit in sorted(ties.pinned):
         remedy = "Remove its node.hostname constraint or MachineID=, and deploy again"
-        yield Obstacle(ObstacleKind.PINNED, unit, f"{unit} is pinned to a machine", remedy)
+        yield Obstacle(ObstacleKind.PINNED, unit, f"{unit} is pinned to a machine", remedy, is_chosen=True)
     if ties.needs_storage:
         fix = argosy("storage", "status")
         if not (status := status_of(fleet.items(STATUS).get(STATUS))).survives_a_loss:
@@ -238,8 +256,7 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
                 ObstacleKind.STORAGE, "", f"the storage is not healthy: {status.reason}", "See what it waits for", fix
             )
         if len(mounters(fleet.items)) < 2:
-            reason = "no second machine can mount replicated volumes"
-            yield Obstacle(ObstacleKind.STORAGE, "", reason, "See what the machines lack", argosy("doctor"))
+            yield equipment.no_second_mounter(fleet)
 
 
 def _first_machines(fleet: FleetMirror) -> tuple[int, list[str]]:
@@ -267,7 +284,7 @@ async def _of_machines(call: Call, ties: _Ties, state: Placements) -> list[Obsta
         devices += of_devices(spec, state.machines.values())
         platforms += image_obstacles.of_platforms([spec], state)
         await pace.count(len(state.machines))
-    return devices + platforms
+    return [*equipment.of_engines(ties.specs, state.machines.values()), *devices, *platforms]
 
 
 def _local_volume(volume: str, shown: str, is_chosen: bool, has_storage: bool) -> Obstacle:
@@ -275,7 +292,7 @@ def _local_volume(volume: str, shown: str, is_chosen: bool, has_storage: bool) -
     if not has_storage:
         fix = f"{argosy('storage', 'enable')} && {fix}"
     remedy = "If its data matters, replicate it" if is_chosen else "Replicate it"
-    return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, f"{shown} is not replicated", remedy, fix)
+    return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, f"{shown} is not replicated", remedy, fix, is_chosen=is_chosen)
 
 
 async def _of_services(call: Call, ties: _Ties, machines: Placements) -> list[Obstacle]:
@@ -302,10 +319,10 @@ async def _of_ingress(call: Call) -> list[Obstacle]:
     return [Obstacle(ObstacleKind.INGRESS, "", reason, "See why the others do not", argosy("ingress", "list"))]
 
 
-async def unreplicated(call: Call) -> list[Problem]:
-    """The applications with local volumes that have not opted out."""
+async def unreplicated(call: Call, only: str = "") -> list[Problem]:
+    """The applications with local volumes that have not opted out; ``only`` selects one."""
     fleet, found = call.fleet, []
-    for app in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
+    for app in [only] if only else sorted(name_in(APPS, key) for key in fleet.items(APPS)):
         if (record := fleet.find(AppRecord, APPS, app)) is None or key_of(CLONES, app) in fleet.items(CLONES):
             continue
         stored, parts = fleet.stored_units(), contents(fleet, app, record.current).parts

@@ -9,6 +9,7 @@ from msgspec import Struct
 from fleet.apps.data_search import Copy, Search
 from fleet.apps.records import Change, Checkout, Commit, Provenance, Reading, Window
 from fleet.causes import Cause
+from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
 from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, Since
 
@@ -78,6 +79,7 @@ class StatusArguments(AppArguments, frozen=True):
     since: str = ""
     within: float = 0.0
     sites: bool = False  # whether the answer lists them
+    findings: bool = False  # likewise
 
 
 class Site(Struct):
@@ -242,6 +244,8 @@ class AppStatus(AppRow):
     maintenance: Window | None = None
     maintenance_advice: str = ""  # why the window is open, and how to close it
     maintenance_steps: list[str] = []  # the same, sentence by sentence
+    findings: list[Problem] | None = None  # those of ``doctor``; only on request, with a quorum, and not of a clone
+    unchecked: list[str] = []  # why they may be incomplete
 
 
 class ServiceChange(Struct, frozen=True):

@@ -47,6 +47,8 @@ class SubjectsArguments(AppArguments, frozen=True):
     """``compares``: the answer includes ports and routes."""
 
     compares: bool = False
+    #: If it names a service, the answer has only that one, with its memory settings and the status of its front page.
+    examined: str = ""
 
 
 class ObserveArguments(AppArguments, frozen=True):
@@ -84,6 +86,7 @@ class Service(Struct, frozen=True):
     is_idle: bool  # the release does not start it
     seconds: float | None = None  # of a job that this release has run
     lag: float = 0.0  # seconds after the release for which a failure may still be hidden
+    only_connects: bool = False  # its health check shows that it has started, and no more
 
 
 def deployment_of(name: str, candidate: Candidate) -> DeployArguments:

@@ -39,6 +39,8 @@ class Subject(Struct, frozen=True):
     is_job: bool = False
     ports: tuple[str, ...] = ()  # the fixed ones that it has open, such as 80/tcp
     requests: tuple[PageRequest, ...] = ()  # one for each of its HTTP routes
+    only_connects: bool = False  # it has a health check that does not count, because it only opens a connection
+    seen: Observation | None = None  # only if it was examined for ``doctor``
 
     @property
     def is_comparable(self) -> bool:
@@ -98,6 +100,8 @@ def held_back(users: Mapping[str, Sequence[Subject]], compares: bool) -> dict[st
     for image, services in users.items():
         if lacking := unchecked(services, compares):
             reasons[image] = _why_unchecked(lacking, compares)
+            if any(service.only_connects for service in services):
+                reasons[image] += " (a health check that only opens a connection does not count)"
     publishers = {publisher_of(image): image for image in reasons}
     for image in users:
         if image not in reasons and (other := publishers.get(publisher_of(image))):

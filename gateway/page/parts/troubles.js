@@ -3,7 +3,8 @@
 import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { count, sentence } from "../core/format.js";
-import { ask } from "../core/queries.js";
+import { ask, SELDOM_MS } from "../core/queries.js";
+import { askIfAllowed } from "../core/rights.js";
 import { address } from "../core/route.js";
 import { drain, restartApp, restartUnit, rollBackApp, templateOf, undrain } from "./actions.js";
 import { command } from "./copy.js";
@@ -17,10 +18,28 @@ const RECENT_EVENTS = 300, RECENT_ROWS = 8, ADVICE_MS = 60000;
 
 export const askTroubles = () => ask("troubles");
 
+/** Troubles are asked for more often than other findings, and are shown above them. */
+const isAdvice = ({ is_trouble }) => !is_trouble;
+
 /** What `argosy doctor` finds besides the troubles, such as missing backups; undefined while that is not known. */
 export function askAdvice() {
   const report = may("doctor") ? ask("doctor", {}, ADVICE_MS).value : undefined;
-  return report?.problems.filter(({ is_trouble }) => !is_trouble);
+  if (!report) return undefined;
+  const { problems, missing = [], order = [] } = report; // Hosts before 0.8.0 send no order.
+  const ranks = new Map(order.map((id, rank) => [id, rank]));
+  const rankOf = ({ id }) => ranks.get(id) ?? 0;
+  return [...problems, ...missing].filter(isAdvice).sort((first, second) => rankOf(first) - rankOf(second));
+}
+
+/** The same for one application, as `advice`, with the reasons why it may be incomplete. */
+export function askAdviceFor(name) {
+  const { findings, unchecked = [] } = askIfAllowed("app.status", { name, findings: true }, SELDOM_MS).value ?? {};
+  return { advice: findings?.filter(isAdvice), unchecked };
+}
+
+function labelOf({ id, severity, is_precaution }) {
+  if (!is_precaution) return severity;
+  return id.startsWith("obstacle/") ? "obstacle to failover" : "missing precaution";
 }
 
 function addressOf({ subject, name, unit }) {
@@ -43,19 +62,24 @@ function card(trouble) {
   const tone = trouble.severity === "critical" ? "bad" : "warn", action = trouble.subject && fixOf(trouble);
   const log = trouble.unit && trouble.subject !== "app" && may("unit.logs")
     && h("a", { class: "button", href: address("units", trouble.unit, { tab: "logs" }) }, "Log");
-  const title = trouble.summary.startsWith(`${trouble.name} `) ? trouble.summary : sentence(trouble.summary);
+  const beginsWithName = trouble.summary.startsWith(`${trouble.name} `) || (trouble.app && trouble.summary.startsWith(trouble.app));
+  const title = beginsWithName ? trouble.summary : sentence(trouble.summary);
   return h("li", { class: `trouble ${tone}`, key: trouble.id },
     icon(tone),
     h("div", null,
       h("div", { class: "summary" },
         h("h3", null, trouble.subject ? link(addressOf(trouble), title) : title),
-        faint(trouble.severity, trouble.since && [" · ", ago(trouble.since)])),
+        faint(labelOf(trouble), trouble.since && [" · ", ago(trouble.since)])),
       trouble.reason && h("p", null, sentence(trouble.reason)),
-      h("div", { class: "fix" }, faint(`${trouble.remedy}:`),
-        command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log)));
+      h("div", { class: "fix" }, faint(`${trouble.remedy}${trouble.fix ? ":" : "."}`),
+        trouble.fix && command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log)));
 }
 
-export const adviceList = (advice) => h("ul", { class: "troubles advice" }, advice.map(card));
+export const advicePanel = (advice = [], unchecked = []) => advice.length + unchecked.length > 0 && panel("Findings of argosy doctor", [
+  h("ul", { class: "troubles advice" }, advice.map(card)),
+  unchecked.map((why) => h("p", { class: "footnote" }, `Not checked: ${why}`)),
+  h("p", { class: "footnote" }, "In a terminal, argosy doctor also suggests health checks and memory limits, and tests the network."),
+]);
 
 export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map(card));
 

@@ -19,7 +19,7 @@ import { CERTIFICATE_COLUMNS, FEW_ENDPOINTS, lastBackup, ROUTE_COLUMNS, VOLUME_C
 import { badge } from "../parts/states.js";
 import { pagedTable, table } from "../parts/table.js";
 import { pastTrouble, troublesOf } from "../parts/troubles.js";
-import { failoverObstacles, maintenanceWindow } from "./availability.js";
+import { maintenanceWindow, safety } from "./availability.js";
 import { failedRelease, releaseTable } from "./releases.js";
 
 export function apps() {
@@ -100,7 +100,7 @@ export function app({ name, query }) {
     mayRead && status && newest.reason && failedRelease(status),
     troublesOf((trouble) => trouble.app === name && !(mayRead && trouble.kind === "release-failed")),
     mayRead ? loaded(asked, services) : units(),
-    status?.release > 0 && status.survival && failoverObstacles(status.survival),
+    status?.release > 0 && status.survival && safety(name, status.survival),
     status && graphs({ app: name }, range),
     pastTrouble("Problems in this range", { app: name }, range),
     mayRead && status && resources(status),

@@ -6,6 +6,7 @@ import { command } from "../parts/copy.js";
 import { actionButton } from "../parts/dialog.js";
 import { icon } from "../parts/icons.js";
 import { ago, faint, panel } from "../parts/layout.js";
+import { advicePanel, askAdviceFor } from "../parts/troubles.js";
 
 /** A sentence in which each quoted command can be copied. */
 const withCommands = (text) => text.split(/'(argosy [^']*)'/).map((part, at) => (at % 2 ? command(part) : part && h("span", null, part)));
@@ -22,7 +23,14 @@ export function maintenanceWindow({ app, releases, maintenance, maintenance_advi
     h("div", { class: "fix" }, actionButton(endMaintenance(app, maintenance.migration)))));
 }
 
-export function failoverObstacles({ obstacles = [] }) {
+/** The findings of an application, and the obstacles that are none, because they are chosen or uncertain. */
+export function safety(name, { obstacles = [] }) {
+  const { advice, unchecked } = askAdviceFor(name);
+  const unlisted = obstacles.filter(({ is_certain, is_chosen }) => !advice || !is_certain || is_chosen);
+  return [advicePanel(advice, unchecked), failoverObstacles(unlisted)];
+}
+
+function failoverObstacles(obstacles) {
   return obstacles.length > 0 && panel("Obstacles to failover", obstacles.map(({ reason, remedy, fix, is_certain }) => card("warn",
     h("div", { class: "summary" }, h("h3", null, reason), !is_certain && faint("Argosy cannot tell whether this matters")),
     h("div", { class: "fix" }, faint(`${remedy}${fix ? ":" : "."}`), fix && command(fix)))));

@@ -10,7 +10,7 @@ import { appLink, at, heading, joined, link, loaded, machineLink, mono, notice, 
 import { APP_COLUMNS, byUrgency, machineTable } from "../parts/listings.js";
 import { badge, toneOf } from "../parts/states.js";
 import { table } from "../parts/table.js";
-import { adviceList, askAdvice, askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
+import { advicePanel, askAdvice, askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
 
 const ROWS = 8;
 const SUBJECT_LINKS = { release: appLink, rollout: unitLink, restart: unitLink, drain: machineLink, update: machineLink };
@@ -18,7 +18,7 @@ const LAST_DAY = { since: "24h", until: "" };
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
 function trouble(query, advice) {
-  const risks = advice?.length ? `; argosy doctor finds ${plural(advice.length, "other problem")}, listed below` : "";
+  const risks = advice?.length ? `; argosy doctor finds ${plural(advice.length, "risk")}, listed below` : "";
   const calm = advice?.length === 0 ? "Nothing is wrong" : `Nothing has failed${risks}`;
   return panel("", loaded(query, ({ troubles, omitted, unchecked }) => {
     const reasons = [...new Set(Object.values(unchecked))], more = sum(Object.values(omitted));
@@ -100,7 +100,7 @@ export function overview() {
       tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
     underWay(),
-    advice?.length > 0 && panel("Other findings of argosy doctor", adviceList(advice)),
+    advicePanel(advice),
     pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),
     apps.value?.length > 0 && panel("Applications",
       loaded(apps, (rows) => table(byUrgency(rows).slice(0, ROWS), (row) => row.app, APP_COLUMNS)), link(address("apps"), "All applications")),

@@ -18,7 +18,7 @@ from unittest import mock
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES
 from fleet.storage.packages import PACKAGES as CEPH
 
-from ... import conda, docker_compose
+from ... import docker_compose
 from ...clouds import TOKEN
 from ...previous import install_previous
 from ...waiting import PATIENCE_S, wait_until
@@ -29,6 +29,7 @@ from ..provider import ADDRESS, ENDPOINT, Provider
 from . import StockSite, packages, stock_site
 from .customers import DATABASE_PORT, Customers
 from .machine import StockMachine
+from .site import REPOSITORY_PORT
 
 NAMES = ("alpha", "bravo", "charlie")
 #: The services that write to a volume of that kind, and all that have a route.
@@ -36,7 +37,7 @@ WRITERS = ("block", "shared")
 ROUTED = ("web", *WRITERS)
 NEVER_DUE = "2099-01-01"
 _EVERY_TWO_MINUTES = "*:0/2"
-_REPOSITORY_PORT = 8000
+
 #: Seconds between two requests of a client.  Replicated writes take CPU time from the upgrade.
 _READ_PAUSE_S = 0.5
 _WRITE_PAUSE_S = 2.0
@@ -82,7 +83,7 @@ class FullCluster:
 
     def backups(self) -> set[str]:
         """Return the ids of the cluster's own backups, as their repository lists them."""
-        url = f"http://{self.site.workstation.address}:{_REPOSITORY_PORT}/cluster/snapshots/"
+        url = f"http://{self.site.workstation.address}:{REPOSITORY_PORT}/cluster/snapshots/"
         listing = self.site.run("curl", "-sf", "-H", "Accept: application/vnd.x.restic.rest.v2", url)
         return {entry["name"] for entry in json.loads(listing.stdout)}
 
@@ -172,11 +173,7 @@ def _set_up(cluster: FullCluster) -> None:
 
 def _schedule(cluster: FullCluster) -> None:
     """Schedule updates, and backups to a repository on the workstation."""
-    desk = cluster.site.workstation
-    address = f"{desk.address}:{_REPOSITORY_PORT}"
-    rclone = conda.program("rclone", "rclone>=1.65", "rclone")
-    desk.spawn(str(rclone), "serve", "restic", "--config=/dev/null", f"--addr={address}", "backups")
-    wait_until("the repository", lambda: cluster.site.run("curl", "-s", address).returncode == 0)
+    address = cluster.site.serve_backups()
     cluster.argosy("secret", "set", "restic-password", "--file=token")
     cluster.argosy("app", "backup", "till", f"rest:http://{address}/till/", "--every", NEVER_DUE)
     cluster.argosy("cluster", "backup", f"rest:http://{address}/cluster/", "--every", _EVERY_TWO_MINUTES)

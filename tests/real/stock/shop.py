@@ -49,7 +49,7 @@ class Story:
     def type(self, line: str) -> str:
         """Run a command in the project's folder, at a terminal, with the patience that a busy machine needs."""
         line = line.replace("letsencrypt", f"{self.acme.directory} --acme-authority {self.acme.authority}")
-        line = line.replace("argosy ", "argosy --timeout=600 ", 1)
+        line = line.replace("argosy ", "argosy --timeout=600 ")
         terminal = ("TERM=dumb", "SHELL=/bin/bash", "script", "-qec", line, "/dev/null")
         done = self.site.run("env", "-C", self.site.folder / "shop", *terminal)
         print(f"$ {line}\n{done.stdout}")

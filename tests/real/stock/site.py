@@ -16,8 +16,8 @@ from typing import Any
 from cli.demo.lab.machine import Machine
 from cli.demo.lab.network import in_network
 
-from ... import docker_compose
-from ...waiting import PATIENCE_S
+from ... import conda, docker_compose
+from ...waiting import PATIENCE_S, wait_until
 from .. import namespaces
 from ..booted import ROOT
 from ..namespaces import Network
@@ -29,6 +29,7 @@ from .packages import CACHE_HOME, download
 WORKSTATION = "desk"
 #: Seconds after which a command of the workstation counts as hung.
 COMMAND_S = 3600.0
+REPOSITORY_PORT = 8000
 
 
 def missing(*packages: str) -> str:
@@ -105,6 +106,14 @@ class StockSite:
     def json(self, *words: str | Path) -> Any:
         """The same with ``--json``."""
         return json.loads(self.ok(*words, "--json"))
+
+    def serve_backups(self) -> str:
+        """Start a server for restic's ``rest:`` repositories on the workstation, and return its address."""
+        address = f"{self.workstation.address}:{REPOSITORY_PORT}"
+        rclone = conda.program("rclone", "rclone>=1.65", "rclone")
+        self.workstation.spawn(str(rclone), "serve", "restic", "--config=/dev/null", f"--addr={address}", "backups")
+        wait_until("the repository", lambda: self.run("curl", "-s", address).returncode == 0)
+        return address
 
     def on_workstation(self) -> AbstractContextManager[None]:
         """Meanwhile this thread, and those that it starts, make their sockets on the workstation."""

@@ -1,4 +1,4 @@
-"""The README's commands: from a rented server to a trusted URL, and on to three machines with replicated storage.
+"""From a rented server to a trusted URL with the README's commands, and on to failover with those of ``doctor``.
 
 The tests are the steps of one story.  The machines resemble Ubuntu 26.04: Debian testing with sudo-rs, Rust's
 coreutils, needrestart and the newest packaged Docker.  The workstation reaches them through 1:1 NAT, where only ssh,
@@ -18,9 +18,12 @@ import pytest
 
 from fleet.storage.packages import PACKAGES as CEPH
 
-from ...waiting import wait_until
+from ...patient import follow
+from ...recipients import Webhook, webhook
+from ...waiting import PATIENCE_S, wait_until
 from ..distribution import PORT
 from . import missing, stock_site
+from .machine import StockMachine
 from .shop import DEVICES, README, Story, readme, shop
 
 pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800)]
@@ -48,6 +51,23 @@ iptables -t raw -A PREROUTING -i eth0 -p udp --dport 7002 -j DROP
 NEW_LIBC = 'for libc in /usr/lib/*-linux-gnu/libc.so.6; do cp -a "$libc" /new; mv /new "$libc"; done'
 
 
+def connect(machine: StockMachine) -> None:
+    """Do what the provider does at each boot."""
+    machine.ok("sh", "-ec", DEVICES + PROVIDER.format(private=PRIVATE[machine.name], public=machine.address))
+
+
+def open_cluster_ports(machine: StockMachine) -> None:
+    for port in ("-p tcp --dport 7001", "-p udp --dport 7002"):
+        machine.ok(*f"iptables -t raw -I PREROUTING -s 10.0.0.0/24 {port} -j ACCEPT".split())
+
+
+def await_failover(story: Story) -> None:
+    def survives() -> bool:
+        return "any one machine: yes" in story.site.argosy("app", "status", "shop").stdout
+
+    wait_until("three machines with all copies", survives, 3 * PATIENCE_S, look_s=5.0)
+
+
 @contextmanager
 def rented_servers(folder: Path) -> Iterator[Story]:
     suites = dict.fromkeys(PRIVATE, "forky")
@@ -55,11 +75,10 @@ def rented_servers(folder: Path) -> Iterator[Story]:
         site = stack.enter_context(stock_site(folder, suites, available=CEPH, installed=PACKAGES, subnet="203.0.113"))
         desk = site.workstation
         engine = {"features": {"containerd-snapshotter": True}, "registry-mirrors": [f"http://{desk.address}:{PORT}"]}
-        for name, machine in site.machines.items():
+        for machine in site.machines.values():
             machine.write("/etc/docker/daemon.json", json.dumps(engine).encode())
-            machine.ok(
-                "sh", "-ec", DEVICES + LIKE_UBUNTU + PROVIDER.format(private=PRIVATE[name], public=machine.address)
-            )
+            machine.ok("sh", "-ec", LIKE_UBUNTU)
+            connect(machine)
         yield stack.enter_context(shop(site))
 
 
@@ -70,6 +89,14 @@ def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
     with rented_servers(tmp_path_factory.mktemp("rented")) as made:
         made.site.install_client(readme("pipx install"))
         yield made
+
+
+@pytest.fixture(scope="module")
+def monitor(story: Story) -> Iterator[Webhook]:
+    with ExitStack() as stack:
+        with story.site.on_workstation():
+            hook = stack.enter_context(webhook(host=story.site.workstation.address))
+        yield hook
 
 
 def test_a_server_is_installed_through_ssh_alone(story: Story) -> None:
@@ -92,23 +119,32 @@ def test_the_deployment_prints_a_url_that_browsers_trust(story: Story) -> None:
     assert "another voter" not in deployed and deployed.splitlines()[-1] in README.read_text()
 
 
-def test_the_cluster_grows_to_three(story: Story) -> None:
+def test_the_commands_of_doctor_lead_from_one_server_to_failover(story: Story, monitor: Webhook) -> None:
+    def run(line: str) -> None:
+        story.type(line.replace("storage enable", "storage enable --size=3G"))  # The machines share one disk.
+        if "machine add" in line:
+            wait_until("three voters", lambda: site.json("cluster", "status")["quorum_margin"] == 1, look_s=1.0)
+
     site = story.site
+    (site.folder / "password").write_text("made-up")
+    own = {
+        "PASSWORD_FILE": "../password",
+        "REPOSITORY": f"rest:http://{site.serve_backups()}/",
+        "USER": "sam",
+        "HOST1": site.machines["bravo"].address,
+        "HOST2": site.machines["charlie"].address,
+        "URL": monitor.url,
+        "PING_URL": f"http://{monitor.address}/ping",
+    }
+    assert "Open TCP port 7001 and UDP port 7002" in site.argosy("doctor").stdout
     for machine in site.machines.values():
-        for port in ("-p tcp --dport 7001", "-p udp --dport 7002"):
-            machine.ok(*f"iptables -t raw -I PREROUTING -s 10.0.0.0/24 {port} -j ACCEPT".split())
-    story.type(readme("--storage"))
-    wait_until("three voters", lambda: site.json("cluster", "status")["quorum_margin"] == 1, look_s=1.0)
-    for machine in site.machines.values():
-        story.await_page(machine)
-
-
-def test_the_database_moves_into_replicated_storage(story: Story) -> None:
-    story.type(readme("storage enable") + " --size=3G")  # the machines share one disk
-    story.type(readme("volume replicate"))
-    wait_until(
-        "all copies", lambda: story.site.json("app", "status", "shop")["survival"]["answer"] == "yes", look_s=2.0
-    )
+        open_cluster_ports(machine)
+    # The disk is that of the computer which runs the test, and may be nearly full.
+    followed = follow(lambda: site.argosy("doctor", "--skip=disks").stdout, run, site.folder / "shop", own)
+    assert "argosy machine add --docker --storage USER@HOST1 USER@HOST2" in followed
+    assert f"argosy machine add --storage sam@{story.first.address} && {readme('storage enable')}" in followed
+    assert readme("volume replicate") in followed and monitor.posts
+    await_failover(story)
     verdict = story.type(readme("app status")).splitlines()[-1]
     assert verdict in README.read_text()
 
@@ -126,11 +162,23 @@ def test_needrestart_interrupts_neither_the_site_nor_the_storage(story: Story) -
     assert before <= set(first.ok(*serving).splitlines())
 
 
-def test_the_site_and_every_commit_outlive_the_machine_of_the_database(story: Story) -> None:
-    machines = dict(story.site.machines)
-    (name,) = (row["machine"] for row in story.site.json("unit", "list") if row["unit"] == "shop-db.service")
-    assert story.sql("insert into orders values ('on three')") == "INSERT 0 1"
-    machines.pop(name).power_off()
-    assert story.sql("table orders") == "on one server\non three"
-    for machine in machines.values():
-        story.await_page(machine)
+def test_the_site_and_every_commit_outlive_the_loss_of_each_machine(story: Story) -> None:
+    site = story.site
+    orders = ["on one server"]
+    for lost in site.machines.values():
+        orders.append(f"before the loss of {lost.name}")
+        assert story.sql(f"insert into orders values ('{orders[-1]}')") == "INSERT 0 1"
+        lost.power_off()
+        assert story.sql("table orders").splitlines() == orders
+        for machine in site.machines.values():
+            if machine is not lost:
+                story.await_page(machine)
+        lost.power_on()
+        lost.await_boot()
+        connect(lost)
+        open_cluster_ports(lost)
+        await_failover(story)
+
+
+def test_the_command_of_the_readme_finds_all_servers_equipped(story: Story) -> None:
+    assert story.type(readme("--storage")).count("belongs to a cluster already") == len(PRIVATE)

@@ -10,7 +10,7 @@ import pytest
 from actors.operator import pace
 from actors.operator.command import Command
 from actors.operator.commands.monitoring import pages, troubles
-from actors.operator.troubles import index, limits, network, precautions
+from actors.operator.troubles import failover, index, limits, network, precautions
 from kernel.sim import Faults, World
 
 from ..phantoms import ON_PHANTOMS, Phantoms
@@ -33,13 +33,14 @@ TURNS = [
     (limits, "TURN_RECORDS", 4),
     (limits, "TURN_ROWS", 4),
     (precautions, "TURN_UNITS", 8),
+    (failover, "APPS_MAX", 2),
     (network, "PROBED_MAX", 1),
 ]
 QUESTIONS = {
     "doctor": {},
     "troubles": {},
     "app.list": {},
-    "app.status": {"name": "app0"},
+    "app.status": {"name": "app0", "findings": True},
     "app.rehearsals": {"name": "app0"},
     "cluster.operations": {},
     "cluster.status": {},

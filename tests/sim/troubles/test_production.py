@@ -8,15 +8,20 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from actors.operator.verbs import app_rehearsal
+from fleet.memory_settings import NO_SETTINGS
 from fleet.sessions import Observation
+from fleet.troubles import overrides
 from runners.sim.processes import SimHandle, SimSession
 
 from ...patient import follow, readme_compose
+from ..fleet import Fleet
 from ..journeys import backups
 from ..journeys.site import Setting, Site, open_site
 from ..notify.pager import TARGET_URL
@@ -28,9 +33,15 @@ OWN = {"PASSWORD_FILE": "../password", "REPOSITORY": backups.ADDRESS, "URL": TAR
 
 
 @pytest.fixture
-def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
+def facts() -> dict[str, int]:
+    """The status that visitors get, and the hours for which the services have been measured."""
+    return {"status": 200, "hours": 24}
+
+
+@pytest.fixture
+def programs(monkeypatch: pytest.MonkeyPatch, facts: dict[str, int]) -> dict[str, tuple[int, bytes]]:
     """The exit status and output of each program in the images.  Containers also get open ports and figures."""
-    installed = {"wget": (0, b""), "pg_isready": (0, b"")}
+    installed = {"wget": (0, b"  HTTP/1.1 200 OK\n"), "pg_isready": (0, b"")}
     request = Site._request
 
     def answer(handle, on_news, status, output):
@@ -46,11 +57,13 @@ def programs(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[int, bytes]]:
 
     def observe(handle, request, size, on_news):
         ports = (f"{SERVICES[handle._unit][0]}/tcp",)
-        return answer(handle, on_news, 0, msgspec.json.encode(Observation(True, ports)))
+        statuses = {page.route: facts["status"] for page in request.requests}
+        return answer(handle, on_news, 0, msgspec.json.encode(Observation(True, ports, statuses, NO_SETTINGS)))
 
     def with_figures(site, session, verb, timeout=None, /, **args):
         if verb == "figures.series":
-            return {"series": {"memory_peak_bytes": [None, SERVICES[args["unit"]][1], MIB, MIB, MIB]}, "step_s": 300}
+            peaks = [None, SERVICES[args["unit"]][1], MIB, *[MIB] * facts["hours"]]
+            return {"series": {"memory_peak_bytes": peaks}, "step_s": 3600}
         return request(site, session, verb, timeout, **args)
 
     monkeypatch.setattr(SimHandle, "enter", enter)
@@ -106,7 +119,7 @@ def test_the_printed_commands_lead_to_a_clean_report(site, shop):
     ]
     override = (shop / "compose.override.yaml").read_text()
     assert override.count("mem_limit: 1024m") == 2 and "pg_isready" in override and "wget" in override
-    assert "300 MiB in about 10 minutes" in override
+    assert "300 MiB in about 24 hours" in override
     assert site.ok("doctor").endswith("\nno problems in what could be checked\n")
     assert "Survives the loss of any one machine: yes" in site.ok("app", "status", "shop")
 
@@ -159,3 +172,86 @@ def test_the_advised_deployment_repeats_the_live_release(site, shop, monkeypatch
     monkeypatch.setenv("COMPOSE_PROFILES", "workers")
     site.ok("app", "deploy", "compose.yaml", "--file", "staging.yaml", cwd=shop)
     assert "your usual options" in advice()["remedy"]
+
+
+def test_app_status_shows_the_findings_of_its_application_in_the_order_of_doctor(site, shop):
+    site.ok("app", "deploy", "compose.yaml", "--env-file", ".env", cwd=shop)
+    (shop / "other.yaml").write_text("services: {web: {image: 'r.test/web:1'}}")
+    site.ok("app", "deploy", "other.yaml", "--name", "other", cwd=shop)
+    report = site.ask("doctor", {})
+    by_id = {finding["id"]: finding for finding in report["problems"] + report["missing"]}
+    shown = json.loads(site.ok("app", "status", "shop", "--json"))["findings"]
+    of_others = ("no-cluster-backup", "no-heartbeat", "other-web.service")
+    assert shown == json.loads(json.dumps([by_id[name] for name in report["order"] if not name.endswith(of_others)]))
+    assert by_id["quorum-margin"]["fix"] == "argosy machine add --docker --storage USER@HOST1 USER@HOST2"
+    port = by_id["obstacle/published-port/shop-web.service"]
+    assert port in report["missing"]
+    assert port["fix"] == "argosy app deploy . --file compose.yaml --env-file .env --route web=tcp:8080"
+    status = site.ok("app", "status", "shop")
+    print(status)
+    assert status.count(f"obstacle: {port['summary']}") == 1 and "missing: nobody gets alerts" in status
+
+
+@pytest.mark.thorough
+def test_machines_without_docker_are_an_obstacle_that_leaves_the_exit_status_alone(tmp_path, shop, monkeypatch):
+    def with_one_engine(fleet, machine):
+        ports, *rest = ports_of(fleet, machine)
+        return ports if machine.name == "m1" else replace(ports, containers=None), *rest
+
+    ports_of = Fleet._ports
+    monkeypatch.setattr(Fleet, "_ports", with_one_engine)
+    with open_site(tmp_path, Setting(1, machines=3)) as site:
+        site.publish("r.test/web:1")
+        site.publish("postgres:17")
+        site.ok("app", "deploy", ".", cwd=shop)
+        fix = "argosy machine add --docker USER@HOST_OF_m2 USER@HOST_OF_m3"
+        assert fix in site.ok("doctor", "--skip=backups", "--skip=health-checks")
+        assert fix in site.ok("app", "status", "shop")
+
+
+def deploy_with(site: Site, shop: Path, **services: dict[str, object]) -> None:
+    (shop / "compose.override.yaml").write_text(json.dumps({"services": services}))
+    site.ok("app", "deploy", ".", "--route", "web=a.test", cwd=shop)
+
+
+def test_a_weak_check_is_replaced_by_one_that_gets_the_answer_of_a_visitor(site, shop, facts):
+    old = "curl -sS --noproxy '*' -o /dev/null -w '%{http_code}' http://127.0.0.1:8080/ | grep '^[1-4]'"
+    deploy_with(site, shop, web={"healthcheck": {"test": ["CMD-SHELL", old]}})
+    weak = "weak-health-check/shop-web.service"
+    for status in (500, 404):
+        facts["status"] = status
+        assert not findings(site)[weak]["edit"]
+    facts["status"] = 200
+    edit = findings(site)[weak]["edit"]
+    assert "Host: a.test" in edit and "X-Forwarded-Proto: https" in edit
+    (shop / "compose.override.yaml").write_text(edit)
+    site.ok("app", "deploy", ".", cwd=shop)
+    assert weak not in findings(site)
+
+
+def test_a_connection_neither_hides_a_failing_client_nor_vouches_for_an_update(site, shop, programs):
+    programs.update(nc=(0, b""), pg_isready=(1, b""))
+    deploy_with(site, shop)
+    assert not findings(site)["no-health-check/shop-db.service"]["edit"]
+    del programs["pg_isready"]
+    edit = findings(site)["no-health-check/shop-db.service"]["edit"]
+    assert "only opens a connection" in edit
+    (shop / "compose.override.yaml").write_text(edit)
+    site.ok("app", "deploy", ".", cwd=shop)
+    assert "the health check of shop-db.service only opens a connection" in site.run("doctor").stdout
+    for verb in (app_rehearsal.SUBJECTS, app_rehearsal.SERVICES):
+        assert [row["name"] for row in site.ask(verb.name, {"name": "shop"}) if row["is_checked"]] == ["web"]
+
+
+@pytest.mark.thorough
+def test_a_new_service_gets_a_limit_only_from_its_settings(tmp_path, shop, programs, facts):
+    facts["hours"] = 1
+    with open_site(tmp_path, Setting(1, machines=3)) as site:
+        site.publish("r.test/web:1")
+        site.publish("postgres:17")
+        deploy_with(site, shop, db={"command": "postgres -c shared_buffers=2GB", "mem_limit": "1g"})
+        site.ok("storage", "enable")
+        found = findings(site)
+        edit = found["low-memory-limit/shop-db.service"]["edit"]
+        assert edit.count("mem_limit: ") == 1 and "mem_limit: 8448m" in edit
+        assert f"shop-web.service: {overrides.TOO_BRIEF}" in found["no-memory-limit"]["remedy"]

@@ -9,9 +9,11 @@ import msgspec
 from fleet.apps import replicas
 from fleet.apps.rehearsals import comparison
 from fleet.apps.rehearsals.comparison import Subject
+from fleet.container.weak_checks import only_connects
 from fleet.records import EndpointRecord
 from fleet.records.endpoints import endpoint_key
 from fleet.sessions import Observation, Observe, PageRequest
+from fleet.troubles.overrides import front_page
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import COMPARES_RELEASES
 from kernel.errors import ArgosyError, Failed, code_of
@@ -41,12 +43,15 @@ class _Exchanged(msgspec.Struct):
 
 
 async def list_subjects(call: Call, args: SubjectsArguments) -> list[Subject]:
-    """The containers of the live release.  Their open ports are read on their machines; they get no request."""
+    """The containers of the live release.  Their open ports are read on their machines.
+
+    Only an ``examined`` one gets a request.
+    """
     fleet, app = call.fleet, await live_app(call, args.name)
     pace, found = Pace(call.actor), []
     for unit, part in contents(fleet, args.name, app.current).parts.items():
         await pace.spend(len(part.content))
-        if is_timer(unit):
+        if is_timer(unit) or args.examined not in ("", service_of(args.name, unit)):
             continue
         spec = replicas.instance_spec(unit, part.content)
         if spec.container is None or spec.container.is_pod:
@@ -54,10 +59,17 @@ async def list_subjects(call: Call, args: SubjectsArguments) -> list[Subject]:
         states = (state for instance in part.units for state in fleet.states_of(instance).values())
         has_check = part.is_job or spec.is_checked or any(state.health != "none" for state in states)
         name, is_started = service_of(args.name, unit), bool(part.units)
-        subject = Subject(name, spec.container.image, is_started and has_check, is_started, part.is_job)
+        is_weak = not part.is_job and spec.health is None and only_connects(spec.container)
+        is_checked = is_started and has_check and not is_weak
+        subject = Subject(name, spec.container.image, is_checked, is_started, part.is_job, only_connects=is_weak)
         if args.compares and is_started and not part.is_job and (replica := await _first(call, args.name, name)):
-            ports = comparison.fixed_ports(spec, (await _observe(call, replica)).ports)
-            subject = msgspec.structs.replace(subject, ports=ports, requests=await _requests(call, replica))
+            requests = await _requests(call, replica)
+            visits = [front_page(requests)] if requests and args.examined else []
+            seen = await _observe(call, replica, visits, reads_memory=bool(args.examined))
+            ports = comparison.fixed_ports(spec, seen.ports)
+            subject = msgspec.structs.replace(
+                subject, ports=ports, requests=requests, seen=seen if args.examined else None
+            )
         found.append(subject)
     return found
 
@@ -83,9 +95,11 @@ async def _requests(call: Call, replica: Replica) -> tuple[PageRequest, ...]:
     return comparison.requests_of(spec, EndpointRecord.load(item.value))
 
 
-async def _observe(call: Call, replica: Replica, requests: Sequence[PageRequest] = ()) -> Observation:
+async def _observe(
+    call: Call, replica: Replica, requests: Sequence[PageRequest] = (), reads_memory: bool = False
+) -> Observation:
     call.fleet.require(COMPARES_RELEASES)
-    opening = app_service.OPEN_HERE.of(OpenArguments(replica.unit, Observe(tuple(requests))))
+    opening = app_service.OPEN_HERE.of(OpenArguments(replica.unit, Observe(tuple(requests), reads_memory)))
     output, deadline = b"", call.actor.now() + _OBSERVATION_S
     try:
         session = str(await call.on(replica.machine, opening))

@@ -27,6 +27,7 @@ from fleet.apps.rehearsals.records import (
 )
 from fleet.apps.restart_with import as_submitted
 from fleet.conflicts import Request
+from fleet.container.weak_checks import only_connects
 from fleet.records import key_of
 from fleet.unitfile import names
 from fleet.unitfile.spec import UnitSpec
@@ -145,7 +146,8 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
         if spec.container is not None and spec.container.is_pod:
             continue
         states = [state for one in part.units for state in fleet.states_of(one).values()]
-        has_health = spec.is_checked or any(state.health != "none" for state in states)
+        is_weak = spec.health is None and only_connects(spec.container)
+        has_health = not is_weak and (spec.is_checked or any(state.health != "none" for state in states))
         is_changed = unit in app.releases[-1].changes
         is_idle = not part.units or (part.is_job and (not is_changed or app.releases[-1].is_proven))
         seconds = [state.since - state.began for state in states if state.began]
@@ -158,6 +160,7 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
                 is_idle=is_idle,
                 seconds=round(max(seconds), 1) if part.is_job and not is_idle and seconds else None,
                 lag=0.0 if is_idle or part.is_job else _lag(spec, has_health, is_changed),
+                only_connects=is_weak and not is_idle,
             )
         )
         await pace.spend(len(part.content))

@@ -5,6 +5,9 @@ It changes nothing, and needs no quorum.  The client adds the checks that need m
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from contextlib import suppress
+
 from msgspec.structs import replace
 
 from brain import auth
@@ -13,7 +16,7 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.figures.values import SAMPLE_S
 from fleet.ingress.records import CONFIG
 from fleet.programs import HAPROXY, LEGO, Program
-from fleet.records import DONE, JobEnd, MachineRecord, name_in
+from fleet.records import DONE, UNITS, JobEnd, MachineRecord, Role, name_in
 from fleet.steering.dns import caveat
 from fleet.steering.records import DNS_SETTINGS, DnsSettings
 from fleet.storage.cluster import CLUSTER
@@ -21,7 +24,8 @@ from fleet.troubles import advice, maintenance, rehearsals, unsafe_backups
 from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.open_keys import of_listeners
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
-from fleet.troubles.trouble import Kind, Troubles
+from fleet.troubles.survival import Obstacle
+from fleet.troubles.trouble import Kind, Troubles, deploy_again
 from fleet.version import TENDS_STORAGE
 from kernel.errors import ArgosyError
 
@@ -29,7 +33,10 @@ from ....pace import Pace
 from ....storage.access import cluster_of
 from ...arguments import Arguments
 from ...call import Call
+from ...fleet_view import LARGE_UNITS
 from ...troubles import (
+    equipment,
+    failover,
     host_paths,
     hung_services,
     limits,
@@ -50,6 +57,7 @@ from ..app.app_records import contents, rehearsals_of
 from ..backup import cluster_backups
 from ..machine.cluster import ClusterStatus, show_status
 from ..traffic.ingress import config_of
+from . import notify
 from .troubles import list_troubles, low_disks
 
 #: Seconds to wait for the first figures of hosts that have just started, and between two looks.
@@ -73,7 +81,7 @@ async def check(call: Call, _: Arguments) -> Report:
         findings.add((await losses.lost_images(call))[:PROBLEMS_MAX])
     findings.add_troubles(_with_voters(troubles, voters))
     if status.leader or voters.silent or voters.unable:
-        findings.made(Check.QUORUM, advice.of_quorum(voters))
+        findings.made(Check.QUORUM, await _of_quorum(call, voters))
     else:
         findings.skip(Check.QUORUM, "all voters answer, and have not elected a leader yet")
     network.report(findings)
@@ -85,15 +93,88 @@ async def check(call: Call, _: Arguments) -> Report:
             findings.skip(one, str(error))
     else:
         await _check_machines(call, findings, call.fleet.machines(), troubles)
-        await _check_units(call, findings)
-        findings.add(list(hung_services.problems(call.fleet, troubles.troubles)))
-        findings.add(list(refusing_routes.problems(call.fleet, troubles.troubles)))
-        await _check_rehearsals(call, findings)
+        await _check_applications(call, findings, troubles)
+        await host_paths.check_originals(call, findings)
+        await old_containers.check(call, findings)
         await own_proxies.check(call, findings)
         findings.add(await limits.problems(call))
+        if status.leader:
+            await _check_targets(call, findings)
+            await failover.check(call, findings)
         for one in _OF_RECORDS if not status.leader else ():
             findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))
-    return replace(findings.report(call.host.cluster), access_ends=call.access_ends)
+    return await _report(call, findings)
+
+
+async def check_application(call: Call, name: str, obstacles: Iterable[Obstacle]) -> Report:
+    """Return the findings of :func:`check` that concern one application, given its obstacles to failover.
+
+    It leaves out the checks that probe or search the machines, so that a status stays quick.
+    """
+    findings = Findings(name)
+    is_large = len(call.fleet.items(UNITS)) > LARGE_UNITS
+    troubles = await list_troubles(call, TroublesArguments())
+    if Kind.MACHINE_LOST not in troubles.unchecked and not is_large:
+        findings.add(await losses.lost_images(call))
+    findings.add_troubles(troubles)
+    status = await show_status(call, Arguments())
+    if status.leader:
+        findings.add(await _of_quorum(call, voters_of(status, set())))
+    if is_large:
+        findings.skip(Check.UNITS, f"with more than {LARGE_UNITS:,} units, only 'argosy doctor' checks precautions")
+    else:
+        await _check_applications(call, findings, troubles)
+    await failover.add(call, findings, {name: obstacles})
+    return await _report(call, findings)
+
+
+async def _report(call: Call, findings: Findings) -> Report:
+    await call.actor.sleep(0)
+    report = findings.report(call.host.cluster)
+    completed = {}
+    pace = Pace(call.actor)
+    for finding in report.findings:
+        await pace.rows()
+        completed[finding.id] = _with_options(call, finding)
+    return replace(report.revised(lambda finding: completed[finding.id]), access_ends=call.access_ends)
+
+
+def _with_options(call: Call, finding: Problem) -> Problem:
+    """Give a deployment the files and profiles of the live release, without which it would remove services.
+
+    A trouble keeps its command, which is that of its notification, and may be about another release.
+    """
+    options = finding.fix.removeprefix(deploy_again(finding.app))
+    if not finding.app or finding.is_trouble or options == finding.fix:
+        return finding
+    record = call.fleet.find(AppRecord, APPS, finding.app)
+    may_read = call.access.role is not Role.OPERATOR or finding.app in call.applications
+    if record is None or record.invocation is None or not may_read:
+        return replace(finding, remedy=f"{finding.remedy} (add your usual options)")
+    remedy = f"{finding.remedy} (in the folder of {finding.app})"
+    return replace(finding, remedy=remedy, fix=record.invocation.command(finding.app) + options)
+
+
+async def _of_quorum(call: Call, voters: advice.Voters) -> list[Problem]:
+    if voters.margin != 0:
+        return advice.of_quorum(voters)
+    return advice.of_quorum(voters, await equipment.needed(call))
+
+
+async def _check_targets(call: Call, findings: Findings) -> None:
+    """Report the targets that get no notifications, if the caller may list them."""
+    if call.access.role is not Role.OPERATOR:
+        with suppress(ArgosyError):  # The check then counts as not made.
+            targets = await notify.list_targets(call, Arguments())
+            findings.add(advice.failing_target(target.name, target.error) for target in targets if target.error)
+
+
+async def _check_applications(call: Call, findings: Findings, troubles: Troubles) -> None:
+    """Make the checks whose findings the status of an application also shows."""
+    await _check_units(call, findings)
+    findings.add(list(hung_services.problems(call.fleet, troubles.troubles)))
+    findings.add(list(refusing_routes.problems(call.fleet, troubles.troubles)))
+    await _check_rehearsals(call, findings)
 
 
 def voters_of(status: ClusterStatus, silent: set[str]) -> advice.Voters:
@@ -175,16 +256,18 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
     findings.made(Check.UNITS, await shared_names.problems(call))
     if call.fleet.items(CLUSTER):
-        findings.made(Check.UNITS, await survival.unreplicated(call))
-    await host_paths.check_originals(call, findings)
-    await old_containers.check(call, findings)
+        findings.made(Check.UNITS, await survival.unreplicated(call, findings.application))
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))
     if storage is not None and storage.default_sync is None and not call.fleet.lacking(TENDS_STORAGE):
         findings.add([advice.slow_default()])
     findings.made(Check.CERTIFICATES, await losses.void_grants(call))
-    services = await precautions.survey(call)
+    services = await precautions.survey(call, findings.application)
     findings.add(await precautions.without_memory_limit(call, services))
     findings.made(Check.UNITS, services.open_databases)
+    findings.made(Check.UNITS, services.low_limits)
+    if services.only_connecting:
+        effect = "only opens a connection, so it notices no hang, and automatic updates do not rely on it"
+        findings.note(Check.HEALTH_CHECKS, f"the health check of {some(services.only_connecting)} {effect}")
     if services.unread_timers:
         for one in (Check.HEALTH_CHECKS, Check.BACKUPS):
             findings.skip(one, f"the check timed out with {services.unread_timers} timers unread")

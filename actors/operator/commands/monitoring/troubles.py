@@ -33,6 +33,7 @@ from ...arguments import Arguments
 from ...call import Call
 from ...conditions import conditions
 from ...troubles.circumstances import with_circumstances
+from ...troubles.equipment import uses_docker
 from ...troubles.held_applications import held_applications
 from ...troubles.index import TroubleIndex
 from ...troubles.ingress import IngressTroubles
@@ -125,7 +126,11 @@ class _Survey:
             await self._check_reclaimed()
         ledger, seen = storage_ledger.of_items(fleet.items).ledger, status_of(fleet.items(STATUS).get(STATUS))
         self._found += storage.of_storage(
-            call.host.cluster, ledger, seen, lambda machine: key_of(MACHINES, machine) in fleet.items(MACHINES)
+            call.host.cluster,
+            ledger,
+            seen,
+            lambda machine: key_of(MACHINES, machine) in fleet.items(MACHINES),
+            lambda: uses_docker(fleet),
         )
         if (reboots := round_of(fleet.items(ROUND).get(ROUND))).failure:
             self._found.append(distributions.halted(call.host.cluster, reboots))

@@ -1,0 +1,71 @@
+"""Adds the obstacles to the failover of applications to the findings of ``argosy doctor``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import islice
+
+from fleet.apps.clones.records import CLONES
+from fleet.apps.records import APPS, AppRecord
+from fleet.cluster.voters import FIRST_VOTERS
+from fleet.records import UNITS, Role, key_of, name_in
+from fleet.troubles.failover import findings_of
+from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, some
+from fleet.troubles.survival import Obstacle
+from kernel.errors import ArgosyError
+
+from ..call import Call
+from ..commands.app.app_records import contents
+from ..fleet_mirror import FleetMirror
+from ..fleet_view import LARGE_UNITS
+from . import survival
+
+#: The most applications that are examined, since each takes a look at all machines.
+APPS_MAX = 100
+#: Seconds after which no further application is examined.
+EXAMINE_S = 5.0
+
+
+async def check(call: Call, findings: Findings) -> None:
+    """Examine the applications whose status the caller may read, because obstacles quote their files."""
+    fleet = call.fleet
+    names = sorted(name_in(APPS, key) for key in fleet.items(APPS))
+    names = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
+    if call.access.role is Role.OPERATOR:
+        names = sorted(set(names).intersection(call.applications))
+    checks_capacity = len(fleet.items(UNITS)) <= LARGE_UNITS
+    deadline = call.actor.now() + EXAMINE_S
+    obstacles = {}
+    for name in names[:APPS_MAX]:
+        await call.actor.sleep(0)
+        if fleet.is_outdated or call.actor.now() > deadline:
+            break
+        try:
+            obstacles[name] = (await survival.of_units(call, _units(fleet, name), checks_capacity)).obstacles
+        except ArgosyError:
+            break
+    await add(call, findings, obstacles)
+    unchecked = [name for name in names if name not in obstacles or not checks_capacity]
+    if unchecked:
+        findings.skip(Check.UNITS, f"the failover of {some(unchecked)}; 'argosy app status APP' checks it")
+
+
+async def add(call: Call, findings: Findings, obstacles: Mapping[str, Iterable[Obstacle]]) -> None:
+    """Add the obstacles of each application, after all other findings.
+
+    Nothing fails over with fewer than three voters.  Whoever skips the check of that also skips the obstacles.
+    """
+    can_fail_over = len((await call.status()).voters) >= FIRST_VOTERS
+    found = findings_of(obstacles, findings, Check.UNITS if can_fail_over else Check.QUORUM)
+    findings.miss(islice(found, PROBLEMS_MAX))
+    if next(found, None) is not None:
+        findings.skip(Check.UNITS, f"only the first {PROBLEMS_MAX} obstacles to failover are listed")
+
+
+def _units(fleet: FleetMirror, application: str) -> list[str]:
+    record = fleet.find(AppRecord, APPS, application)
+    if record is None:
+        return []
+    stored = fleet.stored_units()
+    parts = contents(fleet, application, record.current).parts
+    return [unit for part in parts for unit in stored.all_instances(part) or [part] if unit in stored]

@@ -1,0 +1,44 @@
+"""Turns obstacles to failover into findings of ``argosy doctor``.  Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Container, Iterable, Iterator, Mapping
+
+from .obstacles import with_placeholder
+from .report import OBSTACLE, Check, Problem, some
+from .survival import Obstacle, ObstacleKind
+
+#: By kind of obstacle, the ids of other findings that say the same.
+_REPORTED_AS = {
+    ObstacleKind.QUORUM: ("no-quorum", "quorum-margin"),
+    ObstacleKind.LOCAL_VOLUME: ("no-storage", "not-replicated/{application}"),
+}
+
+
+def findings_of(obstacles: Mapping[str, Iterable[Obstacle]], known: Container[str], check: Check) -> Iterator[Problem]:
+    """Yield a finding for each obstacle that needs one, given the obstacles of each application.
+
+    ``known`` has the ids of the other findings.  An obstacle of several applications is reported once.
+    """
+    affected: dict[Obstacle, list[str]] = {}
+    for application, own in obstacles.items():
+        for obstacle in own:
+            ids = (pattern.format(application=application) for pattern in _REPORTED_AS.get(obstacle.kind, ()))
+            if obstacle.is_finding and not any(finding_id in known for finding_id in ids):
+                affected.setdefault(obstacle, []).append(application)
+    counts = Counter[str]()
+    for obstacle, applications in affected.items():
+        stem = "/".join(filter(None, (OBSTACLE, obstacle.kind, obstacle.subject)))
+        counts[stem] += 1
+        advice = with_placeholder(obstacle, applications[0])
+        yield Problem(
+            check=check,
+            id=stem if counts[stem] == 1 else f"{stem}/{counts[stem]}",
+            app=applications[0],
+            shared_by=tuple(applications),
+            summary=obstacle.reason,
+            reason=f"the loss of one machine could take {some(applications)} down",
+            remedy=advice.remedy,
+            fix=advice.fix,
+        )
