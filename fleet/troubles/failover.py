@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from .obstacles import with_placeholder
 from .report import OBSTACLE, Check, Problem, some
@@ -16,10 +16,13 @@ _REPORTED_AS = {
 }
 
 
-def findings_of(obstacles: Mapping[str, Iterable[Obstacle]], known: Container[str], check: Check) -> Iterator[Problem]:
+def findings_of(
+    obstacles: Mapping[str, Iterable[Obstacle]], known: Container[str], check: Check, before_storage: Sequence[str]
+) -> Iterator[Problem]:
     """Yield a finding for each obstacle that needs one, given the obstacles of each application.
 
     ``known`` has the ids of the other findings.  An obstacle of several applications is reported once.
+    ``before_storage`` has the commands that must precede the first replication.
     """
     affected: dict[Obstacle, list[str]] = {}
     for application, own in obstacles.items():
@@ -32,6 +35,7 @@ def findings_of(obstacles: Mapping[str, Iterable[Obstacle]], known: Container[st
         stem = "/".join(filter(None, (OBSTACLE, obstacle.kind, obstacle.subject)))
         counts[stem] += 1
         advice = with_placeholder(obstacle, applications[0])
+        preparations = before_storage if obstacle.kind is ObstacleKind.LOCAL_VOLUME else ()
         yield Problem(
             check=check,
             id=stem if counts[stem] == 1 else f"{stem}/{counts[stem]}",
@@ -40,5 +44,5 @@ def findings_of(obstacles: Mapping[str, Iterable[Obstacle]], known: Container[st
             summary=obstacle.reason,
             reason=f"the loss of one machine could take {some(applications)} down",
             remedy=advice.remedy,
-            fix=advice.fix,
+            fix=" && ".join([*preparations, advice.fix]),
         )

@@ -59,7 +59,7 @@ async def before_storage(call: Call) -> list[str]:
             fitness = await members.fitness(voter, _ANSWER_S)
         except Exception:  # It is cut off, is restarting, or runs only the store.
             continue  # 'storage enable' asks again, and names what is missing.
-        if fitness.problems and not fitness.ceph:
+        if fitness.problems and fitness.free and not fitness.ceph:  # A host without root offers no space.
             without_ceph.append(fleet.machine_name(voter))
     commands = [Equipment(storage=True).install_on(without_ceph)] if without_ceph else []
     if not await call.read(lambda store: NETWORK_CONFIG in store.live, linearizable=False):

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from itertools import islice
 
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.records import UNITS, Role, key_of, name_in
+from fleet.storage.cluster import CLUSTER
 from fleet.troubles.failover import findings_of
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, some
-from fleet.troubles.survival import Obstacle
+from fleet.troubles.survival import Obstacle, ObstacleKind
 from kernel.errors import ArgosyError
 
 from ..call import Call
 from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import LARGE_UNITS
-from . import survival
+from . import equipment, survival
 
 #: The most applications that are examined, since each takes a look at all machines.
 APPS_MAX = 100
@@ -50,13 +51,17 @@ async def check(call: Call, findings: Findings) -> None:
         findings.skip(Check.UNITS, f"the failover of {some(unchecked)}; 'argosy app status APP' checks it")
 
 
-async def add(call: Call, findings: Findings, obstacles: Mapping[str, Iterable[Obstacle]]) -> None:
+async def add(call: Call, findings: Findings, obstacles: Mapping[str, Sequence[Obstacle]]) -> None:
     """Add the obstacles of each application, after all other findings.
 
     Nothing fails over with fewer than three voters.  Whoever skips the check of that also skips the obstacles.
     """
     can_fail_over = len((await call.status()).voters) >= FIRST_VOTERS
-    found = findings_of(obstacles, findings, Check.UNITS if can_fail_over else Check.QUORUM)
+    kinds = {obstacle.kind for own in obstacles.values() for obstacle in own}
+    preparations = []
+    if not can_fail_over and ObstacleKind.LOCAL_VOLUME in kinds and not call.fleet.items(CLUSTER):
+        preparations = await equipment.before_storage(call)
+    found = findings_of(obstacles, findings, Check.UNITS if can_fail_over else Check.QUORUM, preparations)
     findings.miss(islice(found, PROBLEMS_MAX))
     if next(found, None) is not None:
         findings.skip(Check.UNITS, f"only the first {PROBLEMS_MAX} obstacles to failover are listed")

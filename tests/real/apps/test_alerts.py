@@ -95,11 +95,12 @@ def test_the_console_shows_windows_and_obstacles_as_app_status_does(shop: Projec
         main.get_by_role("link", name="shop", exact=True).first.click()
         route = main.get_by_role("row").filter(has_text="shop.test")
         expect(route.locator(".badge.warn")).to_have_text("maintenance")
-        obstacles = shop.status()["survival"]["obstacles"]
-        assert obstacles
-        for obstacle in obstacles:
-            for field in ("reason", "remedy", "fix"):
-                expect(main).to_contain_text(obstacle[field])
+        status = shop.status()
+        assert status["survival"]["obstacles"]
+        advice = [finding for finding in status["findings"] if not finding["is_trouble"]]
+        expect(main.locator(".advice h3")).to_have_text([finding["summary"] for finding in advice], ignore_case=True)
+        for finding in advice:
+            expect(main).to_contain_text(finding["fix"])
         main.get_by_role("button", name="End maintenance").click()
         tab.page.get_by_role("dialog").get_by_role("button", name="End maintenance").click()
         expect(tab.page.get_by_role("dialog")).to_contain_text("The window is closed.")

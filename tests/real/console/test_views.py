@@ -228,6 +228,20 @@ def test_an_operator_is_offered_only_its_own_and_causes_no_refusals(browser: Bro
     assert [row for row in shop.ask("access.log")["rows"] if row["who"] == "olga"] == []
 
 
+def test_the_findings_are_those_of_the_commands_in_their_order(browser: Browser, url: str, shop: Cluster) -> None:
+    report = shop.ask("doctor")
+    assert report["missing"]
+    by_id = {finding["id"]: finding for finding in report["problems"] + report["missing"]}
+    views = {
+        "": [by_id[finding_id] for finding_id in report["order"]],
+        "#/apps/shop": shop.ask("app.status", name="shop", findings=True)["findings"],
+    }
+    for view, findings in views.items():
+        with open_tab(browser, url + view) as tab:
+            summaries = [finding["summary"] for finding in findings if not finding["is_trouble"]]
+            expect(tab.page.locator(".advice h3")).to_have_text(summaries, ignore_case=True)
+
+
 def _has_green(page: Page) -> bool:
     script = """greens => [...document.querySelectorAll('*')].map((one) => getComputedStyle(one))
         .some((style) => greens.includes(style.color) || greens.includes(style.backgroundColor))"""

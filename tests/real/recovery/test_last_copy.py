@@ -69,7 +69,7 @@ def test_no_acknowledged_write_is_lost_and_new_machines_survive_the_next_power_c
         assert old_backup not in book.backups()
         assert "only one copy" in await_storage(site, "degraded")["reason"]
         print(site.argosy("doctor").stdout, site.argosy("storage", "status").stdout)
-        assert "machine add --storage" in book.problems()[ONE_COPY]["fix"]
+        assert "--storage USER@HOST1 USER@HOST2" in book.problems()[ONE_COPY]["fix"]
 
         add_machines(book)
         site.asked = 4

@@ -5,7 +5,7 @@ It changes nothing, and needs no quorum.  The client adds the checks that need m
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -106,7 +106,7 @@ async def check(call: Call, _: Arguments) -> Report:
     return await _report(call, findings)
 
 
-async def check_application(call: Call, name: str, obstacles: Iterable[Obstacle]) -> Report:
+async def check_application(call: Call, name: str, obstacles: Sequence[Obstacle]) -> Report:
     """Return the findings of :func:`check` that concern one application, given its obstacles to failover.
 
     It leaves out the checks that probe or search the machines, so that a status stays quick.
@@ -151,7 +151,7 @@ def _with_options(call: Call, finding: Problem) -> Problem:
     may_read = call.access.role is not Role.OPERATOR or finding.app in call.applications
     if record is None or record.invocation is None or not may_read:
         return replace(finding, remedy=f"{finding.remedy} (add your usual options)")
-    remedy = f"{finding.remedy} (in the folder of {finding.app})"
+    remedy = f"{finding.remedy}. In the folder of {finding.app}, run"
     return replace(finding, remedy=remedy, fix=record.invocation.command(finding.app) + options)
 
 
