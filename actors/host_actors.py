@@ -52,6 +52,7 @@ from .leader.releases import Releases
 from .leader.retirements import Retirements
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
+from .leader.standby_images import StandbyImages
 from .leader.timers import Timers
 from .leader.volume_operations import VolumeOperations
 from .leader.voter_manager import VoterManager
@@ -83,7 +84,6 @@ from .storage.messages import MOUNTER
 from .storage.mounter import Mounter
 from .storage.server import StorageServer
 from .storage.server_requests import SERVER
-from .storage.standby_images import StandbyImages
 from .storage.upkeep import VolumeUpkeep
 from .unit_manager import UnitManager
 from .update.updater import Updater

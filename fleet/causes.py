@@ -44,6 +44,8 @@ class Cause(StrEnum):
         return self in (Cause.APPLICATION, Cause.CANCELED)
 
 
+#: The causes of a start that lacks its image.
+OF_PULLS = (Cause.REGISTRY, Cause.IMAGE_DELETED)
 #: The words in which registries say that they do not have an image.
 _ABSENT = ("manifest unknown", "not found")
 

@@ -131,7 +131,8 @@ def of_drain(machine: str, orders: Orders) -> Operation | None:
     if (drain := orders.drain) is None:
         return None
     cancel = "" if drain.by else f"argosy machine undrain {quote(machine)}"
-    return Operation("drain", machine, "draining", drain.reason, drain.deadline, cancel)
+    detail = "; ".join(filter(None, (drain.reason, drain.images.summary if drain.images is not None else "")))
+    return Operation("drain", machine, "draining", detail, None if drain.is_paused else drain.deadline, cancel)
 
 
 def of_retirement(_: str, record: retirement.Retirement) -> Operation:

@@ -482,6 +482,10 @@ class Containers(Runner, Protocol):
     def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
         """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty string."""
 
+    def find_images(self, images: Sequence[str], done: Callable[[dict[str, int] | None], None]) -> None:
+        """``done`` gets the bytes of those of the images that the engine has, or None if it does not answer."""
+        done(None)
+
     def is_pulling(self) -> bool:
         """Whether a pull has made progress lately. That may be the pull of another image, for which a fetch waits."""
         return False

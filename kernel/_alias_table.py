@@ -124,6 +124,7 @@ MODULES = {
     "actors.operator.commands.volume_operations": "actors.operator.commands.volume.volume_operations",
     "actors.operator.commands.volume_restores": "actors.operator.commands.volume.volume_restores",
     "actors.operator.commands.volume_storage": "actors.operator.commands.volume.volume_storage",
+    "actors.storage.standby_images": "actors.leader.standby_images",
     "actors.operator.commands.volumes": "actors.operator.commands.volume.volumes",
     "actors.operator.history": "actors.events.history",
     "actors.operator.pace": "actors.pace",

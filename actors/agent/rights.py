@@ -25,6 +25,7 @@ from fleet.cluster.stalls import STALLS
 from fleet.deploy.rollout import Phase
 from fleet.endpoints import is_valid, stays_in
 from fleet.files.records import version_in
+from fleet.images.holders import HOLDERS, ImageHolders
 from fleet.network import attachments
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import (
@@ -66,6 +67,7 @@ from fleet.records import (
     StateRecord,
     UpdateStatus,
     key_of,
+    name_in,
     names_in,
     names_in_endpoint_key,
 )
@@ -217,9 +219,20 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
         if b"Secret" in value or b"Image" in value  # reading a file for the first time takes long
     ):
         return True
-    return secrets.is_login(name) and any(
+    if not secrets.is_login(name):
+        return False
+    return _receives_image(store, agent, name) or any(
         name in _claims(unit, file, machine).secrets for unit in placed for file in _next_files(store, unit)
     )
+
+
+def _receives_image(store: Store, agent: str, login: str) -> bool:
+    """Whether a unit with an image of a login's registry moves to a machine as soon as that has pulled it."""
+    for key, item in store.range(HOLDERS, prefix_end(HOLDERS)):
+        if b'"receivers"' in item.value and agent in ImageHolders.load(item.value).receivers:
+            if secrets.login_of(secrets.registry_of(name_in(HOLDERS, key))) == login:
+                return True
+    return False
 
 
 def uses_file(store: Store, agent: str, version: str) -> bool:

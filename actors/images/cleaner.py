@@ -27,7 +27,7 @@ from ..replica.messages import Query, ReplicaStatus, Status
 from ..store_client import StoreClient
 from . import stored
 from .layers import in_thread
-from .messages import UNAVAILABLE, Clean, Cleaned
+from .messages import UNAVAILABLE, Clean, Cleaned, NoteSpares
 from .stored import StoredImages
 
 logger = logging.getLogger("argosy.images")
@@ -50,6 +50,7 @@ class ImageCleaner(StoreClient):
         self._router = router
         self._is_cleaning = False
         self._due = 0.0
+        self._spares: set[str] = set()  # by their canonical names in the engine
 
     def on_start(self) -> None:
         """Check regularly, and when a pull makes space short."""
@@ -59,6 +60,11 @@ class ImageCleaner(StoreClient):
     async def _check(self) -> None:
         if self._images.is_used and not self._is_cleaning and (cleaned := await self._on_clean(Clean())).problem:
             logger.debug("unused images were not removed: %s", cleaned.problem)
+
+    @handles(NoteSpares)
+    def _on_note_spares(self, message: NoteSpares) -> None:
+        self._spares.difference_update(map(names.in_engine, message.images))
+        self._spares.update(map(names.in_engine, message.spares))
 
     @handles(Clean)
     async def _on_clean(self, message: Clean) -> Cleaned:
@@ -150,7 +156,20 @@ class ImageCleaner(StoreClient):
             if may_go and await self._work(partial(engine.remove, name, kept)):
                 logger.info("removed the unused image %s from the engine", names.shortened(name))
                 removed.append(name)
-        return removed + await self._remove_superseded([name for name in brought if name in kept], message.needed)
+        removed += await self._remove_superseded([name for name in brought if name in kept], message.needed)
+        return removed + await self._remove_spares(kept.difference(removed), message.needed)
+
+    async def _remove_spares(self, used: set[str], needed: int) -> list[str]:
+        """While space is still short, remove the images that are here only for a failover."""
+        engine = self._images.engine
+        removed = []
+        self._spares &= used
+        for name in sorted(self._spares):
+            is_short = await self._work(partial(engine.is_short_of_space, needed))
+            if is_short and await self._work(partial(engine.remove, name, used - self._spares)):
+                logger.warning("removed the spare image %s, because the disk is short of space", names.shortened(name))
+                removed.append(name)
+        return removed
 
     async def _remove_superseded(self, used: list[str], needed: int) -> list[str]:
         """While space is short, remove the images of earlier releases; a rollback fetches them again.

@@ -34,6 +34,14 @@ class Clean:
     needed: int = 0  # bytes that are about to be written
 
 
+@dataclass(frozen=True, slots=True)
+class NoteSpares:
+    """Tell the cleaner: of these images, the machine has the ``spares`` only for a failover."""
+
+    images: list[str]
+    spares: list[str]
+
+
 class Cleaned(Struct, frozen=True):
     """What a machine has removed."""
 

@@ -5,18 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from kernel.actor import Ref
 from kernel.errors import BadRequest, StillPulling, code_of
-from transport.router import Router
+from transport.router import RemoteRef, Router
 
 from ..operator.verbs import deploy as deploy_verbs
 from .leader_actor import LeaderActor
 
 #: Seconds after which a machine that pulls an image is asked again; the pull continues meanwhile.
 FETCH_S = 10.0
-#: The part of that time that is left for the machine's report of progress to arrive.
-_ANSWER_S = 3.0
+#: Seconds after which the machine reports progress, so that its report arrives within that time.
+REPORT_S = FETCH_S - 3.0
 #: The maximum number of images that machines are asked to pull at once.
 FETCHES_MAX = 100
+
+
+def control_of(actor: LeaderActor, here: str, router: Router, machine: str) -> Ref | RemoteRef | None:
+    """Return the actor that executes commands on a machine."""
+    return actor.system.find("control") if machine == here else router.ref(machine, "control")
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,9 +60,8 @@ class Fetches:
 
     async def _ask(self, what: Fetch, content: str) -> None:
         actor, why = self._actor, None
-        is_here = what.machine == self._here
-        control = actor.system.find("control") if is_here else self._router.ref(what.machine, "control")
-        request = deploy_verbs.FETCH_HERE(unit=what.unit, content=content, within=FETCH_S - _ANSWER_S)
+        control = control_of(actor, self._here, self._router, what.machine)
+        request = deploy_verbs.FETCH_HERE(unit=what.unit, content=content, within=REPORT_S)
         try:
             why = str(await actor.ask(control, request, FETCH_S))
         except Exception as error:  # the next poll asks again

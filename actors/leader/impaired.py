@@ -48,28 +48,29 @@ def _is_down(view: View, spec: UnitSpec, machine: str) -> bool:
     return impairments.is_down(spec, view.states(spec.name.full).get(machine))
 
 
-def _has_unnamed_volumes(view: View, spec: UnitSpec, machine: str) -> bool:
+def has_unnamed_volumes(view: View, spec: UnitSpec, machine: str) -> bool:
+    """Whether a unit, or a container of a pod, has data that only its machine knows about."""
     states = (view.states(user.name.full).get(machine) for user in (spec, *view.placements.in_pod(spec)))
     return any(state is not None and state.has_unnamed_volumes for state in states)
 
 
-def _is_replicated(view: View, spec: UnitSpec, machine: str) -> bool:
+def is_replicated(view: View, spec: UnitSpec, machine: str) -> bool:
     """Whether all data of a unit, or of the containers of a pod, is in replicated volumes."""
     state = view.placements
     volumes = (volume for user in (spec, *state.in_pod(spec)) for volume in user.volumes)
     is_named_replicated = all(volume in state.volumes.replicated for volume in volumes)
-    return is_named_replicated and not _has_unnamed_volumes(view, spec, machine)
+    return is_named_replicated and not has_unnamed_volumes(view, spec, machine)
 
 
 def _could_run_elsewhere(view: View, spec: UnitSpec, machine: str) -> bool:
     """Block volumes follow a unit that its machine refuses.  Local ones cannot be copied without the engine."""
     volumes = homes.block_volumes(spec, view.placements)
     if not volumes:
-        return not _has_unnamed_volumes(view, spec, machine) and not must_stay(view, spec.name.full, machine)
-    if not _is_replicated(view, spec, machine) or homes.obstacle(spec, view.placements):
+        return not has_unnamed_volumes(view, spec, machine) and not must_stay(view, spec.name.full, machine)
+    if not is_replicated(view, spec, machine) or homes.obstacle(spec, view.placements):
         return False
     # The other users of its volumes would be stopped.  One with local data would then wait for it, or start empty.
     users = group_of(view, volumes[0]).units
-    if any(_has_unnamed_volumes(view, user, machine) for user in users):
+    if any(has_unnamed_volumes(view, user, machine) for user in users):
         return False
-    return all(_is_replicated(view, user, machine) or _is_down(view, user, machine) for user in users)
+    return all(is_replicated(view, user, machine) or _is_down(view, user, machine) for user in users)

@@ -9,6 +9,7 @@ from sys import intern
 from brain.store import Item
 from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.leases import LEASE_S
+from fleet.images.holders import HOLDERS
 from fleet.network.attachments import ADDRESSES_MAX
 from fleet.records import (
     ALIVE,
@@ -130,7 +131,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         is_flapping,
         verdict.cannot_write,
         order.drain.since if order.drain is not None else 0.0,
-        order.drain.deadline if order.drain is not None else 0.0,
+        order.drain.stops_at if order.drain is not None else 0.0,
         about.network,
         devices=about.devices,
         has_store=about.role != "agent",
@@ -182,4 +183,6 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
     found.volumes.set_operations(volume_operations(items))
     for key, item in items(APPS).items():
         note_platforms(found, key, item)
+    for key, item in items(HOLDERS).items():
+        found.images.update(name_in(HOLDERS, key), item.value)
     return found

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.records import REBALANCE, Desired, RebalancePlan
+from fleet.records import REBALANCE, Desired, Drain, RebalancePlan
 from fleet.scheduling import impairments, placement
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
@@ -88,11 +88,13 @@ def drain(turn: Pass) -> None:
     for machine in sorted(view.draining):
         order = view.order(machine).drain
         assert order is not None
-        is_late = view.now >= order.deadline
+        is_late = view.now >= order.stops_at
         units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
         movable = [unit for unit in units if (spec := view.specs.get(unit)) is not None and not spec.is_global]
         turn.is_pending = turn.is_pending or bool(movable)
         for unit in movable:
+            if not is_late and awaits_image(view.specs[unit], order):
+                continue
             if is_late or not must_stay(view, unit, machine):
                 reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
                 turn.leave(unit, machine, reason, "drain")
@@ -102,6 +104,13 @@ def drain(turn: Pass) -> None:
         if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):
             for unit in units:
                 turn.remove(unit, machine)
+
+
+def awaits_image(spec: UnitSpec, order: Drain) -> bool:
+    """Whether a unit stays on a drained machine because an image may be missing where it would go."""
+    if order.images is None:
+        return spec.container is not None
+    return order.is_paused or spec.name.full in order.images.waiting
 
 
 def too_many_down(view: View, unit: str) -> str:

@@ -20,7 +20,7 @@ from fleet.volumes.usage import asked_for
 
 from . import new_volumes
 from .decisions import Pass
-from .leaving import too_many_down
+from .leaving import awaits_image, too_many_down
 from .view import View
 
 logger = logging.getLogger("argosy.scheduler")
@@ -86,6 +86,12 @@ def move_volumes(turn: Pass) -> None:
                 return
 
 
+def move_group(turn: Pass, group: Group, target: str) -> None:
+    """Give block volumes a new home, unless something holds them. Their units follow."""
+    if _may_move(turn, group):
+        _move(turn, group, target)
+
+
 def group_of(view: View, volume: str) -> Group:
     """The block volumes and the units that move together with a volume."""
     return homes.group_of(volume, view.placements, partial(_users, view))
@@ -107,7 +113,10 @@ def _may_move(turn: Pass, group: Group) -> bool:
             if patience or any(state.is_busy for unit in units for state in view.states(unit).values()):
                 return False
         elif home in view.draining:
-            if any(too_many_down(view, unit) for unit in units):
+            order = view.order(home).drain
+            assert order is not None
+            placed = [spec for spec in group.units if (home, spec.name.full) in view.places]
+            if any(awaits_image(spec, order) for spec in placed) or any(too_many_down(view, unit) for unit in units):
                 return False
         elif turn.losses.holds(home, lacks_storage, patience):
             return False

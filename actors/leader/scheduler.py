@@ -26,6 +26,7 @@ from fleet.apps.records import APPS
 from fleet.cluster.grace import PAST_STALLS
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_large_fleet
 from fleet.cluster.stalls import STALLS
+from fleet.images.holders import HOLDERS
 from fleet.records import (
     ALIVE,
     DONE,
@@ -67,6 +68,7 @@ from .losses import Losses
 from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
 from .replicated import create_volumes, move_volumes
+from .successors import Forecast, Successors, UrgentMachines, forecast, holds_drain, leave_without_image
 from .view import View, spec_of
 
 logger = logging.getLogger("argosy.scheduler")
@@ -164,6 +166,7 @@ class Scheduler(LeaderActor):
         STALLS,
         APPS,
         PAST_STALLS,
+        HOLDERS,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -206,6 +209,8 @@ class Scheduler(LeaderActor):
         self._recovering: dict[str, float] = {}
         #: Units that every machine refuses, and about which a warning has been logged already.
         self._refused: set[str] = set()
+        #: Machines that have reported a failed pull, until a forecast finds none.
+        self._failing_pulls: set[str] = set()
         #: The units that could not be placed, each with the reason.
         self.unplaced: dict[str, str] = {}
         #: The time from the loss of a machine until each of its units was running elsewhere.
@@ -259,6 +264,26 @@ class Scheduler(LeaderActor):
             return set()
         return {unit for unit in message.units if is_stranded(view, unit)}
 
+    @handles(UrgentMachines)
+    def _on_urgent_machines(self, _: UrgentMachines) -> list[str]:
+        """Reply with the machines whose units may be waiting for an image on another."""
+        view = self._view
+        if view is None or self._is_reading:
+            return []
+        return sorted(self._failing_pulls.union(machine for machine in view.draining if holds_drain(view, machine)))
+
+    @handles(Successors)
+    def _on_successors(self, message: Successors) -> Forecast:
+        """Reply with the machines to which the containers of one would move."""
+        if self._view is None or self._is_reading:
+            return Forecast([])
+        found = forecast(self._view, message.machine)
+        if any(need.failure for need in found.needs):
+            self._failing_pulls.add(message.machine)
+        else:
+            self._failing_pulls.discard(message.machine)
+        return found
+
     def on_lead(self) -> None:
         """Discard the previous term's bookkeeping when the leader changes. The view remains valid, and is kept."""
         self._losses = Losses()
@@ -295,12 +320,17 @@ class Scheduler(LeaderActor):
         if key.startswith(APPS):
             # The view needs only an application's platforms, which apply to units that its release stores later.
             return
+        if key.startswith(HOLDERS) and not touched:
+            return
         self._recent.extend(touched)
         if not self.active:
             self._schedule_pass()
             return
         if key.startswith(STATES):
-            self._on_state(names_in(STATES, key)[1], item)
+            machine, unit = names_in(STATES, key)
+            if item is not None and b'"cause"' in item.value and StateRecord.load(item.value).pull_failure:
+                self._failing_pulls.add(machine)
+            self._on_state(unit, item)
             return
         if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
             self._machines_changed = True
@@ -467,6 +497,7 @@ class Scheduler(LeaderActor):
         leave_engineless(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
+        leave_without_image(turn)
 
         # Update the remaining placements, and find machines for the units and volumes that need one.
         update_places(turn)

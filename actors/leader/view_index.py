@@ -11,6 +11,7 @@ from brain.commands import Operation
 from brain.store import Item
 from fleet.apps.records import APPS
 from fleet.cluster.stalls import STALLS
+from fleet.images.holders import HOLDERS
 from fleet.records import (
     ALIVE,
     DONE,
@@ -262,6 +263,8 @@ class ViewIndex:
             return set()
         if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
+        if key.startswith(HOLDERS):
+            return self._update_image(name_in(HOLDERS, key), self._items(HOLDERS).get(key))
         if key.startswith(APPS):
             note_platforms(self.placements, key, self._items(APPS).get(key))
         elif key.startswith(MOVES):
@@ -436,6 +439,12 @@ class ViewIndex:
     def _update_replicated(self, volume: str, item: Item | None) -> set[str]:
         self.placements.volumes.set_replicated(volume, ReplicatedVolume.load(item.value) if item is not None else None)
         return set(self.volume_users.get(volume, ()))
+
+    def _update_image(self, image: str, item: Item | None) -> set[str]:
+        """Returns the units on machines that cannot pull the image: another machine may have it now."""
+        images = self.placements.images
+        images.update(image, item.value if item is not None else None)
+        return {unit for machine in images.record(image).refused for unit in self.by_machine.get(machine, ())}
 
     def candidate(self, machine: str) -> Candidate:
         """What the rules of placement need to know about a machine of the cluster, alive or not."""

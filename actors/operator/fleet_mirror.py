@@ -16,6 +16,7 @@ from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.deploy.restart import RESTARTS
 from fleet.figures.board import Board
+from fleet.images.holders import HOLDERS
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.machine_verdict import MachineVerdict
 from fleet.records import (
@@ -99,6 +100,7 @@ MIRRORED = (
     RETIREMENT,
     STALLS,
     PROBES,
+    HOLDERS,
     SECRETS,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from brain.store import Item
 from fleet.apps.records import APPS
 from fleet.cluster.stalls import STALLS
+from fleet.images.holders import HOLDERS
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -58,7 +59,7 @@ _CHANGED_MAX = 250_000
 #: The records that describe a machine.
 _OF_MACHINES = (MACHINES, ALIVE, ORDERS, STALLS)
 #: The other records that a view reads, apart from those of units.
-_OTHERS = (MOVES, VOLUMES, REPLICATED, APPS)
+_OTHERS = (MOVES, VOLUMES, REPLICATED, APPS, HOLDERS)
 
 
 class _TrackedVolumes(Volumes):
@@ -161,6 +162,8 @@ class FleetView:
         item = self._fleet.items(prefix).get(key)
         if prefix == MOVES:
             self._setbacks.update(key, item)
+        elif prefix == HOLDERS:
+            self.state.images.update(name_in(HOLDERS, key), item.value if item is not None else None)
         elif prefix == APPS:
             inventory.note_platforms(self.state, key, item)
         elif prefix == REPLICATED:

@@ -373,6 +373,7 @@ _ROWS = (
     _define(image_verbs.GATHER_HERE, ADMINISTER, image_hosts.gather, is_logged=False),
     _define(image_verbs.RELEASE_HERE, ADMINISTER, image_hosts.release, is_logged=False),
     _define(image_verbs.CLEAN_HERE, ADMINISTER, image_hosts.clean),
+    _define(image_verbs.STOCK_HERE, ADMINISTER, image_hosts.stock, is_logged=False),
     _define(image_verbs.FIND_HERE, ADMINISTER, image_hosts.find, is_logged=False),
     _define(image_verbs.PLATFORMS_HERE, ADMINISTER, image_hosts.platforms, is_logged=False),
     # metrics

@@ -11,11 +11,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from fleet import workloads
-from fleet.causes import Cause
+from fleet.causes import OF_PULLS, Cause
 from fleet.healing import HEAL
+from fleet.images.names import shortened
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
+from fleet.sizes import format_size
 from fleet.unitfile.parser import secret_names
 from kernel.actor import Timer
 
@@ -53,7 +55,7 @@ class Callbacks:
 
 
 #: The causes of problems that no longer apply once the main process has started.
-_SOLVED_BY_A_START = (Cause.REGISTRY, Cause.IMAGE_DELETED, Cause.MACHINE)
+_SOLVED_BY_A_START = (*OF_PULLS, Cause.MACHINE)
 
 
 class Executor:
@@ -83,6 +85,8 @@ class Executor:
         self._deferred_since = math.inf
         # A special stop timeout: the invocation that it is for, the time until which it applies, and its seconds.
         self._grace: tuple[str, float, float] | None = None
+        # The reports of this run's pull. One that ends before its second report is not worth a write to the store.
+        self._pull_events = 0
         self._ports = ports
         self._turns = turns
         self._workload = workload
@@ -97,7 +101,7 @@ class Executor:
 
     def report(self) -> None:
         """Send the unit's state to the machine, if it has changed."""
-        self.status.report(self.service, self.hooks.is_blocked, self.was_fenced)
+        self.status.report(self.service, self.hooks.is_blocked or self._pull_events > 1, self.was_fenced)
 
     def reset(self, service: Service) -> None:
         """Replace an idle service with a fresh one that has not been started, keeping the count of restarts."""
@@ -182,10 +186,8 @@ class Executor:
                 return
             case workloads.EngineSilent():
                 self.status.set_problem(event.error, Cause.MACHINE)
-            case workloads.Pulling():  # `TimeoutStartSec=` does not include the time of a pull.
-                self._timers.apply(Disarm())
-                service.status = f"fetching the image {event.image}"
-                self.status.cause = Cause.REGISTRY
+            case workloads.Pulling() if service.active != "deactivating":
+                self._on_pulling(service, event)
             case workloads.Pulled():
                 self._timers.apply(Arm(service.spec.timeout_start_sec))
                 service.status = ""
@@ -195,6 +197,21 @@ class Executor:
             case workloads.StopAsked() if service.active in ("active", "reloading"):
                 self.act(service.end())
         self.report()
+
+    def _on_pulling(self, service: Service, event: workloads.Pulling) -> None:
+        """Show a pull's progress, or the registry's answer. ``TimeoutStartSec=`` does not include a pull."""
+        self._timers.apply(Disarm())
+        self._pull_events += 1
+        image = shortened(event.image)
+        service.status = f"fetching the image {image}"
+        if event.size:
+            service.status += f": {format_size(event.received)} of {format_size(event.size)}"
+        if event.refusal:
+            self.status.problem = f"image {image} could not be pulled: {event.refusal}"
+        elif event.size or self.status.cause not in OF_PULLS:  # The last run's refusal stands until data arrives.
+            self.status.problem = ""
+        if self.status.cause not in OF_PULLS:
+            self.status.cause = Cause.REGISTRY
 
     def _on_engine_check(self, service: Service, event: workloads.HealthChanged) -> None:
         """Apply the result of a health check that the container engine has run.
@@ -254,8 +271,11 @@ class Executor:
         """Handle a command that has ended or could not be run. ``notify`` passes the details to the state machine."""
         if is_main:
             self._workload.main_pid = 0
+            self._pull_events = 0
         if self.service is None:
             return
+        if is_main and self.status.cause in OF_PULLS:
+            self.service.status = ""
         if self.was_fenced:
             self.service.wanted = False  # Without a lease, this machine must not restart the unit.
             self._callbacks.on_fenced()

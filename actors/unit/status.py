@@ -96,7 +96,7 @@ class Status:
         return may_be_listed and self.endpoint(spec) is not None
 
     def report(self, service: Service | None, is_blocked: bool, was_fenced: bool = False) -> None:
-        """Send the state to the machine if it has changed; ``is_blocked``: a hook holds up the start.
+        """Send the state to the machine if it has changed; ``is_blocked``: a hook or a pull holds up the start.
 
         ``was_fenced``: the fence has ended it, which is neither a failure nor a completion; it starts again.
         """

@@ -18,6 +18,7 @@ from msgspec.structs import replace as changed
 from brain import commands, locks
 from brain.commands import Compare
 from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, Orders, UpdateResult, UpdateStatus, key_of
+from fleet.records.machines import DrainImages
 from fleet.updates import states, turns, waves
 from fleet.updates.release import Statement
 from fleet.updates.rounds import INSTALL_S, RETURN_S
@@ -60,6 +61,8 @@ DRAIN_RETRY_S, READ_RETRY_S = 300.0, 5.0
 STOP_S = CONFIRM_S_MAX + 30.0
 #: Seconds after which the quorum is asked again whether it can spare this machine.
 NO_QUORUM_S = 15.0
+#: Seconds between two extensions of the lock's phase while a drain waits for images.
+_EXTEND_S = 30.0
 #: The number of update results that a machine publishes.
 RESULTS_MAX = 10
 #: How versions are found to be bad: by the launcher, or by this actor.
@@ -95,6 +98,7 @@ class Updater(StoreClient):
         self._group = ""  # of the reboot lock
         self._started = self._drain_began = 0.0
         self._again_at = 0.0  # Unix time of the next attempt after a drain that did not finish
+        self._extend_at = 0.0
         self._no_quorum = ""
         self._publishing = False
         self._last_units: tuple[tuple[str, ...], float] = (), 0.0  # on this machine, and when they were seen
@@ -267,7 +271,11 @@ class Updater(StoreClient):
     def _facts(self, claim: Claim) -> Facts:
         now, policy, (orders, _) = self._ports.clock.wall(), self._stored.policy(), self._stored.orders()
         target, running, last = self._target(), self._running, self._boot.last
-        if orders.drain is None or not claim.token:
+        left = self._units_left()
+        images = DrainImages()
+        if left and orders.drain is not None and orders.drain.images is not None:
+            images = orders.drain.images
+        if orders.drain is None or not claim.token or images.waiting:
             self._drain_began = self.now()
         facts = Facts(
             now,
@@ -286,7 +294,9 @@ class Updater(StoreClient):
             else "",
             draining=orders.drain is not None,
             drained_by_operator=orders.drain is not None and orders.drain.by != BY_UPDATER,
-            left=self._units_left(),
+            left=left,
+            awaited_image=images.summary,
+            has_pull_failed=bool(images.failed),
             drained_for=self.now() - self._drain_began,
             drain_limit=policy.drain_limit + STOP_S,
             leads=self._health.leads,
@@ -344,6 +354,7 @@ class Updater(StoreClient):
             Step.ACQUIRE: self._acquire,
             Step.LEAVE_QUEUE: self._leave_queue,
             Step.DRAIN: self._drain,
+            Step.AWAIT_IMAGES: self._await_images,
             Step.GIVE_UP: self._give_up,
             Step.TRANSFER: self._transfer,
             Step.REBOOT: self._reboot,
@@ -388,6 +399,11 @@ class Updater(StoreClient):
         await self._set_phase(facts, "draining", limit + STOP_S + 30)
         drain = Drain(round(facts.now, 3), round(facts.now + limit, 3), self._purpose(facts), BY_UPDATER)
         await self._change_orders({"drain": drain})
+
+    async def _await_images(self, facts: Facts) -> None:
+        if self.now() >= self._extend_at:
+            await self._set_phase(facts, "draining", facts.drain_limit + 2 * _EXTEND_S)
+            self._extend_at = self.now() + _EXTEND_S
 
     async def _give_up(self, facts: Facts) -> None:
         if facts.draining and facts.left:
@@ -471,7 +487,7 @@ class Updater(StoreClient):
 
     async def _call_off(self, turn: OwnTurn, facts: Facts) -> None:
         """Wait for another chance; but a drain that cannot finish would only stop units again."""
-        if facts.drained_for > facts.drain_limit:
+        if facts.has_pull_failed or facts.drained_for > facts.drain_limit:
             await turn.change(failure=self.decision.reason)
         elif turn.record.deadline:
             await turn.change(deadline=0.0)

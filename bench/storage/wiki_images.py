@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import io
 import tarfile
-import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from fnmatch import fnmatch
 from pathlib import PurePosixPath
 
 from cli.demo import base_images
-from cli.demo.lab.network import in_network
 from tests.real.network.current_engine import unpacked
+from tests.real.network.registries import registry_on
 from tests.real.network.site import Site
-from tests.real.registry import Layer, Registry
+from tests.real.registry import Layer
 
 #: The versions of MediaWiki in Debian 12 and in Debian 13.
 OLD, NEW = "1.39", "1.43"
@@ -83,16 +82,8 @@ def _application(suite: str) -> bytes:
 @contextmanager
 def served(site: Site) -> Iterator[str]:
     """Serve both images at the same loopback address of every machine, and yield that address."""
-    with ExitStack() as stack:
-        registries: list[Registry] = []
-        for machine in site.machines.values():
-            with in_network(machine.process):
-                registry = stack.enter_context(Registry(port=registries[0].server_port if registries else 0))
-            threading.Thread(target=registry.serve_forever, daemon=True).start()
-            stack.callback(registry.shutdown)
-            registries.append(registry)
-            registry.served = registries[0].served
+    with registry_on(site) as registry:
         base = Layer(base_images.archive(_PACKAGES).read_bytes())
         for version, suite in _SUITES.items():
-            registries[0].publish(f"mediawiki:{version}", [base, Layer(_application(suite))], _SETTINGS)
-        yield registries[0].host
+            registry.publish(f"mediawiki:{version}", [base, Layer(_application(suite))], _SETTINGS)
+        yield registry.host

@@ -216,7 +216,8 @@ def _reason(state: StateRecord) -> str:
         summary = "its health check does not pass"
     elif state.is_overdue:
         summary = "it is still starting"
-    return ", ".join(filter(None, (summary, state.problem or state.health_detail or state.last_exit)))
+    detail = state.problem or state.pull_progress or state.health_detail or state.last_exit
+    return ", ".join(filter(None, (summary, detail)))
 
 
 def _has_check(unit: str, wanted: UnitRecord) -> bool:

@@ -85,6 +85,11 @@ def local_name(image: str) -> str:
     return f"{CLUSTER}/{match[1]}:{match[2]}" if match else image
 
 
+def in_engine(image: str) -> str:
+    """The canonical form of :func:`local_name`."""
+    return canonical(local_name(image))
+
+
 def local_digest(name: str) -> str:
     """The digest in the name that a pushed image has in an engine; empty for any other name."""
     match = _LOCAL.fullmatch(name)

@@ -82,6 +82,20 @@ class AliveRecord(Record, frozen=True):
 BY_UPDATER = "update"
 
 
+class DrainImages(Record, frozen=True, omit_defaults=True):
+    """The units that stay on a drained machine until their next machines have their images."""
+
+    waiting: dict[str, str] = {}  # the reason, by unit
+    failed: tuple[str, ...] = ()  # those of them whose image no machine could pull
+    since: float = 0.0
+
+    @property
+    def summary(self) -> str:
+        """Why the first unit stays, preferably one that has failed; empty if none does."""
+        unit = min(self.failed or self.waiting, default="")
+        return f"{unit} stays: {self.waiting[unit]}" if unit in self.waiting else ""
+
+
 class Drain(Record, frozen=True):
     """A machine is being emptied; times in seconds since 1970."""
 
@@ -89,6 +103,17 @@ class Drain(Record, frozen=True):
     deadline: float  # when what is left is stopped
     reason: str
     by: str | None = None  # BY_UPDATER, or None for an operator
+    images: DrainImages | None = None  # the leader adds it if the machine has containers
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether an automatic drain waits for images. It moves nothing meanwhile, and its deadline is postponed."""
+        return self.by == BY_UPDATER and self.images is not None and bool(self.images.waiting)
+
+    @property
+    def stops_at(self) -> float:
+        """When what is left is stopped, as things stand."""
+        return float("inf") if self.is_paused else self.deadline
 
 
 class Fitness(Record, frozen=True):

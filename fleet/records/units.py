@@ -10,7 +10,7 @@ import msgspec
 from msgspec import field
 from msgspec.structs import force_setattr, replace
 
-from ..causes import Cause, cause_of_old_message
+from ..causes import OF_PULLS, Cause, cause_of_old_message
 from .base import Record
 from .endpoints import EndpointRecord
 
@@ -168,6 +168,16 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     def blame(self) -> Cause:
         """The cause, if the unit is not healthy."""
         return self.cause or (cause_of_old_message(self.problem) if self.problem else Cause.APPLICATION)
+
+    @property
+    def pull_progress(self) -> str:
+        """How far the pull is that the start waits for; empty if it waits for none."""
+        return (self.status or "") if self.cause in OF_PULLS and self.active == "activating" else ""
+
+    @property
+    def pull_failure(self) -> str:
+        """Why the last attempt to pull the unit's image has failed; empty if none has, or another makes progress."""
+        return (self.problem or "") if self.cause in OF_PULLS and self.active in ("activating", "failed") else ""
 
     @property
     def run_id(self) -> RunId:

@@ -2,18 +2,68 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
+from contextlib import contextmanager
 
+from ..container import pods
+from ..images.holders import ImageHolders
 from ..unitfile.spec import UnitSpec
+
+_UNKNOWN = ImageHolders()
+
+
+def movable_image(spec: UnitSpec) -> str:
+    """Return the image that a service needs on its next machine. Jobs, clones and global units get none in advance."""
+    container = spec.container
+    if container is None or container.is_sealed or spec.is_global or spec.one_off or spec.type == "oneshot":
+        return ""
+    return "" if container.image == pods.IMAGE or "Image" in container.late_keys else container.image
 
 
 class ImageFacts:
-    """Knows of no image. Subclasses answer from an index, because each placement of a container asks."""
+    """The stored records of images, decoded."""
+
+    def __init__(self) -> None:
+        self._records: dict[str, ImageHolders] = {}
+        self._refused: set[str] = set()
+        self._chooses_spares = False
+
+    def update(self, image: str, value: bytes | None) -> None:
+        """Apply an image's stored record; None means that it was deleted."""
+        self._records.pop(image, None)
+        self._refused.discard(image)
+        if value is not None:
+            self._records[image] = ImageHolders.load(value)
+            if self._records[image].refused:
+                self._refused.add(image)
+
+    def record(self, image: str) -> ImageHolders:
+        """Return what is known about an image."""
+        return self._records.get(image, _UNKNOWN)
+
+    @property
+    def has_failures(self) -> bool:
+        """Whether any pull has failed lately."""
+        return bool(self._refused)
 
     def holders(self, spec: UnitSpec) -> AbstractSet[str]:
         """Return the ids of the machines that can start a unit without a download. They need not be alive."""
-        return frozenset()
+        return frozenset(self._of_unit(spec).machines)
 
     def failed_pulls(self, spec: UnitSpec) -> AbstractSet[str]:
         """Return the ids of the machines on which the pull of a unit's image has failed lately."""
-        return frozenset()
+        record = self._of_unit(spec)
+        return frozenset(record.refused | record.passed_over if self._chooses_spares else record.refused)
+
+    def _of_unit(self, spec: UnitSpec) -> ImageHolders:
+        return self.record(spec.container.image) if spec.container is not None else _UNKNOWN
+
+    @contextmanager
+    def choosing_spares(self, is_choosing: bool) -> Iterator[None]:
+        """Meanwhile, machines that cannot keep a spare image rank like those whose pull has failed."""
+        self._chooses_spares = is_choosing
+        try:
+            yield
+        finally:
+            self._chooses_spares = False

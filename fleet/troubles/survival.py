@@ -25,6 +25,8 @@ class ObstacleKind(StrEnum):
     DEVICE = "device"
     HOST_PATH = "host-path"
     IMAGE = "image"
+    #: A spare image is on its way, so this passes by itself.
+    DOWNLOAD = "download"
     PLATFORM = "platform"
     ENGINE = "engine"
     #: A client reads a kind that only a newer host knows as this one.

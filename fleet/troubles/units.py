@@ -55,6 +55,9 @@ def of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
 
 
 def _of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
+    if state.cause is Cause.REGISTRY and (state.pull_failure or state.pull_progress):
+        has_failed = state.active == "failed" or _loops(state)
+        return _lacks_image(copy, state) if has_failed or now >= state.since + STUCK_S else None
     if _loops(state) and (state.active != "active" or now < _calm_at(state)):
         return _loop(copy, state)
     if state.active == "failed":
@@ -77,8 +80,29 @@ def changes_at(state: StateRecord, now: float) -> float | None:
     if state.active == "active" and _loops(state):
         due = _calm_at(state)
     else:
-        due = state.since + STUCK_S if state.active == "activating" and state.problem else now
+        is_waiting = state.active == "activating" and (state.problem or state.pull_progress)
+        due = state.since + STUCK_S if is_waiting else now
     return due if due > now else None
+
+
+def _lacks_image(copy: Copy, state: StateRecord) -> Trouble:
+    """Return the trouble of a start that waits for a download, or whose pull has failed."""
+    why = argosy("unit", "why", copy.unit)
+    fix = why
+    if not state.pull_failure:
+        what = "is waiting for its image"
+        remedy = "It starts when the download is complete. To see the progress"
+    else:
+        what = "cannot pull its image"
+        remedy = "Check the image's name, the registry, and its login ('argosy registry login')"
+        if state.active == "failed":
+            remedy += ". Then restart the unit"
+            fix = _restart([copy.unit])
+        else:
+            remedy += ". The pull is repeated automatically. To see the latest answer"
+    since = state.runs[-LOOP_RUNS].ended if _loops(state) else state.since
+    reason = state.pull_failure or state.pull_progress
+    return replace(_trouble(copy, Kind.UNIT_FAILED, what, reason, remedy, fix, since), details=why)
 
 
 def _still_starting(copy: Copy, state: StateRecord) -> Trouble:

@@ -35,6 +35,7 @@ class Step(StrEnum):
     ACQUIRE = "acquire"  # wait for the reboot lock
     LEAVE_QUEUE = "leave-queue"  # stop waiting for it
     DRAIN = "drain"
+    AWAIT_IMAGES = "await-images"  # keep the lock from becoming overdue while other machines download
     GIVE_UP = "give-up"  # end the drain, release the lock, and try again later
     TRANSFER = "transfer"  # of leadership
     REBOOT = "reboot"
@@ -90,6 +91,9 @@ class Facts:
     well_for: float = 0.0
     commit_after: float = 10.0
     returning: bool = False  # the update is committed or rolled back, and still has its lock and drain
+    # the images that other machines need for the drain
+    awaited_image: str = ""  # which unit stays for its image
+    has_pull_failed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +152,10 @@ def _locked(facts: Facts) -> Decision:
         return Decision(State.DRAINING, f"called off: {off or 'the image is gone'}", Step.GIVE_UP)
     if not facts.draining:
         return Decision(State.DRAINING, "moving units to other machines", Step.DRAIN)
+    if facts.has_pull_failed:
+        return Decision(State.DRAINING, f"called off: {facts.awaited_image}", Step.GIVE_UP)
+    if facts.awaited_image:
+        return Decision(State.DRAINING, facts.awaited_image, Step.AWAIT_IMAGES)
     units = ", ".join(facts.left[:5]) + (" and others" if len(facts.left) > 5 else "")
     if facts.left and facts.drained_for > facts.drain_limit:
         return Decision(

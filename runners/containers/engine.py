@@ -408,16 +408,27 @@ class Engine:
 
     def has_image(self, image: str) -> bool:
         """Whether an image is on this machine."""
-        try:
-            self.call(QUERY_S_MAX, lambda client: client.inspect_image(image))
-        except Missing:
-            return False
-        return True
+        return self.image_size(image) is not None
 
-    def pull(self, image: str, login: dict[str, str] | None, begun: Callable[[Any], None], platform: str = "") -> None:
+    def image_size(self, image: str) -> int | None:
+        """The bytes of an image, or None if it is not on this machine."""
+        try:
+            found = self.call(QUERY_S_MAX, lambda client: client.inspect_image(image))
+        except Missing:
+            return None
+        return int(found.get("Size") or 0)
+
+    def pull(
+        self,
+        image: str,
+        login: dict[str, str] | None,
+        begun: Callable[[Any], None],
+        platform: str = "",
+        on_line: Callable[[dict[str, object]], None] = lambda _: None,
+    ) -> None:
         """Pull an image; closing the stream that ``begun`` gets cancels that.
 
-        The engine reports progress line by line, and an error as one of the lines.
+        The engine reports progress line by line, which ``on_line`` gets, and an error as one of the lines.
         """
         has_tag = "@" in image or ":" in image.rsplit("/", 1)[-1]
         wanted = {"fromImage": image if has_tag else f"{image}:latest"} | ({"platform": platform} if platform else {})
@@ -441,6 +452,7 @@ class Engine:
                     if reported.get(layer := progress.get("id", "")) != line:
                         reported[layer] = line
                         self.pulled_at = time.monotonic()
+                        on_line(progress)
             finally:
                 response.close()
 

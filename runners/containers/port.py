@@ -189,6 +189,17 @@ class Containers(workloads.Containers):
             return str(error)
         return ""
 
+    def find_images(self, images: Sequence[str], done: Callable[[dict[str, int] | None], None]) -> None:
+        def inspect() -> dict[str, int]:
+            sizes = {}
+            for image in images:
+                with suppress(Refused):  # An invalid name must not hide the other images.
+                    if (size := self.engine.image_size(local_name(image))) is not None:
+                        sizes[image] = size
+            return sizes
+
+        self._calls.stream(inspect).add_done_callback(lambda found: done(None if found.exception() else found.result()))
+
     def is_pulling(self) -> bool:
         return time.monotonic() - self.engine.pulled_at < PULL_SILENCE_S_MAX
 

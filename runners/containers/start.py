@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any
 
 from fleet.container.arguments import ContainerRun
-from fleet.workloads import EngineSilent, Event, Pulled, Pulling
+from fleet.workloads import EngineSilent, Event, Pulled
 
-from ..images.pull import Cancelled, ImagePull, shown
+from ..images.pull import Cancelled, ImagePull
 from ..storage_watch import STORAGE_LABEL
 from . import certainty
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
@@ -34,6 +34,8 @@ from .seal import UnitSeal
 NAME_TRIES_MAX = 40
 #: The seconds between two such tries.
 NAME_PAUSE_S = 0.25
+#: The seconds between two reports of a pull's progress.
+_PROGRESS_S = 2.0
 _UNMANAGED = "that Argosy does not manage"
 
 
@@ -83,6 +85,7 @@ class ContainerStart:
         self._may_be_creating = False
         self._report = report
         self._image = ImagePull(context.calls, context.images, unit, is_for_start=True)
+        self._progress_timer: asyncio.TimerHandle | None = None
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
         self._volumes = volumes or KeptVolumes(self._engine, unit, context.folder(unit))
         self._connector = Connector(context, unit, wanted.networking, seal)
@@ -181,11 +184,18 @@ class ContainerStart:
         raise Refused(f"the name {name} did not become free", 409)
 
     async def _pull(self) -> None:
-        """Pull the container's image if it is needed, and report the beginning and the end of the pull."""
-        source = self._wanted.source
-        if await self._image.run(source, lambda: self._report(Pulling(shown(source.image)))):
-            self._report(Pulled())
+        """Pull the container's image if it is needed, and report how far the pull is."""
+        try:
+            if await self._image.run(self._wanted.source, self._report_progress):
+                self._report(Pulled())
+        finally:
+            if self._progress_timer is not None:
+                self._progress_timer.cancel()
         self._raise_if_cancelled()
+
+    def _report_progress(self) -> None:
+        self._progress_timer = asyncio.get_running_loop().call_later(_PROGRESS_S, self._report_progress)
+        self._report(self._image.progress(self._wanted.source))
 
     def _raise_if_cancelled(self) -> None:
         if self.cancelled:

@@ -10,11 +10,13 @@ from typing import Any
 from fleet.causes import Cause, cause_of_pull
 from fleet.container.arguments import ImageSource
 from fleet.images import names
+from fleet.workloads import Pulling
 from kernel.errors import Failed
 
 from ..containers.engine import EngineUnavailable, Refused, interrupt_stream
 from ..containers.engine_calls import EngineCalls
 from .port import HostImages
+from .progress import PullProgress
 
 #: The engine's status for an image that the registry does not have, or does not allow us to see.
 NOT_THERE = 404
@@ -54,6 +56,13 @@ class ImagePull:
         self._unit = unit
         self._cancelled = asyncio.Event()
         self._stream: Any = None
+        self._progress = PullProgress()
+        self._refusal = ""
+
+    def progress(self, source: ImageSource) -> Pulling:
+        """Return how far the pull is. The last refusal stands until another attempt receives data."""
+        progress = self._progress
+        return Pulling(shown(source.image), progress.received, progress.size, "" if progress.size else self._refusal)
 
     def cancel(self) -> None:
         """End the pull at once; :meth:`run` raises :class:`Cancelled`."""
@@ -93,6 +102,8 @@ class ImagePull:
                 if not left or status == NOT_THERE or any(text in str(error) for text in NOT_THERE_TEXTS):
                     cause = cause_of_pull(source.image, str(error))
                     raise PullFailed(f"image {image} could not be pulled: {error}", status, cause) from error
+                self._progress = PullProgress()
+                self._refusal = str(error)
             await self._unless_cancelled(asyncio.sleep(pause))
             pause *= 2
         return True
@@ -139,7 +150,7 @@ class ImagePull:
                 interrupt_stream(stream)
 
         try:
-            self._calls.engine.pull(source.image, source.login, begun, source.platform)
+            self._calls.engine.pull(source.image, source.login, begun, source.platform, self._progress.add)
         finally:
             self._stream = None
             self._raise_if_cancelled()

@@ -14,7 +14,7 @@ from kernel.sim import SimMachine
 #: The answer of a registry with status 429.
 RATE_LIMITED = "toomanyrequests: pull rate limit reached"
 _UNKNOWN = "manifest unknown"
-_IMAGE_BYTES = 500 * 1024**2
+IMAGE_BYTES = 500 * 1024**2
 #: Virtual seconds until a registry or an engine answers, and the number of steps in which a download advances.
 _ANSWER_S, _STEPS = 0.05, 4
 
@@ -55,12 +55,12 @@ class SimImageStore:
 
     def has(self, image: str) -> bool:
         """Return whether the engine has an image."""
-        return image == pods.IMAGE or names.canonical(names.local_name(image)) in self.names
+        return image == pods.IMAGE or names.in_engine(image) in self.names
 
     def add(self, image: str) -> None:
         """Put an image into the engine."""
         if not self.has(image):
-            self.names.append(names.canonical(names.local_name(image)))
+            self.names.append(names.in_engine(image))
 
 
 class SimPull:
@@ -108,5 +108,5 @@ class SimPull:
             return
         step_s = store.registry.pull_s / _STEPS
         store.busy_until = store.machine.world.now + 2 * step_s
-        self._report(Pulling(image, _IMAGE_BYTES * step // _STEPS, _IMAGE_BYTES))
+        self._report(Pulling(image, IMAGE_BYTES * step // _STEPS, IMAGE_BYTES))
         self._timer = store.machine.later(step_s, lambda: self._download(step + 1))

@@ -8,6 +8,7 @@ the whole ``World`` records what runs where, so a test detects a second copy the
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import PurePath
 from typing import Any
 
@@ -48,7 +49,7 @@ from kernel.sim import SimMachine, SimTimer
 
 from ..storage_watch import Verdict
 from .guard import SimGuard
-from .images import SimImageStore, SimPull
+from .images import IMAGE_BYTES, SimImageStore, SimPull
 from .ledger import ProcessLedger
 
 #: Virtual seconds until an image was fetched.
@@ -565,6 +566,7 @@ class SimContainers(SimRunner, Containers):
     def __init__(self, machine: SimMachine, workloads: Workloads) -> None:
         super().__init__(machine, workloads)
         self.guard = f"{machine.name}-{machine.life}"
+        self._fetches: dict[tuple[str, str], list[Callable[[str], None]]] = {}  # by unit and image
 
     def report_to(self, voters: Sequence[str]) -> None:
         self.workloads.guard.report_to(self.guard, voters)
@@ -582,12 +584,23 @@ class SimContainers(SimRunner, Containers):
 
     def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
         """The registry lacks whatever has the tag ``missing``."""
-        del unit
         if self.workloads.images is not None:
-            SimPull(self.workloads.images, source, lambda _: None, done)
+            key = unit, source.image
+            if key not in self._fetches:
+                SimPull(self.workloads.images, source, lambda _: None, partial(self._end_fetch, key))
+            self._fetches.setdefault(key, []).append(done)
             return
         why = f"image {source.image} could not be pulled: manifest unknown"
         self.machine.later(IMAGE_S, lambda: done(why if source.image.endswith(":missing") else ""))
+
+    def _end_fetch(self, key: tuple[str, str], why: str) -> None:
+        for done in self._fetches.pop(key):
+            done(why)
+
+    def find_images(self, images: Sequence[str], done: Callable[[dict[str, int] | None], None]) -> None:
+        store = self.workloads.images
+        sizes = {image: IMAGE_BYTES for image in images if store is None or store.has(image)}
+        self.machine.later(0.001, lambda: done(sizes if self.workloads.has_engine else None))
 
     def is_pulling(self) -> bool:
         images = self.workloads.images

@@ -8,6 +8,7 @@ import io
 import json
 import platform
 import tarfile
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from .engine import BUSYBOX
@@ -15,6 +16,8 @@ from .engine import BUSYBOX
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 _CONFIG = "application/vnd.docker.container.image.v1+json"
 _LAYER = "application/vnd.docker.image.rootfs.diff.tar.gzip"
+_LIMITED = b'{"errors": [{"code": "TOOMANYREQUESTS", "message": "pull rate limit reached"}]}'
+_PART_BYTES = 256 * 1024
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
@@ -25,8 +28,8 @@ def _digest(data: bytes) -> str:
 class Layer:
     """A tar archive, as a registry stores it."""
 
-    def __init__(self, tar: bytes) -> None:
-        self.diff_id, self.packed = _digest(tar), gzip.compress(tar, 1)
+    def __init__(self, tar: bytes, level: int = 1) -> None:
+        self.diff_id, self.packed = _digest(tar), gzip.compress(tar, level)
 
 
 class Registry(ThreadingHTTPServer):
@@ -37,6 +40,10 @@ class Registry(ThreadingHTTPServer):
     def __init__(self, volumes: tuple[str, ...] = (), port: int = 0) -> None:
         super().__init__(("127.0.0.1", port), _Handler)
         self.host = f"127.0.0.1:{self.server_port}"
+        #: the speed of a download; 0 for no limit
+        self.bytes_per_s = 0.0
+        #: whether it answers requests for manifests with status 429
+        self.is_limited = False
         layer = io.BytesIO()
         with tarfile.open(fileobj=layer, mode="w") as tar:
             tar.add(BUSYBOX.resolve(), "bin/busybox")
@@ -45,9 +52,8 @@ class Registry(ThreadingHTTPServer):
             tar.addfile(link)
         #: by path: the kind of the content, and the content
         self.served = {"/v2/": ("application/json", b"{}")}
-        self.publish(
-            "box:2", [Layer(layer.getvalue())], {"Env": ["PATH=/bin"], "Volumes": {path: {} for path in volumes}}
-        )
+        self.busybox = Layer(layer.getvalue())
+        self.publish("box:2", [self.busybox], {"Env": ["PATH=/bin"], "Volumes": {path: {} for path in volumes}})
 
     def publish(self, image: str, layers: list[Layer], settings: dict[str, object]) -> None:
         """Add an image, and point its tag to it."""
@@ -82,14 +88,24 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         unknown = b'{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}'
         kind, data = self.server.served.get(self.path, ("application/json", unknown))
-        self.send_response(200 if self.path in self.server.served else 404)
+        status = 200 if self.path in self.server.served else 404
+        if self.server.is_limited and "/manifests/" in self.path:
+            status, kind, data = 429, "application/json", _LIMITED
+        self.send_response(status)
         self.send_header("Docker-Distribution-Api-Version", "registry/2.0")
         self.send_header("Docker-Content-Digest", _digest(data))
         self.send_header("Content-Type", kind)
         self.send_header("Content-Length", str(len(data)))
         self.end_headers()
         if self.command == "GET":
-            self.wfile.write(data)
+            self._send(data)
+
+    def _send(self, data: bytes) -> None:
+        begun = time.monotonic()
+        for offset in range(0, len(data), _PART_BYTES):
+            if self.server.bytes_per_s:
+                time.sleep(max(0.0, begun + offset / self.server.bytes_per_s - time.monotonic()))
+            self.wfile.write(data[offset : offset + _PART_BYTES])
 
     do_HEAD = do_GET
 

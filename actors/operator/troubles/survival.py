@@ -41,7 +41,7 @@ from ..commands.traffic.ingress import items_below
 from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
-from . import equipment, image_obstacles
+from . import equipment, image_obstacles, spare_images
 
 #: With more units in the cluster, the machines are not examined: the first command would wait too long for the view.
 _UNITS_MAX = 250_000
@@ -120,7 +120,10 @@ async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = Tru
         found += await _shortage(call, set(units))
         is_capacity_checked = all(obstacle.is_certain for obstacle in found)
     found = await _with_equipment(call, ties, found)
-    return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked)
+    found += await _of_services(call, ties, machines)
+    if machines.machines and not any(obstacle.is_certain for obstacle in found):
+        found += await spare_images.missing(call, ties.specs)
+    return _verdict(ties, found, is_capacity_checked)
 
 
 async def of_release(

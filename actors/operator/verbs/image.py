@@ -174,6 +174,24 @@ class FindArguments(Arguments, frozen=True):
     in_registry: bool = False
 
 
+class StockArguments(Arguments, frozen=True):
+    """Images by their names in unit files, and the bytes that another one would take.
+
+    ``spares``, if given, are those of them that the machine may remove when its disk is short of space.
+    """
+
+    images: list[str]
+    spares: list[str] | None = None
+    needed: int | None = None
+
+
+class Stock(Struct, frozen=True):
+    """The bytes of those images that a machine has, and whether its disk would be short of space with another."""
+
+    sizes: dict[str, int] = {}
+    is_short: bool = False
+
+
 SHOW = Verb("image.show", TagArguments)
 BEGIN = Verb("image.begin", BeginArguments)
 WRITE = Verb("image.write", WriteArguments)
@@ -190,4 +208,5 @@ GATHER_HERE = Verb("host.gather-image", ClaimArguments)
 RELEASE_HERE = Verb("host.release-image", ClaimArguments)
 CLEAN_HERE = Verb("host.clean-images", CleanArguments)
 FIND_HERE = Verb("host.find-image", FindArguments)
+STOCK_HERE = Verb("host.image-stock", StockArguments).answering(Stock)
 PLATFORMS_HERE = Verb("host.image-platforms", FindArguments)

@@ -9,12 +9,13 @@ from fleet.images import logins
 from fleet.images.port import Images, LocalImage, Survey
 from fleet.unitfile import secrets
 from kernel.errors import Failed
+from kernel.mailbox import Promise
 
 from ....images.layers import LayerStore, in_thread
-from ....images.messages import CLEANER, COPIER, Clean, Cleaned, Gather
+from ....images.messages import CLEANER, COPIER, Clean, Cleaned, Gather, NoteSpares
 from ....unit.messages import ReadSecrets
 from ...call import Call
-from ...verbs.image import ClaimArguments, CleanArguments, FindArguments
+from ...verbs.image import ClaimArguments, CleanArguments, FindArguments, Stock, StockArguments
 
 T = TypeVar("T")
 #: Seconds that a machine has for a step of a push, and to remove images.
@@ -72,6 +73,25 @@ async def find(call: Call, args: FindArguments) -> LocalImage | None:
         return await _work(call, lambda images: images.engine.find(args.image))
     login = await _login(call, args.image)
     return await _work(call, lambda images: images.engine.find_in_registry(args.image, login))
+
+
+async def stock(call: Call, args: StockArguments) -> Stock:
+    """Which of some images this machine has, and whether it has room for another."""
+    ports = call.host.ports
+    if ports.containers is None:
+        return Stock()
+    cleaner = call.actor.system.find(CLEANER)
+    if cleaner is not None and args.spares is not None:
+        cleaner.tell(NoteSpares(args.images, args.spares))
+    answer = Promise()
+    ports.containers.find_images(args.images, call.actor.in_turn(answer.reply))
+    sizes: dict[str, int] | None = await answer
+    if sizes is None:
+        raise Failed(f"the container engine of {call.fleet.machine_name(call.host.machine)} does not answer")
+    needed = args.needed
+    if needed is None or ports.images is None:
+        return Stock(sizes)
+    return Stock(sizes, await _work(call, lambda images: images.engine.is_short_of_space(needed)))
 
 
 async def platforms(call: Call, args: FindArguments) -> dict[str, str]:

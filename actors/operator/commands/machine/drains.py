@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet.conflicts import Kind, Request
 from fleet.records import ORDERS, VOLUMES, Drain, key_of
+from fleet.records.machines import DrainImages
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.storage import homes
@@ -75,13 +78,23 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
     while not await call.until(is_empty, min(pause, deadline - call.actor.now())):
         began = call.actor.now()
         staying = await _staying(call, machine)
+        images = _images(fleet, machine)
         if is_empty():
             return
         if began >= deadline:
-            raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, staying))
+            raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, _held(images, images.waiting) | staying))
         if staying and _left(fleet, machine) == staying.keys() and not _moving(fleet, machine):
             raise Failed(_still_draining(fleet, machine, staying))
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
+
+
+def _images(fleet: FleetMirror, machine: str) -> DrainImages:
+    order = fleet.orders(machine).drain
+    return order.images if order is not None and order.images is not None else DrainImages()
+
+
+def _held(images: DrainImages, units: Collection[str]) -> dict[str, str]:
+    return {unit: f"keeps running, because {why}" for unit, why in images.waiting.items() if unit in units}
 
 
 def is_occupied(fleet: FleetMirror, machine: str) -> bool:
@@ -115,7 +128,8 @@ async def stranded(call: Call, machine: str) -> list[str]:
 
 async def _staying(call: Call, machine: str) -> dict[str, str]:
     """Why units cannot leave a machine; global units leave last, so they stay with the others."""
-    stuck, last, pace = {}, {}, Pace(call.actor)
+    images = _images(call.fleet, machine)
+    stuck, last, pace = _held(images, _left(call.fleet, machine).intersection(images.failed)), {}, Pace(call.actor)
     async with view_of(call) as view:
         for unit in sorted(_left(call.fleet, machine)):
             spec = view.state.units.get(unit)

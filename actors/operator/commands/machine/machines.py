@@ -310,14 +310,14 @@ async def change_orders(
 ) -> int:
     """Change the stored orders of a machine, and admit ``request``; returns the revision of the change."""
     key = key_of(ORDERS, machine)
-    item: Item | None = await call.read(lambda store: store.live.get(key))
-    changed = change(orders(item))
-    guard = commands.modified_at(key, item.mod if item is not None else 0)
-    steps = [commands.put(key, changed.dump())]
-    revision = await (admit_and_commit(call, request, [guard], steps) if request else call.transaction([guard], steps))
-    if not revision:
-        raise Failed(f"somebody else is changing {call.fleet.machine_name(machine)} right now; try again")
-    return revision
+    for _ in range(2):  # The leader may be noting the images of a drain.
+        item: Item | None = await call.read(lambda store: store.live.get(key))
+        guards = [commands.modified_at(key, item.mod if item is not None else 0)]
+        steps = [commands.put(key, change(orders(item)).dump())]
+        commit = admit_and_commit(call, request, guards, steps) if request else call.transaction(guards, steps)
+        if revision := await commit:
+            return revision
+    raise Failed(f"somebody else is changing {call.fleet.machine_name(machine)} right now; try again")
 
 
 keep_old_names(globals())

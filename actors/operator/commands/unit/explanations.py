@@ -280,6 +280,9 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
         details.append(f"killed for lack of memory at {_utc(state.runs[-1].ended)}")
     if any(snapshot.machines[machine].draining for machine in alive):
         details.append("about to leave: its machine is drained")
+        drain = fleet.orders(alive[0]).drain
+        if drain is not None and drain.images is not None and unit in drain.images.waiting:
+            details.append(f"but {drain.images.waiting[unit]}")
     shown = {
         "status": state.status,
         "problem": state.problem,

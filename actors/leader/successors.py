@@ -1,0 +1,182 @@
+"""Tells from the scheduler's view where the containers of a machine would go, and moves those that it cannot pull."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import islice
+from typing import NamedTuple
+
+from fleet.images.standby import Need, Purpose
+from fleet.images.usage import images_in
+from fleet.records import Desired
+from fleet.scheduling import trial
+from fleet.scheduling.image_facts import movable_image
+from fleet.storage import homes
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import movable
+
+from .decisions import Pass
+from .impaired import has_unnamed_volumes, is_replicated
+from .leaving import must_stay
+from .movable import move_along
+from .replicated import group_of, move_group
+from .view import View
+
+#: A service on this many machines hardly notices the loss of one, and gets no spare.
+_SPREAD_MACHINES = 8
+#: A specifier that does not come from the unit's name.
+_OF_MACHINE = re.compile(r"%[^iIjJnNpP]")
+
+
+@dataclass(frozen=True, slots=True)
+class Successors:
+    """Ask the local scheduler for the :class:`Forecast` of a machine."""
+
+    machine: str
+
+
+@dataclass(frozen=True, slots=True)
+class UrgentMachines:
+    """Ask the local scheduler for the list of machines that are being emptied, or on which a pull has failed."""
+
+
+class Forecast(NamedTuple):
+    """The images that other machines need to take over from one, and the number of its units."""
+
+    needs: list[Need]
+    units: int = 0
+    #: It is drained, and its containers stay until the drain says which of them wait for an image.
+    holds_drain: bool = False
+
+
+def holds_drain(view: View, machine: str) -> bool:
+    """Return whether the drain of a live machine depends on what is said about images."""
+    drain = view.order(machine).drain
+    if drain is None:
+        return False
+    return bool(_containers(view, machine) or (drain.images is not None and drain.images.waiting))
+
+
+def forecast(view: View, machine: str) -> Forecast:
+    """Play the loss or the drain of a machine."""
+    state = view.placements
+    if machine not in view.alive:
+        return Forecast([])
+    specs = [view.specs[unit] for unit in _containers(view, machine)]
+    specs = [spec for spec in specs if movable_image(spec) and not _varies(view.units[spec.name.full].content)]
+    purposes = {spec.name.full: _purpose(view, spec, machine) for spec in specs}
+    leaving = [spec for spec in specs if purposes[spec.name.full] in (Purpose.DRAIN, Purpose.RESCUE)]
+    needs = []
+    with state.images.choosing_spares(machine not in view.draining):
+        has_purpose = any(purpose is not Purpose.NONE for purpose in purposes.values())
+        targets = _destinations(view, machine, leaving) if has_purpose else {}
+        for spec in specs:
+            unit = spec.name.full
+            target = targets.get(unit, "")
+            need = Need(
+                purpose=purposes[unit],
+                unit=unit,
+                content=view.units[unit].content,
+                image=movable_image(spec),
+                source=machine,
+                target=target,
+                is_last_resort=target in state.images.failed_pulls(spec),
+                failure=_pull_failure(view, unit, machine),
+                follows=tuple(spec.machine_of),
+            )
+            needs.append(need)
+    return Forecast(needs, len(state.on.get(machine, ())), holds_drain(view, machine))
+
+
+def _containers(view: View, machine: str) -> list[str]:
+    """Return the container units of a machine, without the global ones."""
+    specs = ((unit, view.specs.shared.get(unit)) for unit in view.placements.on.get(machine, ()))
+    return sorted(
+        unit for unit, spec in specs if spec is not None and spec.container is not None and not spec.is_global
+    )
+
+
+@lru_cache(1024)
+def _varies(content: str) -> bool:
+    """Return whether a file names another image on each machine."""
+    return "%" in content and any(map(_OF_MACHINE.search, images_in(content)))
+
+
+def _purpose(view: View, spec: UnitSpec, machine: str) -> Purpose:
+    unit = spec.name.full
+    state = view.states(unit).get(machine)
+    if _pull_failure(view, unit, machine):
+        return Purpose.RESCUE
+    if state is None or not state.pid:
+        return Purpose.NONE
+    if machine in view.draining:
+        return Purpose.DRAIN
+    replicas = (
+        islice(view.stored.scan_instances(spec.name.template), 2 * _SPREAD_MACHINES) if spec.name.template else ()
+    )
+    machines = {home for replica in replicas for home in view.placed.get(replica, ())}
+    return Purpose.SPARE if len(machines) < _SPREAD_MACHINES else Purpose.NONE
+
+
+def _pull_failure(view: View, unit: str, machine: str) -> str:
+    """Return why a unit that should run on a machine cannot get its image there, or an empty string."""
+    wanted = view.units[unit]
+    state = view.states(unit).get(machine)
+    if state is None or wanted.desired is not Desired.LAUNCHED or state.run_id != wanted.run_id:
+        return ""
+    return state.pull_failure
+
+
+def _destinations(view: View, machine: str, leaving: Collection[UnitSpec]) -> dict[str, str]:
+    """Units that are ``leaving`` a live machine take their movable volumes along."""
+    state = view.placements
+    volumes = {volume for spec in leaving for volume in movable.by_machine(spec, state).get(machine, ())}
+    with state.volumes.without({machine: sorted(volumes)}):
+        return trial.destinations(machine, state)
+
+
+def leave_without_image(turn: Pass) -> None:
+    """A service whose pull has failed leaves as soon as its next machine has the image.
+
+    It is ``StandbyImages`` that tries the other machines, so a unit with a wrong tag fails where it is.
+    """
+    view = turn.view
+    images = view.placements.images
+    forecasts: dict[str, dict[str, Need]] = {}
+    for machine, unit, _ in view.places_of(turn.units) if images.has_failures else ():
+        spec = view.specs.get(unit)
+        if spec is None or machine not in images.record(movable_image(spec)).refused or machine not in view.alive:
+            continue
+        turn.waiting.add(unit)
+        if not _pull_failure(view, unit, machine) or view.alive.keys().isdisjoint(images.holders(spec)):
+            continue
+        if machine not in forecasts:
+            forecasts[machine] = {need.unit: need for need in forecast(view, machine).needs}
+        need = forecasts[machine].get(unit)
+        if need is None or need.target not in images.holders(spec) or has_unnamed_volumes(view, spec, machine):
+            continue
+        if volumes := homes.block_volumes(spec, view.placements):
+            if _move_with_volumes(turn, volumes[0], need, forecasts[machine]):
+                return  # The group's other units must not move it again.
+        elif must_stay(view, unit, machine):
+            move_along(turn, spec, machine)
+        else:
+            turn.leave(unit, machine, "its image could not be pulled there", "failed")
+
+
+def _move_with_volumes(turn: Pass, volume: str, need: Need, needs: dict[str, Need]) -> bool:
+    """Move the units that share block volumes, if all of them can start at once and lose no data."""
+    view = turn.view
+    group = group_of(view, volume)
+    if set(group.homes.values()) != {need.source} or not homes.can_stay(need.source, view.placements):
+        return False  # They are moving anyway.
+    for user in group.units:
+        other = needs.get(user.name.full, need)
+        has_image = need.target in view.placements.images.record(other.image).machines
+        if other.target != need.target or not has_image or not is_replicated(view, user, need.source):
+            return False
+    move_group(turn, group, need.target)
+    return True

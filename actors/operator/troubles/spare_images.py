@@ -1,0 +1,107 @@
+"""Finds the services whose failover would wait for a download, or for a registry that refuses."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+import msgspec
+
+from fleet.images.holders import ImageHolders
+from fleet.scheduling.footprints import service_of
+from fleet.scheduling.image_facts import movable_image
+from fleet.scheduling.placement import Placements
+from fleet.scheduling.trial import Trial
+from fleet.troubles.survival import Obstacle, ObstacleKind
+from fleet.troubles.trouble import argosy
+from fleet.unitfile.spec import UnitSpec
+
+from ...pace import Pace
+from ..call import Call
+from ..fleet_view import view_of
+from ..verbs.image import STOCK_HERE, Stock
+
+#: Seconds for which a verdict waits for the machines' engines; afterwards their last answers count.
+_ENGINE_S = 3.0
+
+
+class _Failover(NamedTuple):
+    spec: UnitSpec
+    image: str
+    source: str
+    target: str
+    holders: ImageHolders
+
+
+async def missing(call: Call, specs: Iterable[UnitSpec]) -> list[Obstacle]:
+    """Return an obstacle for each service that runs on a single machine, if its next machine lacks the image."""
+    async with view_of(call) as view:
+        failovers = await _failovers(specs, view.state, Pace(call.actor))
+    stocks = await _stocks(call, failovers)
+
+    def has_image(machine: str, failover: _Failover) -> bool:
+        if machine in stocks:
+            return failover.image in stocks[machine].sizes
+        return machine in failover.holders.machines
+
+    def is_ready(failover: _Failover) -> bool:
+        """A unit that runs although its own machine lacks the image names another one on each machine."""
+        state = call.fleet.states_of(failover.spec.name.full).get(failover.source)
+        is_running = state is not None and bool(state.pid)
+        return has_image(failover.target, failover) or (is_running and not has_image(failover.source, failover))
+
+    return [_obstacle(call, failover) for failover in failovers if not is_ready(failover)]
+
+
+async def _failovers(specs: Iterable[UnitSpec], state: Placements, pace: Pace) -> list[_Failover]:
+    """A service with a replica on another machine is not down during a download."""
+    homes: dict[str, dict[str, UnitSpec]] = defaultdict(dict)
+    for spec in filter(movable_image, specs):
+        for machine in state.where.get(spec.name.full, ()):
+            homes[service_of(spec)].setdefault(machine, spec)
+    alone: dict[str, list[UnitSpec]] = defaultdict(list)
+    for machines in homes.values():
+        if len(machines) == 1:
+            machine, spec = machines.popitem()
+            alone[machine].append(spec)
+    failovers = []
+    for machine, services in sorted(alone.items()):
+        with Trial(state) as trial:
+            for _ in trial.lose([machine]):
+                await pace.count(len(state.machines))
+        for spec in services:
+            image = movable_image(spec)
+            if target := trial.targets.get(spec.name.full):
+                failovers.append(_Failover(spec, image, machine, target, state.images.record(image)))
+    return failovers
+
+
+async def _stocks(call: Call, failovers: list[_Failover]) -> dict[str, Stock]:
+    images: dict[str, set[str]] = defaultdict(set)
+    for failover in failovers:
+        images[failover.source].add(failover.image)
+        images[failover.target].add(failover.image)
+    requests = [(machine, STOCK_HERE(sorted(asked))) for machine, asked in images.items()]
+    stocks = {}
+    for machine, answer in zip(images, await call.on_all(requests, _ENGINE_S), strict=True):
+        with suppress(msgspec.ValidationError):
+            stocks[machine] = msgspec.convert(answer, Stock)
+    return stocks
+
+
+def _obstacle(call: Call, failover: _Failover) -> Obstacle:
+    image = failover.image.partition("@")[0]
+    move = f"{service_of(failover.spec)} would move to {call.fleet.machine_name(failover.target)}"
+    status = argosy("app", "status", failover.spec.application)
+    if why := failover.holders.refused.get(failover.target):
+        remedy = "Check the registry and its login. The pull is repeated within 10 minutes; then look again"
+        return Obstacle(ObstacleKind.IMAGE, image, f"{move}, where {why}", remedy, status)
+    if why := failover.holders.passed_over.get(failover.target):
+        reason = f"{move}, which would have to download {image} first: {why}"
+        remedy = "Make room for the image on a voter that can run the service"
+        return Obstacle(ObstacleKind.IMAGE, image, reason, remedy, argosy("image", "prune"), is_certain=False)
+    reason = f"{move}, which has not fetched {image} yet"
+    remedy = "It does so by itself while the service runs; then look again"
+    return Obstacle(ObstacleKind.DOWNLOAD, image, reason, remedy, status, is_certain=False)
