@@ -11,6 +11,7 @@ import msgspec
 from brain.protocol import EXTERNAL
 from fleet.figures import space
 from fleet.figures.board import Report, encode_units
+from fleet.figures.memory import MemoryGauge
 from fleet.figures.port import Measurement, Meter, Target
 from fleet.figures.values import SAMPLE_S, Disk
 from kernel.actor import Actor, Ref
@@ -54,6 +55,7 @@ class Monitor(Actor):
         self._due: dict[str, float] = {}  # when each voter wants the next report
         self._full: set[str] = set()  # mount points
         self._failure = ""
+        self._gauge = MemoryGauge()
 
     def on_start(self) -> None:
         """Begin to measure."""
@@ -98,9 +100,10 @@ class Monitor(Actor):
 
     def _report(self, found: Measurement) -> None:
         now = self.now()
+        memory = msgspec.msgpack.encode(self._gauge.read(found))
         self._due = {member: self._due.get(member, now) for member in self._members()}
         if members := [member for member, due in self._due.items() if due <= now + SAMPLE_S / 2]:
-            report = Report(self._machine, self._clock.wall(), found.machine, encode_units(found.units))
+            report = Report(self._machine, self._clock.wall(), found.machine, encode_units(found.units), memory)
             command = Command(REPORT, msgspec.to_builtins(report, builtin_types=(bytes,)))
             for member in members:
                 ref = self.system.find(COLLECTOR) if member == self._machine else self._router.ref(member, COLLECTOR)

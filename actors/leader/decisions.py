@@ -138,7 +138,7 @@ class Pass:
         is_unchanged = commands.modified_at(key, self.view.places[machine, unit].mod)
         self.steps.add([is_unchanged, *conditions], [commands.delete(key), *more])
 
-    def place(self, unit: str, machine: str, instead_of: list[str] | None = None) -> None:
+    def place(self, unit: str, machine: str, instead_of: list[str] | None = None, chosen_by: str = "") -> None:
         """Place a unit; ``instead_of``: lost machines, on which it must have no state any more."""
         view, key = self.view, key_of(PLACES, machine, unit)
         conditions = [
@@ -148,7 +148,7 @@ class Pass:
             *view.data_guards(unit, machine),
             *view.kind_guards(unit),
         ]
-        changes: list[Operation] = [commands.put(key, place_value(view, unit, machine))]
+        changes: list[Operation] = [commands.put(key, place_value(view, unit, machine, chosen_by=chosen_by))]
         for lost in instead_of or ():
             old = key_of(PLACES, lost, unit)
             conditions.append(commands.modified_at(old, view.places[lost, unit].mod))

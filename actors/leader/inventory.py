@@ -162,8 +162,10 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
     alive = items(ALIVE)
     for key in items(MACHINES):
         machine = name_in(MACHINES, key)
+        known = candidate(items, machine, machine in unsteady)
+        found.architectures[machine] = known.architecture
         if key_of(ALIVE, machine) in alive:
-            found.machines[machine] = candidate(items, machine, machine in unsteady)
+            found.machines[machine] = known
     found.units = {unit: spec for unit, spec in specs.items() if spec is not None}
     found.failed_on = setbacks.failed_on(now)
     places = items(PLACES)

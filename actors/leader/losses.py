@@ -9,6 +9,7 @@ from collections.abc import Set as AbstractSet
 from fleet.cluster.leases import LEASE_S
 from fleet.records import MACHINES, MachineRecord
 from fleet.scheduling import placement
+from fleet.scheduling.cold_start import ColdStart, Returns
 from fleet.scheduling.impairments import Impairment, lacks_engine, lacks_storage
 
 from .view import View
@@ -22,8 +23,10 @@ BRAKE_WINDOW_S = 30.0
 class Losses:
     """The machines that have no lease, as observed by the leader of one term."""
 
-    def __init__(self) -> None:
+    def __init__(self, returns: Returns | None = None) -> None:
         self.braking = False
+        self._cold_start = ColdStart(returns or Returns())
+        self._inherited: set[str] = set()  # those that were lost before this term, and have not been back since
         self._since: dict[str, float] = {}  # by machine, monotonic; -inf: before this host led
         self._impaired_since: dict[tuple[str, Impairment], float] = {}  # by live machine, and by what it lacks
         self._has_polled = False
@@ -36,6 +39,8 @@ class Losses:
         self._now = now
         lost = view.lost
         self._of_outages &= lost
+        self._cold_start.awaited &= lost
+        self._inherited = self._inherited & lost if self._has_polled else set(lost)
         self._since = {machine: since for machine, since in self._since.items() if machine in lost}
         for machine in lost - self._since.keys():
             is_old = not self._has_polled and not view.has_place(machine)  # another leader moved its units
@@ -67,6 +72,14 @@ class Losses:
         self.braking = braking
         self._together = recent if braking else set()
         self._of_outages |= self._together
+        if braking:
+            self._cold_start.hold(recent, self._now)
+        else:
+            self._cold_start.proceed(recent, recent & self._inherited, len(view.alive), self._now)
+
+    def is_awaited(self, machine: str) -> bool:
+        """Whether units wait for a machine that went down with most others, because those are still returning."""
+        return machine in self._cold_start.awaited
 
     def is_expected(self, view: View, machine: str) -> bool:
         """Whether a lost machine is probably booting: it has shut down, or went down with most others."""

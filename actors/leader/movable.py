@@ -13,6 +13,7 @@ from fleet.conflicts import Conflict, Kind, Request
 from fleet.container.section import named_volumes
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of
 from fleet.scheduling import placement
+from fleet.scheduling.criteria import FAILOVER
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import movable, old_copies
 
@@ -119,7 +120,7 @@ def _target(view: View, spec: UnitSpec, may_evict: bool = False) -> str:
     for machine in places:
         view.unassume(unit, machine)
     with state.volumes.without(movable.by_machine(spec, state)):
-        target = placement.choose(spec, state).machine
+        target = placement.choose(spec, state, FAILOVER).machine
         if not target and may_evict:
             target, _ = placement.preempt(spec, state)
     for machine in places:

@@ -67,7 +67,14 @@ STALE_S = 20.0
 #: Seconds between two looks at the voters' versions during an upgrade.
 VERSIONS_S = 10.0
 #: The kinds of troubles whose ids have that of a machine in the second place, if the machine is their subject.
-_OF_MACHINES = (Kind.MACHINE_LOST, Kind.DISK_FULL, Kind.DISK_LOW, Kind.MACHINE_PROBLEM, Kind.CERTIFICATE)
+_OF_MACHINES = (
+    Kind.MACHINE_LOST,
+    Kind.DISK_FULL,
+    Kind.DISK_LOW,
+    Kind.MEMORY_LOW,
+    Kind.MACHINE_PROBLEM,
+    Kind.CERTIFICATE,
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -113,7 +113,9 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
                 turn.refused.append(unit)
             _make_room(turn, unit, spec)
             continue
-        turn.place(unit, target, places)
+        is_explained = waiting < placement.SERIES_FROM  # Seeking the next best machine would slow a mass start down.
+        criterion = placement.deciding_criterion(spec, view.placements, target, occasion) if is_explained else ""
+        turn.place(unit, target, places, criterion)
         turn.moved["machine-lost"] += len(places)
         if places:
             turn.recovering[unit] = turn.losses.age(places[0])
@@ -184,6 +186,8 @@ def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:
         return "more than half of the machines were lost at once: held"
     known = [machine for machine in places if turn.view.is_known(machine)]
     if known and not turn.view.placements.volumes.has_left(spec, known[0]):
+        if turn.losses.is_awaited(known[0]):
+            return "its machine went down with most others, which are still returning; it waits up to three minutes"
         left = spec.lost_after - min(turn.losses.age(machine) for machine in known)
         if left > 0:
             return f"the machine is lost; LostAfter= gives it {left:.0f} s more"

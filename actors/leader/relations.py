@@ -32,8 +32,8 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
     return dependencies.phase(wanted, is_released, states.values())
 
 
-def place_value(view: View, unit: str, machine: str, item: Item | None = None) -> bytes:
-    """The value of a unit's placement on a machine; ``item`` is the stored one."""
+def place_value(view: View, unit: str, machine: str, item: Item | None = None, chosen_by: str = "") -> bytes:
+    """The value of a unit's placement on a machine; ``item`` is the stored one, whose ``chosen_by`` is kept."""
     wanted, spec = view.units[unit].on(machine), view.specs.get(unit)
     hold, end = None, view.job_end(unit)
     is_skipped = end is not None and not end.machine
@@ -81,6 +81,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         mounts=mounts,
         follows_storage=follows_storage,
         awaits_stop=hold is not None and hold.awaits_stop,
+        chosen_by=chosen_by if item is None else PlaceRecord.load(item.value).chosen_by,
     )
     return dumped(record)
 

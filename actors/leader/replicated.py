@@ -107,7 +107,9 @@ def _may_move(turn: Pass, group: Group) -> bool:
     patience = max((spec.lost_after for spec in group.units), default=0.0)
     for home in set(group.homes.values()):
         if home not in view.alive:
-            if turn.losses.braking or (view.is_known(home) and turn.losses.age(home) < patience):
+            if turn.losses.braking or turn.losses.is_awaited(home):
+                return False
+            if view.is_known(home) and turn.losses.age(home) < patience:
                 return False
         elif home in view.shutting_down:  # it stops its units in their order
             if patience or any(state.is_busy for unit in units for state in view.states(unit).values()):

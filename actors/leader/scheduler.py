@@ -18,7 +18,7 @@ import logging
 from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, islice
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
@@ -41,12 +41,14 @@ from fleet.records import (
     UNITS,
     VOLUME_OPERATIONS,
     VOLUMES,
+    AliveRecord,
     MachineRecord,
     StateRecord,
     name_in,
     names_in,
 )
 from fleet.scheduling.backlog import Backlog
+from fleet.scheduling.cold_start import Returns
 from fleet.scheduling.obstacles import Obstacle, find_obstacle
 from fleet.scheduling.unconfirmed import Unconfirmed
 from fleet.storage.cluster import CLUSTER
@@ -57,6 +59,7 @@ from kernel.actor import Timer, handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
+from ..figures.collector import board_of
 from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason
@@ -111,6 +114,8 @@ RETRY_COMPARISONS = 50_000
 RETRY_MIN = 50
 #: The maximum number of unplaced units that a pass retries.
 RETRY_MAX = 2_000
+#: The maximum number of machines and services whose measured memory is copied into the view at a time.
+_MEASUREMENTS_MAX = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +184,8 @@ class Scheduler(LeaderActor):
         self._is_reading = False
         #: Whether the view has yet to be used by a pass of this term.
         self._is_view_new = False
-        self._losses = Losses()
+        self._returns = Returns()
+        self._losses = Losses(self._returns)
         #: The backlog of units that the coming passes must examine.
         self._due = Backlog()
         #: The units that the latest changes affected, oldest first.
@@ -286,7 +292,7 @@ class Scheduler(LeaderActor):
 
     def on_lead(self) -> None:
         """Discard the previous term's bookkeeping when the leader changes. The view remains valid, and is kept."""
-        self._losses = Losses()
+        self._losses = Losses(self._returns)
         self._recovering = {}
         self.unplaced = {}
         self._due = Backlog()
@@ -323,6 +329,8 @@ class Scheduler(LeaderActor):
         if key.startswith(HOLDERS) and not touched:
             return
         self._recent.extend(touched)
+        if item is not None and key.startswith(ALIVE):
+            self._note_return(name_in(ALIVE, key), item, before)
         if not self.active:
             self._schedule_pass()
             return
@@ -360,6 +368,17 @@ class Scheduler(LeaderActor):
             self._due.add(touched)
         self._schedule_pass()
 
+    def _note_return(self, machine: str, item: Item, before: Item | None) -> None:
+        """Note a machine's return, unless only its host process has registered again."""
+        if before is None or AliveRecord.load(before.value).boot_id != AliveRecord.load(item.value).boot_id:
+            self._returns.note(machine, self.now(), is_unnoticed=before is not None and self.active)
+
+    def _take_measurements(self) -> None:
+        """Copy changes of the measured memory into the view. They cause no pass, since an estimate moves no unit."""
+        if self._view is not None:
+            for _ in islice(self._view.measurements.steps(board_of(self).estimates), _MEASUREMENTS_MAX):
+                pass
+
     def _is_own_change(self, key: bytes, item: Item | None, units: set[str]) -> bool:
         """Return whether a change is only the result of the last pass placing units that need no further check.
 
@@ -394,6 +413,7 @@ class Scheduler(LeaderActor):
 
     def _retry(self) -> None:
         """Schedule a pass if any work is waiting, because a delay can end without any change in the store."""
+        self._take_measurements()
         if self.active and (self.unplaced or self._is_pending or self._waiting):
             self._room_changed = True
             self._schedule_pass()

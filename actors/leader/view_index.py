@@ -11,6 +11,7 @@ from brain.commands import Operation
 from brain.store import Item
 from fleet.apps.records import APPS
 from fleet.cluster.stalls import STALLS
+from fleet.figures.estimates import Feed
 from fleet.images.holders import HOLDERS
 from fleet.records import (
     ALIVE,
@@ -138,6 +139,7 @@ class ViewIndex:
         self.placements = placements(items, {}, now)
         self.placements.units = self.specs
         self.placements.prepare(self.placements.machines)
+        self.measurements = Feed(self.placements)
         self.alive = {m: items(ALIVE)[key_of(ALIVE, m)] for m in self.placements.machines}
         #: machines of the cluster that have no lease, and live ones that are drained
         self.lost = {name_in(MACHINES, key) for key in items(MACHINES)} - self.alive.keys()

@@ -15,7 +15,7 @@ from fleet.images import names as image_names
 from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import marked
-from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.spec import DEFAULT_PRIORITY, UnitSpec
 
 from ..pace import Pace
 from ..replica.window import scan_items
@@ -39,6 +39,7 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
     fleet, pace = call.fleet, Pace(call.actor)
     own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
     written: dict[str, set[Storage]] = {}
+    highest = await _priority_of_new_units(call, application, changed)
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()
         stored = known[name].record.content if name in known else ""
@@ -58,6 +59,8 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
                 rights.check_file(UnitFile(name, part.content), known)
             except Forbidden as refusal:
                 raise Forbidden(f"{name}: {problem} ({str(refusal).removeprefix(name).lstrip(': ')})") from None
+        if not stored and (problem := confinement.priority_excess(name, part.content, "", highest)):
+            raise Forbidden(f"{name}: {problem}")
         if stored != part.content:
             written[name] = _newly_written(name, part.content, stored)
         rights.check_scale(name, part.replicas or 0, known)
@@ -67,6 +70,20 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
             written[unit] = _chosen_storage(unit, part.content)
             await pace.spend(len(part.content))
     await _check_storage(call, application, written)
+
+
+async def _priority_of_new_units(call: Call, application: str, changed: list[str]) -> int:
+    """Return the highest priority for an operator's new service, so that renaming a service does not raise it."""
+    record = call.fleet.find(AppRecord, APPS, application)
+    if record is None or all(map(call.fleet.unit, changed)):
+        return DEFAULT_PRIORITY
+    pace = Pace(call.actor)
+    priorities = []
+    for name, part in contents(call.fleet, application, record.current).parts.items():
+        if name.endswith(".service"):
+            priorities.append(parser.load_shared(name.replace("@.", "@1."), part.content).priority)
+            await pace.spend(len(part.content))
+    return min(DEFAULT_PRIORITY, max(priorities, default=DEFAULT_PRIORITY))
 
 
 async def check_text(call: Call, unit: str, text: str, stored: str, was_stored: bool) -> None:

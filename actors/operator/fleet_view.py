@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from brain.store import Item
 from fleet.apps.records import APPS
 from fleet.cluster.stalls import STALLS
+from fleet.figures.estimates import Feed
 from fleet.images.holders import HOLDERS
 from fleet.records import (
     ALIVE,
@@ -88,6 +89,7 @@ class FleetView:
         self._specs = Specs()
         self._volumes = _TrackedVolumes()
         self.state = Placements(units=self._specs, volumes=self._volumes)
+        self._measurements = Feed(self.state)
         self.with_volumes: set[str] = set()  # units
         self.changed: set[str] = set()  # units that must be read again
         self._changed_machines: set[str] = set()
@@ -123,6 +125,8 @@ class FleetView:
                     await self._read_key(prefix, key)
         await self._read_changed_keys()
         await self._read_machines()
+        for _ in self._measurements.steps(fleet.figures.estimates):
+            await self._pace.rows()
         if not self._is_read:
             await self._read_all_units()
         for _ in range(ROUNDS_MAX):

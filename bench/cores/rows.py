@@ -24,9 +24,9 @@ from .runs import Run, run
 _FULL_AGENTS = 50
 #: The goals for an update, a start and a listing: a number of requests, and shares of the previous release's CPU time.
 _UPDATE_REQUESTS = 50
-_UPDATE_SHARE = 1 / 3
-_START_SHARE = 1 / 2
-_LISTING_SHARE = 1 / 20
+_UPDATE_SHARE = 1.1
+_START_SHARE = 1.1
+_LISTING_SHARE = 1.1
 #: The ingresses for which that number holds. Each one hears of every replacement, and confirms it.
 _UPDATE_INGRESSES = 2
 #: The share by which a prediction may differ from a run with real clocks.

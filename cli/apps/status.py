@@ -83,6 +83,8 @@ def survival_lines(survival: Survival) -> Iterator[str]:
     capacity = (
         "the other machines have enough capacity" if survival.is_capacity_checked else "spare capacity is not checked"
     )
+    if survival.is_capacity_checked and not survival.is_memory_checked:
+        capacity = "reservations fit on the other machines; memory in use was not checked"
     reasons = "; ".join(survival.reasons) or capacity
     for obstacle in survival.obstacles:
         yield f"obstacle: {show.cell(obstacle.reason)}"

@@ -305,7 +305,8 @@ def unit_why(session: ClientSession, name: str) -> Answer:
     """Explain a unit's placement, or why it cannot be scheduled."""
     answer = session.call(unit_verbs.WHY(unit=name))
     machines = [f"  {machine}: {text}" for machine, text in sorted(answer["machines"].items())]
-    return Answer(answer, f"{answer['unit']}: {answer['reason']}", *machines)
+    choice = [answer["choice"]] if answer.get("choice") else []
+    return Answer(answer, f"{answer['unit']}: {answer['reason']}", *machines, *choice)
 
 
 @unit.command("history")

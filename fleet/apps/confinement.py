@@ -25,7 +25,7 @@ from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
 from ..unitfile import instances, names, parser, syntax
 from ..unitfile.dialect import Dialect, unmarked
 from ..unitfile.files import WRITABLE
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import DEFAULT_PRIORITY, UnitSpec
 from ..unitfile.syntax import Setting
 from ..volumes import host_paths
 from ..volumes.writers import dumped_volume
@@ -125,8 +125,25 @@ def problem(
                 return found
             if found := _of_unit(application, name, text, stored, own, is_restored):
                 return found
+        if not is_restored:
+            return priority_excess(unit, text, stored)
     except ValueError as error:
         return str(error)
+    return ""
+
+
+def priority_excess(unit: str, text: str, stored: str, default: int = DEFAULT_PRIORITY) -> str:
+    """Return the reason if a file has a higher priority than the stored one, or than ``default`` if it is new."""
+    if not unit.endswith(".service"):
+        return ""
+    for name in dict.fromkeys([*variants(unit, text), *variants(unit, stored)]):
+        highest = parser.load_shared(name, stored).priority if stored else default
+        priority = parser.load_shared(name, text).priority
+        if priority > highest:
+            return (
+                f"only administrators can raise its priority from {highest} to {priority}; "
+                f"set x-argosy.priority, or Priority= in a unit file, to {highest} or less"
+            )
     return ""
 
 
@@ -243,6 +260,8 @@ def _is_allowed(setting: Setting, is_approved: bool) -> bool:
         return True  # the client builds
     if (section, key, setting.value) in YIELDING:
         return True
+    if (section, key) == ("X-Argosy", "Priority") and setting.value.isdecimal():
+        return True  # `priority_excess` checks the value that is in effect.
     if key in _KEPT.get(section, ()):
         return is_approved
     is_fixed = key not in _VARYING or not _VARYING[key].search(setting.value)

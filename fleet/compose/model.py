@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from ..unitfile.spec import DEFAULT_PRIORITY
+
 EXTENSION = "x-argosy"
 
 
@@ -22,6 +24,7 @@ class Extension(Struct):
     timeout: str | int = ""  # of a job's run
     max_unavailable: int = 0
     heal: bool | None = None  # None: the kind of the file decides
+    priority: int = DEFAULT_PRIORITY
 
 
 class Grant(Struct):

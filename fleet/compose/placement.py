@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 
 from ..apps.notes import mounts_path
 from ..container.mounts import PATH_VOLUME
+from ..unitfile.spec import DEFAULT_PRIORITY
 from .context import Context, Unit, slug
 from .model import EXTENSION
 from .storage import Needs
@@ -33,8 +34,36 @@ def translate(context: Context, needs: Mapping[str, Needs]) -> None:
             _add_rules(unit, list(_rules(unit)))
             if needs[unit.name].volumes:
                 unit.text.warn("volumes", "a global service has volumes of its own on each machine")
+    _add_priorities(context)
     for group in _groups({name: needs[name] for name, unit in context.units.items() if not unit.is_global}):
         _place(context, [context.units[name] for name in group], needs)
+
+
+def _add_priorities(context: Context) -> None:
+    """Give each service its priority, and each pod the highest of its containers."""
+    origin = f"{EXTENSION}.priority"
+    pods: dict[int, list[Unit]] = {}  # by the identity of the pod's file
+    for unit in context.units.values():
+        service = unit.service
+        if unit.network_text is not unit.text:
+            pods.setdefault(id(unit.network_text), []).append(unit)
+        if service.extension.priority == DEFAULT_PRIORITY:
+            continue
+        if service.extension.priority not in range(101):
+            unit.text.refuse(origin, f"{service.extension.priority} is out of range: use 0 to 100; the default is 50")
+            continue
+        unit.text.add(origin, "X-Argosy.Priority", str(service.extension.priority))
+        reserved = service.deploy.resources.reservations
+        if not (reserved.cpus or reserved.memory or service.mem_reservation):
+            unit.text.warn(
+                origin,
+                "without a reservation, the service neither takes memory or CPUs from others nor gives them up; "
+                "set mem_reservation or deploy.resources.reservations",
+            )
+    for members in pods.values():
+        highest = max(member.service.extension.priority for member in members)
+        if highest != DEFAULT_PRIORITY:
+            members[0].network_text.add(origin, "X-Argosy.Priority", str(highest))
 
 
 def _groups(needs: Mapping[str, Needs]) -> Iterator[list[str]]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from .estimates import Estimates
 from .values import SAMPLE_S, MachineFigures, UnitFigures
 
 #: Reports that a voter gets in a second; the machines of a larger fleet report less often.
@@ -31,6 +32,7 @@ class Report(msgspec.Struct, frozen=True):
     sent: float  # Unix time, by its clock
     figures: MachineFigures
     units: bytes
+    memory: bytes = b""  # its encoded ``MemoryUse``; hosts before 0.8.0 send none
 
 
 def encode_units(units: Mapping[str, UnitFigures]) -> bytes:
@@ -60,6 +62,7 @@ class Board:
         self._now = now
         self._entries: dict[str, _Entry] = {}
         self._bytes = 0
+        self.estimates = Estimates()
 
     def note(self, report: Report, interval: float, wall: float) -> None:
         """Keep a report that arrives at the Unix time ``wall``; the next one is due in ``interval`` seconds."""
@@ -69,12 +72,15 @@ class Board:
         self._bytes += len(encoded)
         expires, offset = self._now() + INTERVALS_VALID * interval, report.sent - wall
         self._entries[report.machine] = _Entry(report.figures, encoded, expires, offset)
+        self.estimates.note(report.machine, report.memory, self._now())
 
     def expire(self) -> None:
         """Free the reports that are no longer current."""
         now = self._now()
         for machine in [machine for machine, entry in self._entries.items() if entry.expires <= now]:
             self._drop(machine)
+            self.estimates.note(machine, b"", now)
+        self.estimates.expire(now)
 
     def machine(self, machine: str) -> MachineFigures | None:
         """The current figures of a machine."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from .series import Grid, Part, Subject
@@ -35,6 +35,8 @@ class Measurement(NamedTuple):
     machine: MachineFigures
     units: dict[str, UnitFigures]
     totals: dict[str, Totals]
+    #: The bytes of each unit's ``memory_bytes`` that are cache, which the kernel can reclaim.
+    caches: Mapping[str, int] = {}
 
 
 class Meter(Protocol):

@@ -103,6 +103,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
     follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
     awaits_stop: bool = False  # ``hold`` is about a unit that has its storage, and is stopping
+    chosen_by: str = ""  # the criterion that decided for this machine; see ``fleet/scheduling/criteria.py``
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""

@@ -43,6 +43,21 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     if spec.is_global and spec.name.full in STORAGE_UNITS:
         return rules_refusal(spec, machine, state)
     is_here = spec.name.full in state.on.get(machine.id, ())
+    reason = condition_refusal(spec, machine, state, is_here) or rules_refusal(spec, machine, state)
+    if reason or is_here:
+        return reason or _pod_departure(spec, machine, state)
+    return (
+        attachments.refusal(spec, machine.network)
+        or platform_refusal(spec, machine, state)
+        or ingress_refusal(spec, machine, state)
+        or room_refusal(spec, machine, state)
+        or _expected_refusal(spec, machine, state)
+        or _pod_refusal(spec, machine, state)
+    )
+
+
+def condition_refusal(spec: UnitSpec, machine: Candidate, state: Placements, is_here: bool = False) -> str:
+    """Return the reason if a machine's present condition, such as a drain or a fault, keeps a unit away."""
     if machine.draining and not is_here:
         if state.now >= machine.drain_deadline or not state.volumes.was_stopped(spec, machine.id, machine.drain_since):
             return "it is being drained"
@@ -56,17 +71,7 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return "its engine for containers does not answer"
     if machine.cannot_mount and state.volumes.mounts(spec) and not state.volumes.is_home(spec, machine.id):
         return f"it cannot mount replicated volumes: {machine.cannot_mount}"
-    reason = rules_refusal(spec, machine, state)
-    if reason or is_here:
-        return reason or _pod_departure(spec, machine, state)
-    return (
-        attachments.refusal(spec, machine.network)
-        or platform_refusal(spec, machine, state)
-        or ingress_refusal(spec, machine, state)
-        or room_refusal(spec, machine, state)
-        or _expected_refusal(spec, machine, state)
-        or _pod_refusal(spec, machine, state)
-    )
+    return ""
 
 
 def lasting_refusal(spec: UnitSpec, machine: Candidate, volumes: Volumes) -> str:

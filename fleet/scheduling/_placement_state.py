@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, MutableMapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
@@ -16,7 +17,7 @@ from ..records.machines import Devices
 from ..unitfile.spec import UnitSpec
 from ..volumes.neighbours import Neighbours
 from ..volumes.usage import Links, Volumes
-from .footprints import Footprint, service_of
+from .footprints import SPARE_SHARE, Footprint, service_of
 from .image_facts import ImageFacts
 from .load import Load
 from .machine_order import MachineOrder, Position
@@ -44,6 +45,7 @@ class Figure(Enum):
     UNUSED = 3
     UNCLAIMED = 4
     SIZE = 5
+    SPARE = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,8 +155,8 @@ class Placements:
     _detours: dict[str, int] = field(default_factory=dict)
     #: The estimated memory of the units on each machine.
     _footprints: dict[str, Footprint] = field(default_factory=dict)
-    #: The machines that have an instance of each template, and perhaps some that had one.
-    _hosts: dict[str, set[str]] = field(default_factory=dict)
+    #: The machines that have an instance of each template.
+    _hosts: Members | None = None
     #: For each metadata key that ``Spread=`` names, the value of each machine and the number of different values.
     _domains: dict[str, tuple[dict[str, str], int]] = field(default_factory=dict)
     #: The number of instances in each failure domain that has any, by template and by the key that ``Spread=`` names.
@@ -181,6 +183,7 @@ class Placements:
             self._links = Links(self.units.values())
         self._members_of_pods()
         self._application_volumes()
+        self._hosts_of("")
         for machine in machines:
             self.load(machine)
             self.footprint(machine)
@@ -206,7 +209,7 @@ class Placements:
             self._by_load.discard((len(here), machine))
             self._by_load.add((len(here) + 1, machine))
         here.add(unit)
-        self._note_change(unit, machine)
+        self._note_resized(machine)
         self._count(self.rules(unit), machine, 1)
         if machine in self._binding and self._constrains_neighbours(unit):
             self._binding[machine].add(unit)
@@ -233,6 +236,7 @@ class Placements:
         if candidate.id not in self.machines and self._by_load is not None:
             self._by_load.add((len(self.on.get(candidate.id, ())), candidate.id))
         self.machines[candidate.id] = candidate
+        self.architectures[candidate.id] = candidate.architecture
         self._domains = {}
         self._spreads = {}
         self._note_resized(candidate.id)
@@ -264,7 +268,7 @@ class Placements:
             if self._pods is not None and known is not None and known.container is not None and known.container.pod:
                 keep(self._pods, known.container.pod, unit, is_member)
         for machine in self.where.get(unit, ()):
-            self._note_change(unit, machine)
+            self._note_resized(machine)
             if machine in self._binding:
                 self._binding[machine].discard(unit)
                 if self._constrains_neighbours(unit):
@@ -278,6 +282,9 @@ class Placements:
             self._count_in_domains(spec, machine, sign)
         if machine in self._loads:
             self._loads[machine].count(spec, sign)
+        if self._hosts is not None and spec is not None and spec.name.template:
+            template = spec.name.template
+            keep(self._hosts, template, machine, template in self.load(machine).instances)
         if machine in self._footprints:
             self._count_memory(spec, machine, sign)
 
@@ -292,20 +299,14 @@ class Placements:
         for order in self._orders.values():
             order.stale.add(machine)
 
-    def _note_change(self, unit: str, machine: str) -> None:
-        """Update the indexes for a unit that is new on a machine, or has got another spec."""
-        self._note_resized(machine)
-        if self._hosts:
-            hosts = self._hosts.get(template_of(self, unit))
-            if hosts is not None:
-                hosts.add(machine)
-
     def figure(self, figure: Figure, machine: Candidate) -> float:
         """Return a figure of a machine. If its size is not known, it counts as unlimited."""
         if figure is Figure.NONE:
             return 0.0
         if figure is Figure.UNUSED:
             return -self.unused_memory(machine)
+        if figure is Figure.SPARE:
+            return -self.spare_memory(machine)
         if figure is Figure.UNCLAIMED:
             return -self.unclaimed_memory(machine)
         if figure is Figure.SIZE:
@@ -354,13 +355,14 @@ class Placements:
             self._detours = {}
         add_count(self._detours, template, 1)
 
-    def _hosts_of(self, template: str) -> set[str]:
-        """Return the machines that have an instance of a template, and perhaps some that had one."""
-        if template not in self._hosts:
-            if len(self._hosts) >= _TEMPLATES_MAX:
-                self._hosts = {}
-            self._hosts[template] = {machine for machine in self.on if template in self.load(machine).instances}
-        return self._hosts[template]
+    def _hosts_of(self, template: str) -> AbstractSet[str]:
+        """Return the machines that have an instance of a template."""
+        if self._hosts is None:
+            self._hosts = {}
+            for machine in self.on:
+                for hosted in self.load(machine).instances:
+                    keep(self._hosts, hosted, machine, True)
+        return self._hosts.get(template, frozenset())
 
     def _domains_of(self, key: str) -> tuple[dict[str, str], int]:
         """Return each machine's value of a key, and the number of different values."""
@@ -493,6 +495,8 @@ class Placements:
         else:
             self.usage[machine] = usage
         self._estimate_again(machine)
+        if machine in self.machines:  # Otherwise the next choice might have to add up the units of all machines.
+            self.footprint(machine)
 
     def set_estimate(self, service: str, size: int) -> None:
         """Set the bytes that a unit of a service needs on a machine where it was not measured. 0 forgets them."""
@@ -541,6 +545,10 @@ class Placements:
         usage = self.usage.get(machine.id)
         system = usage.system if usage is not None else 0
         return float(machine.memory - system - self.footprint(machine.id).used)
+
+    def spare_memory(self, machine: Candidate) -> float:
+        """Return the bytes that a machine can give before it is short of memory, which only measurements can show."""
+        return self.unused_memory(machine) - (SPARE_SHARE * machine.memory if machine.id in self.usage else 0.0)
 
     def unclaimed_memory(self, machine: Candidate) -> float:
         """Return the bytes that would be left on a machine if its units took all that they may need."""

@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from ..unitfile.spec import UnitSpec
 
-#: How a unit's memory fits on a machine: it does, it would on the empty machine, or it never could.
-FITS, CROWDED, TOO_SMALL = range(3)
+#: How a unit's memory fits on a machine: it does, it leaves the machine short, it would fit only on the empty machine,
+#: or it never could.
+FITS, TIGHT, CROWDED, TOO_SMALL = range(4)
 
 
 class Outage(Enum):

@@ -9,6 +9,8 @@ from ..unitfile.spec import UnitSpec
 
 #: The least that a unit without a reservation claims. Otherwise one machine would get all units of unknown size.
 NOMINAL_BYTES: Final = 128 * 1024**2
+#: A machine with less than this share of its memory unused is short of memory.
+SPARE_SHARE: Final = 0.1
 
 
 def service_of(spec: UnitSpec) -> str:

@@ -1,11 +1,10 @@
 """The pure logic of placement, which decides on which machine a unit runs. Equal input gives an equal answer.
 
 A machine that breaks a hard rule of the unit is refused, with a reason. Of the others, the one that ``ranking.py`` puts
-first is chosen. This module also chooses the units to evict for one of higher priority, and the moves that rebalance a
-cluster.
+first is chosen. This module also chooses the moves that rebalance a cluster.
 
-The hard rules are in ``_placement_rules.py``, and the picture of the cluster in ``_placement_state.py``. Import their
-public names from this module.
+The hard rules are in ``_placement_rules.py``, the picture of the cluster in ``_placement_state.py``, and evictions in
+``preemption.py``. Import their public names from this module.
 """
 
 from __future__ import annotations
@@ -22,7 +21,6 @@ from ._placement_rules import (
     CANNOT_WRITE,
     NO_ENGINE,
     NO_ENGINE_ANYWHERE,
-    ingress_refusal,
     is_pinned_elsewhere,
     lasting_refusal,
     matching,
@@ -30,11 +28,11 @@ from ._placement_rules import (
     port_refusal,
     refusal,
     room_refusal,
-    rules_refusal,
     siblings,
 )
 from ._placement_state import MACHINE_KEY, STORE_FACT, Candidate, Placements
 from .criteria import BY_PACKING, BY_RULES, BY_VOLUMES, FIRST_START, Occasion
+from .preemption import PREEMPT_BY, Eviction, preempt
 from .ranking import Ranking, has_preferences
 
 __all__ = [
@@ -72,8 +70,6 @@ __all__ = [
 
 #: If more than this share of the machines is lost at once, the network is probably at fault, so no unit is moved.
 BRAKE_SHARE = 0.5
-#: A unit may evict others whose ``Priority=`` is lower by at least this much.
-PREEMPT_BY = 10
 #: The number of instances of a template that must be waiting before one machine gets several in a row.
 SERIES_FROM = 1_000
 #: The maximum number of instances that one machine gets in a row.
@@ -87,16 +83,6 @@ class Choice(NamedTuple):
 
     machine: str
     refusals: dict[str, str]
-
-
-class Eviction(NamedTuple):
-    """A machine on which room can be made for a unit, or an empty string, and the units that must leave it.
-
-    There are no victims if enough units are already leaving the machine.
-    """
-
-    machine: str
-    victims: list[str]
 
 
 def choose(spec: UnitSpec, state: Placements, occasion: Occasion = FIRST_START) -> Choice:
@@ -203,72 +189,8 @@ def deciding_criterion(spec: UnitSpec, state: Placements, chosen: str, occasion:
     return BY_RULES
 
 
-def preempt(spec: UnitSpec, state: Placements) -> Eviction:
-    """Find a machine that will have room for a unit once units of lower priority have been evicted from it.
-
-    Only machines that lack nothing but room are considered. The machine whose victims have the lowest priority is
-    preferred, and then the one with the fewest victims.
-    """
-    options: list[tuple[int, int, Eviction]] = []
-    for machine, candidate in state.machines.items():
-        if candidate.draining or rules_refusal(spec, candidate, state) or not room_refusal(spec, candidate, state):
-            continue
-        if platform_refusal(spec, candidate, state) or ingress_refusal(spec, candidate, state):
-            continue
-        is_closed = candidate.cannot_write or candidate.shuts_down or candidate.is_stalled
-        if is_closed and not state.volumes.is_home(spec, machine):
-            continue
-        if not room_refusal(spec, candidate, state, state.leaving.get(machine, ())):
-            return Eviction(machine, [])  # Enough units are already leaving.
-        victims = _victims(spec, candidate, state)
-        if victims:
-            highest = max(_eviction_priority(state.units[unit]) for unit in victims)
-            options.append((highest, len(victims), Eviction(machine, victims)))
-    return min(options)[2] if options else Eviction("", [])
-
-
-def _eviction_priority(spec: UnitSpec) -> int:
-    """Return a unit's priority for evictions.
-
-    A clone's container with the default ``Priority=0`` gets a lower one, so that ordinary units can evict it.
-    """
-    if spec.priority:
-        return spec.priority
-    is_sealed = spec.container is not None and spec.container.is_sealed
-    return -PREEMPT_BY if is_sealed else 0
-
-
-def _victims(spec: UnitSpec, machine: Candidate, state: Placements) -> list[str]:
-    """Return the least important units that must leave a machine to make room for a unit.
-
-    The list is empty if evicting all units of sufficiently low priority would not be enough.
-    """
-    evictable: list[str] = []
-    for unit in state.on.get(machine.id, ()):
-        other = state.units.get(unit)
-        if (
-            other is not None
-            and not other.is_global
-            and _eviction_priority(other) + PREEMPT_BY <= _eviction_priority(spec)
-        ):
-            evictable.append(unit)
-    evictable.sort(key=lambda unit: (_eviction_priority(state.units[unit]), unit))
-    chosen: list[str] = []
-    for unit in evictable:
-        chosen.append(unit)
-        if not room_refusal(spec, machine, state, chosen):
-            break
-    else:
-        return []
-    for unit in list(chosen):  # Spare each victim without which the others free enough room.
-        rest = [victim for victim in chosen if victim != unit]
-        if not room_refusal(spec, machine, state, rest):
-            chosen = rest
-    return chosen
-
-
 def rebalance(state: Placements, most: int = 10_000) -> list[PlannedMove]:
-    """Return up to ``most`` moves that even out the number of units per machine, until no single move improves it.
+    """Return up to ``most`` moves that relieve machines short of memory, and even out the numbers of units.
 
     ``state`` is changed as if the moves had been made. Units that cannot run elsewhere stay where they are.
     """
@@ -280,6 +202,10 @@ def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove |
 
     Each step yields a move, or None if it has not found the next one yet.
     """
+    for relief in _relieving_moves(state, most):
+        if relief is not None:
+            most -= 1
+        yield relief
     stuck: set[tuple[str, str]] = set()
     eligible = [machine for machine, candidate in state.machines.items() if not candidate.draining]
     order = sorted([(len(state.on.get(machine, ())), machine) for machine in eligible])
@@ -300,30 +226,58 @@ def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove |
         yield move
 
 
+def _relieving_moves(state: Placements, most: int) -> Iterator[PlannedMove | None]:
+    """Move units off the machines that are short of memory, the largest first, unless that makes another short."""
+    for source in sorted([machine for machine in state.machines if _is_short(machine, state)]):
+        specs = [state.units[unit] for unit in sorted(state.on.get(source, ())) if unit in state.units]
+        for spec in sorted(specs, key=lambda candidate: -state.need([candidate]).used):
+            if not most or not _is_short(source, state) or not state.need([spec]).used:
+                break
+            unit = spec.name.full
+            target = _next_machine(spec, source, state)
+            if target:
+                state.place(unit, target)
+                is_useful = not _is_short(target, state)
+                state.remove(unit, source if is_useful else target)
+                if is_useful:
+                    most -= 1
+                    yield PlannedMove(unit, source, target)
+            yield None
+
+
+def _is_short(machine: str, state: Placements) -> bool:
+    return machine in state.usage and state.spare_memory(state.machines[machine]) < 0
+
+
+def _next_machine(spec: UnitSpec, source: str, state: Placements) -> str:
+    """Return the machine that the scheduler would move a unit to, or an empty string if it would leave it."""
+    if spec.is_global or spec.placement == "pack":
+        return ""
+    state.remove(spec.name.full, source)
+    target = choose(spec, state).machine
+    state.place(spec.name.full, source)
+    return target if target and target != source and not state.machines[target].draining else ""
+
+
 def _candidate_moves(
     state: Placements, order: list[tuple[int, str]], stuck: set[tuple[str, str]]
 ) -> Iterator[PlannedMove | None]:
     """Try each unit, beginning on the fullest machine, and yield its move to an emptier machine, or None.
 
-    ``order`` has the number of units and the id of each machine, ascending. The target must have at least two units
-    fewer, or the move would gain nothing. Units that cannot move are added to ``stuck``, and not tried again.
+    ``order`` has the number of units and the id of each machine, ascending. The target is the machine that the
+    scheduler would choose. It must have at least two units fewer, or the move would gain nothing.
+    Units that cannot move are added to ``stuck``, and not tried again.
     """
     for count, fullest in reversed(order):
-        emptier = order[: bisect_left(order, (count - 1, ""))]
-        if not emptier:
+        if count - order[0][0] < 2:
             return
         for unit in sorted(state.on.get(fullest, ())):
             spec = state.units.get(unit)
-            if spec is None or spec.is_global or spec.placement == "pack" or (unit, fullest) in stuck:
+            if spec is None or (unit, fullest) in stuck:
                 continue
-            state.remove(unit, fullest)
-            target = ""
-            for _, machine in emptier:
-                if not refusal(spec, state.machines[machine], state):
-                    target = machine
-                    break
-            state.place(unit, fullest)
-            if not target:
+            target = _next_machine(spec, fullest, state)
+            if not target or count - len(state.on.get(target, ())) < 2:
+                target = ""
                 stuck.add((unit, fullest))
             yield PlannedMove(unit, fullest, target) if target else None
         yield None

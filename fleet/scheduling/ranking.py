@@ -14,7 +14,7 @@ from typing import Final
 from ..unitfile.spec import UnitSpec
 from ._placement_rules import sibling_count
 from ._placement_state import MACHINE_KEY, Candidate, Figure, Placements, add_count, reserved_share
-from .criteria import CROWDED, FIRST_START, FITS, TOO_SMALL, Occasion, Outage, Rank
+from .criteria import CROWDED, FIRST_START, FITS, TIGHT, TOO_SMALL, Occasion, Outage, Rank
 from .footprints import NOMINAL_BYTES
 from .machine_order import Position
 
@@ -34,6 +34,15 @@ def _fit(need: int, free: float, size: float) -> int:
     return CROWDED if need <= size else TOO_SMALL
 
 
+def _holders_of(group: list[UnitSpec], state: Placements) -> AbstractSet[str]:
+    """Return the machines that have the images of all units that move together, or else of some of them."""
+    common: AbstractSet[str] = _NO_MACHINES
+    for spec in group:
+        holders = state.images.holders(spec) if spec.container is not None else _NO_MACHINES
+        common = (common & holders) or common or holders
+    return common
+
+
 class Ranking:
     """The order of the machines for one unit. It is valid until the state changes."""
 
@@ -43,13 +52,14 @@ class Ranking:
         self._architecture = occasion.architecture
         self._is_service_down = occasion.outage is Outage.SERVICE
         self._packs = spec.placement == "pack"
-        self._need = state.need([spec, *state.in_pod(spec), *occasion.companions])
+        group = [spec, *state.in_pod(spec), *occasion.companions]
+        self._need = state.need(group)
         self._failed: AbstractSet[str] = state.failed_on.get(spec.name.full, _NO_MACHINES)
         self._holders: AbstractSet[str] = _NO_MACHINES
         if spec.container is not None:
             self._failed = self._failed | state.images.failed_pulls(spec)
             if occasion.outage is not Outage.NONE and not self._packs:
-                self._holders = state.images.holders(spec)
+                self._holders = _holders_of(group, state)
 
         # Small processes are only counted, as in CoreOS's fleet.
         self._figure = Figure.NONE
@@ -89,7 +99,7 @@ class Ranking:
             missed_affinity=self._missed_affinity(candidate),
             spread=replicas if self._must_spread else self._replicas_near(machine),
             changes_architecture=bool(self._architecture) and candidate.architecture != self._architecture,
-            memory=_fit(self._need.used, state.unused_memory(candidate), candidate.memory),
+            memory=self._fit_of_use(candidate),
             prolongs_outage=lacks_image and self._is_service_down,
             replicas=replicas,
             claims=self._fit_of_claims(candidate),
@@ -104,7 +114,7 @@ class Ranking:
         candidate = self._state.machines[machine]
         if machine in self._failed or self._is_avoided(candidate):
             return False
-        return self._need.used <= self._state.unused_memory(candidate) and self._fit_of_claims(candidate) == FITS
+        return self._fit_of_use(candidate) == FITS and self._fit_of_claims(candidate) == FITS
 
     def best_first(self) -> Iterator[str]:
         """Yield all machines by their rank, but rank only about as many as the caller consumes."""
@@ -126,6 +136,12 @@ class Ranking:
         facts = machine.facts
         units = self._state.on.get(machine.id, set())
         return sum([abs(wish.weight) for wish in self._spec.affinity if wish.holds(facts, units) != (wish.weight > 0)])
+
+    def _fit_of_use(self, machine: Candidate) -> int:
+        if self._need.used <= self._state.spare_memory(machine):
+            return FITS
+        fit = _fit(self._need.used, self._state.unused_memory(machine), machine.memory)
+        return fit if self._packs else max(fit, TIGHT)
 
     def _fit_of_claims(self, machine: Candidate) -> int:
         if not self._is_sized:
@@ -223,7 +239,8 @@ class Ranking:
         state = self._state
         self._knows_best_fits = True
         size = state.most(Figure.SIZE)
-        self._best_memory = _fit(self._need.used, state.most(Figure.UNUSED), size)
+        if self._need.used > state.most(Figure.SPARE):
+            self._best_memory = max(_fit(self._need.used, state.most(Figure.UNUSED), size), TIGHT)
         if self._is_sized:
             self._best_claims = _fit(self._need.claimed, state.most(Figure.UNCLAIMED), size)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Generator, Iterator
-from dataclasses import replace
 from typing import NamedTuple
 
 from ..unitfile.spec import UnitSpec
@@ -11,6 +10,7 @@ from . import placement
 from .footprints import service_of
 from .host_ports import fixed_ports
 from .placement import Candidate, Placements
+from .preemption import unlimited
 from .trial import Trial
 
 #: The kinds of room that the units of a lost machine take: addresses, processors and memory.
@@ -110,5 +110,4 @@ def _share_that_fills(spec: UnitSpec, machine: Candidate, evacuation: Evacuation
 
 def _fits_larger(spec: UnitSpec, state: Placements) -> bool:
     """Whether some machine would take a unit if it had more addresses, processors and memory."""
-    unlimited = (replace(machine, addresses=0, cpus=0.0, memory=0) for machine in state.machines.values())
-    return any(not placement.refusal(spec, machine, state) for machine in unlimited)
+    return any(not placement.refusal(spec, unlimited(machine), state) for machine in state.machines.values())

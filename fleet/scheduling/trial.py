@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack
+from itertools import islice
 
 from ..storage import homes
 from ..unitfile.spec import UnitSpec
 from . import placement
 from .criteria import FAILOVER
 from .placement import Placements
+
+#: The number of machines whose refusals explain why a unit has none.
+_REASONS_MAX = 2
 
 
 def destinations(machine: str, state: Placements) -> dict[str, str]:
@@ -71,12 +75,11 @@ class Trial(ExitStack):
         self.callback(self.state.place, unit, machine)
 
     def _move_volumes(self, spec: UnitSpec) -> None:
-        """Give a unit's block volumes a new home, and give up the lost volumes that it can do without."""
+        """Give a unit's block volumes a new home, and free it from the volumes that it takes along or gives up."""
         state = self.state
         for volume in homes.block_volumes(spec, state):
             group = homes.group_of(volume, state, lambda name: self._users.get(name, ()))
-            is_at_home = state.machines.keys() >= set(group.homes.values())
-            if is_at_home and spec.name.full not in self.evicted:
+            if not group.homes:
                 continue
             home = homes.choose(group, state)
             for member, former in group.homes.items() if home else ():
@@ -84,9 +87,11 @@ class Trial(ExitStack):
                 self.enter_context(state.volumes.without({former: [member]}))
                 state.volumes.set(member, home, copy)
                 self.callback(state.volumes.set, member, home, None)
-        for volume in spec.movable_volumes if spec.on_volume_loss == "start-empty" else ():
-            lost = [home for home in state.volumes.copies(volume) if home not in state.machines]
-            self.enter_context(state.volumes.without({home: [volume] for home in lost}))
+        for volume in spec.movable_volumes:
+            if state.volumes.kind(volume) == "local":
+                starts_empty = spec.on_volume_loss == "start-empty"
+                freed = [home for home in state.volumes.copies(volume) if starts_empty or home in state.machines]
+                self.enter_context(state.volumes.without({home: [volume] for home in freed}))
 
     def _place(self, spec: UnitSpec) -> None:
         state = self.state
@@ -104,5 +109,5 @@ class Trial(ExitStack):
             self.callback(state.remove, unit, target)
             self.targets[unit] = target
             return
-        reasons = (f"{state.machines[machine].name}: {why}" for machine, why in refusals.items())
-        self.refused[unit] = homes.obstacle(spec, state) or min(reasons, default="there is no other machine")
+        reasons = [f"{state.machines[machine].name}: {why}" for machine, why in islice(refusals.items(), _REASONS_MAX)]
+        self.refused[unit] = homes.obstacle(spec, state) or "; ".join(sorted(reasons)) or "there is no other machine"

@@ -73,6 +73,13 @@ KINDS = {
     Kind.DISK_LOW: Row(
         Check.DISKS, ("nearly full disk on", "nearly full disks"), "A disk is 90% full.", delay_s=LASTING_S
     ),
+    Kind.MEMORY_LOW: Row(
+        Check.MACHINES,
+        ("lack of memory on", "machines short of memory"),
+        "90% of a machine's memory is in use, not counting the cache.",
+        delay_s=LASTING_S,
+        needs=REPORTS_RISKS,
+    ),
     Kind.STORE_FULL: Row(
         Check.DISKS,
         ("nearly full store in", "nearly full stores"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -16,7 +16,7 @@ from ..volumes import missing_paths, presence
 from .missing_volumes import missing, missing_path
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
-#: The share of a disk, or of the store's quota, from which it is nearly full.
+#: The share of a disk, of memory, or of the store's quota, from which it is nearly full.
 NEARLY_FULL = 0.9
 _MIB = 1024 * 1024
 REGAIN_QUORUM = "Start or reconnect the voters. Use 'argosy cluster recover' only if a majority is permanently lost"
@@ -144,6 +144,24 @@ def disk_low(machine: str, name: str, disk: Disk) -> Trouble:
     kind, reason = Kind.DISK_LOW, f"{disk.path} is {disk.used:.0%} full, with {disk.free_bytes // _MIB} MiB free"
     summary, (remedy, fix) = f"a disk of {name} is nearly full", _make_room(set(disk.uses))
     return replace(_trouble(id_of(kind, machine), kind, name, summary, reason, remedy, fix), severity=Severity.WARNING)
+
+
+def memory_low(machine: str, name: str, used: int, total: int, services: Mapping[str, int]) -> Trouble:
+    """A machine's memory is nearly used up. ``services`` has the bytes that a unit of each service uses there."""
+    reason = f"{used // _MIB} of {total // _MIB} MiB are in use, so the kernel may soon kill a process"
+    if services:
+        largest = max(services, key=services.__getitem__)
+        reason += f"; the largest service is {largest}, with about {services[largest] // _MIB} MiB"
+    found = _trouble(
+        id_of(Kind.MEMORY_LOW, machine),
+        Kind.MEMORY_LOW,
+        name,
+        summary=f"{name} is short of memory",
+        reason=reason,
+        remedy="Limit its services or add memory. If other machines have room, move units there",
+        fix=argosy("cluster", "rebalance", "--apply"),
+    )
+    return replace(found, severity=Severity.WARNING)
 
 
 def _make_room(uses: set[str]) -> tuple[str, str]:

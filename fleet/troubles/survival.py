@@ -29,6 +29,8 @@ class ObstacleKind(StrEnum):
     DOWNLOAD = "download"
     PLATFORM = "platform"
     ENGINE = "engine"
+    MEMORY = "memory"
+    ARCHITECTURE = "architecture"
     #: A client reads a kind that only a newer host knows as this one.
     OTHER = "other"
 
@@ -62,3 +64,5 @@ class Survival(Struct, frozen=True):
     is_capacity_checked: bool = False
     #: each reason with its remedy; if the answer is no, also what would leave it unknown
     obstacles: tuple[Obstacle, ...] = ()
+    #: whether the check of the capacity had measurements of all machines and services
+    is_memory_checked: bool = False

@@ -18,6 +18,7 @@ class Kind(StrEnum):
     MACHINE_LOST = "machine-lost"
     DISK_FULL = "disk-full"
     DISK_LOW = "disk-low"  # nearly full
+    MEMORY_LOW = "memory-low"
     STORE_FULL = "store-full"  # or nearly
     MACHINE_PROBLEM = "machine-problem"  # any other that a host reports of itself
     STORAGE = "storage"  # the replicated one lacks copies or room

@@ -19,6 +19,8 @@ from .files import ShippedFile
 from .secrets import Secret
 from .volume_storage import VolumeStorage
 
+DEFAULT_PRIORITY = 50
+
 
 @dataclass(frozen=True, slots=True)
 class ExecCommand:
@@ -246,7 +248,7 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     spread: str = ""
     affinity: list[Affinity] = msgspec.field(default_factory=list)
     placement: str = "spread"
-    priority: int = 50
+    priority: int = DEFAULT_PRIORITY
     #: how often in an hour the unit may be moved after a permanent failure
     reschedule: int = 0
     replicas: int | None = None

@@ -37,6 +37,13 @@ class Group(NamedTuple):
             return None
         return max(0, used - (field(read(f"{folder}/memory.stat"), inactive) or 0))
 
+    def active_cache_bytes(self) -> int:
+        """Return the cache that :meth:`memory_bytes` includes. Shared memory and tmpfs do not count as cache."""
+        folder = self.memory_v1 or self.unified
+        if not folder:
+            return 0
+        return field(read(f"{folder}/memory.stat"), b"total_active_file" if self.memory_v1 else b"active_file") or 0
+
     def memory_limit_bytes(self) -> int | None:
         """The limit above which the kernel kills a process of the group."""
         if not self.memory_v1 and not self.unified:

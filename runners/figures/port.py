@@ -46,12 +46,14 @@ class Sampler:
     def measure(self, targets: Sequence[Target]) -> Measurement:
         """Take a sample, and add it to the series."""
         now, restarts = time.monotonic(), self._rates.restarts(targets)
-        units = self._rates.figures(self._units.read(targets), now - self._last)
+        readings = self._units.read(targets)
+        units = self._rates.figures(readings, now - self._last)
         self._last = now
         disks = self._disks.read({volume for target in targets for volume in target.volumes})
         machine = self._machine.read(time.time(), os.cpu_count(), disks)
         self.archive.add(machine, units, restarts)
-        return Measurement(machine, units, self._rates.totals())
+        caches = {unit: reading.cache_bytes for unit, reading in readings.items()}
+        return Measurement(machine, units, self._rates.totals(), caches)
 
 
 class HostMeter:

@@ -39,6 +39,7 @@ class Reading(NamedTuple):
     memory_bytes: int | None
     memory_limit_bytes: int | None
     network_bytes: tuple[int, int] | None  # received and sent
+    cache_bytes: int = 0  # the part of the memory that the kernel can reclaim
 
 
 class UnitReader:
@@ -73,7 +74,9 @@ class UnitReader:
         if memory is None:
             return None
         traffic = network_bytes(read(f"/proc/{source.first}/net/dev")) if has_network else None
-        return Reading(source, cpu, memory, source.group.memory_limit_bytes(), traffic)
+        return Reading(
+            source, cpu, memory, source.group.memory_limit_bytes(), traffic, source.group.active_cache_bytes()
+        )
 
     def _processes(self, source: Source) -> list[int]:
         if source.service:

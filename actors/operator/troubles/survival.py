@@ -7,7 +7,6 @@ capacity, and could get and run the images.  What is too large to check makes th
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import closing
 from typing import Literal
 
 from msgspec.structs import replace
@@ -17,11 +16,11 @@ from fleet.apps.path_volumes import pin_of
 from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.ingress.records import SERVING
-from fleet.records import MACHINES, UNITS, key_of, name_in
+from fleet.records import MACHINES, UNITS, Desired, key_of, name_in
 from fleet.scheduling.placement import Placements
-from fleet.scheduling.reserve import Evacuation, has_ample_room, play_loss
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
+from fleet.troubles import architectures
 from fleet.troubles.equipment import NO_EQUIPMENT
 from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
 from fleet.troubles.report import Check, Problem, some
@@ -42,11 +41,10 @@ from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from . import equipment, image_obstacles, spare_images
+from .capacity import Capacity, CapacityCheck, unchecked
 
 #: With more units in the cluster, the machines are not examined: the first command would wait too long for the view.
 _UNITS_MAX = 250_000
-#: The most units that are moved on trial for one answer.
-_MOVED_MAX = 2_000
 #: The most obstacles and reasons in an answer.
 _OBSTACLES_MAX, _REASONS_MAX = 100, 10
 #: Stands for the command until :func:`_with_equipment` completes it.
@@ -115,15 +113,14 @@ async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = Tru
     found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
     machines = await _machines(call) if checks_capacity else Placements()
     found += await _of_machines(call, ties, machines)
-    is_capacity_checked = False
-    if checks_capacity and not found:
-        found += await _shortage(call, set(units))
-        is_capacity_checked = all(obstacle.is_certain for obstacle in found)
+    capacity = await _capacity(call, units) if checks_capacity and not found else Capacity()
+    found += capacity.obstacles
+    ties.unjudged -= capacity.judged
     found = await _with_equipment(call, ties, found)
     found += await _of_services(call, ties, machines)
     if machines.machines and not any(obstacle.is_certain for obstacle in found):
         found += await spare_images.missing(call, ties.specs)
-    return _verdict(ties, found, is_capacity_checked)
+    return _verdict(ties, found, capacity)
 
 
 async def of_release(
@@ -143,7 +140,7 @@ async def of_release(
     found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
     found += await _of_machines(call, ties, machines)
     found = await _with_equipment(call, ties, found)
-    return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked=False)
+    return _verdict(ties, found + await _of_services(call, ties, machines), Capacity())
 
 
 async def _with_equipment(call: Call, ties: _Ties, obstacles: list[Obstacle]) -> list[Obstacle]:
@@ -169,7 +166,7 @@ async def _machines(call: Call) -> Placements:
         return Placements(dict(view.state.machines), image_platforms=dict(view.state.image_platforms))
 
 
-def _verdict(ties: _Ties, found: list[Obstacle], is_capacity_checked: bool) -> Survival:
+def _verdict(ties: _Ties, found: list[Obstacle], capacity: Capacity) -> Survival:
     """``reasons`` names all obstacles of some kinds in one sentence."""
     summaries = {
         ObstacleKind.LOCAL_VOLUME: f"not replicated: {some(map(ties.shown, ties.local))}",
@@ -179,55 +176,29 @@ def _verdict(ties: _Ties, found: list[Obstacle], is_capacity_checked: bool) -> S
     reasons = list(dict.fromkeys(summaries.get(obstacle.kind, obstacle.reason) for obstacle in certain or found))
     obstacles = tuple(dict.fromkeys((*certain, *found)))[:_OBSTACLES_MAX]
     answer: Literal["yes", "no", "unknown"] = "no" if certain else "unknown" if found else "yes"
-    return Survival(answer, tuple(shortened(reasons, _REASONS_MAX)), is_capacity_checked, obstacles)
+    return Survival(
+        answer, tuple(shortened(reasons, _REASONS_MAX)), capacity.is_checked, obstacles, capacity.is_memory_checked
+    )
 
 
-async def _shortage(call: Call, units: set[str]) -> list[Obstacle]:
-    """The first loss after which one of these units would run nowhere, if there is one."""
+async def _capacity(call: Call, units: list[str]) -> Capacity:
+    """Check whether those of the units that are meant to run have room after any loss."""
     if _is_too_large(call.fleet):
-        return [_unchecked(f"the cluster has more than {_UNITS_MAX:,} units")]
+        return unchecked(f"the cluster has more than {_UNITS_MAX:,} units")
+    records = {unit: call.fleet.unit(unit) for unit in units if "@." not in unit}
+    wanted = {unit for unit, record in records.items() if record is not None and record.desired is not Desired.INACTIVE}
     async with view_of(call) as view:
-        state, pace = view.state, Pace(call.actor)
-        moved = 0
-        for machine in await _doubtful_machines(units, state, pace):
-            moved += len(state.on[machine])
-            if moved > _MOVED_MAX:
-                return [_unchecked(f"little room is left, and its machines run more than {_MOVED_MAX:,} units")]
-            stranded: dict[str, str] = {}
-            with closing(play_loss(machine, units, state, stranded)) as steps:
-                for _ in steps:
-                    await pace.count(len(state.machines))
-            for unit, why in stranded.items():
-                reason = f"without {state.machines[machine].name}, no machine can run {unit}: {why}"
-                remedy = "Make room on another machine, or add one"
-                return [Obstacle(ObstacleKind.CAPACITY, unit, reason, remedy, _ADD_MACHINE)]
-    return []
+        return await CapacityCheck(wanted, view.state, Pace(call.actor)).run()
 
 
-async def _doubtful_machines(units: set[str], state: Placements, pace: Pace) -> list[str]:
-    """Return the machines of these units, without those whose loss leaves ample room for them."""
-    machines = {machine for unit in units for machine in state.where.get(unit, ())}
-    if not machines:
-        return []
-    evacuation = Evacuation.of(machines, state)
-    is_safe: dict[int, bool] = {}  # by the identity of the rules, which the instances of a template share
-    doubtful: set[str] = set()
-    for unit in sorted(units.intersection(state.where)):
-        rules = state.rules(unit)
-        if rules is None or rules.is_global or rules.is_job:
-            continue
-        if id(rules) not in is_safe:
-            is_safe[id(rules)] = has_ample_room(state.units[unit], evacuation, state)
-            await pace.count(len(state.machines))
-        if not is_safe[id(rules)]:
-            doubtful.update(state.where[unit])
-    return sorted(doubtful)
-
-
-def _unchecked(why: str) -> Obstacle:
-    reason = f"spare capacity was not checked: {why}"
-    remedy = "Compare the load of the machines with their size"
-    return Obstacle(ObstacleKind.CAPACITY, "", reason, remedy, argosy("machine", "list"), is_certain=False)
+async def _of_architectures(call: Call, ties: _Ties, state: Placements) -> list[Obstacle]:
+    found = []
+    pace = Pace(call.actor)
+    for spec in (spec for spec in ties.specs if spec.volumes):
+        host = state.machines.get(min(call.fleet.machines_of(spec.name.full), default=""))
+        found += architectures.of_failover(spec, ties.local, state, host.architecture if host is not None else "")
+        await pace.count(len(state.machines))
+    return found
 
 
 def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[Obstacle]:
@@ -305,6 +276,7 @@ async def _of_services(call: Call, ties: _Ties, machines: Placements) -> list[Ob
         found += await _of_ingress(call)
     if machines.machines:
         found += await image_obstacles.of_sources(call, ties.specs, machines)
+    found += await _of_architectures(call, ties, machines)
     if ties.unjudged:
         reason = f"check that a second machine meets the constraints of {some(ties.unjudged)}"
         fix = argosy("machine", "list")

@@ -42,6 +42,7 @@ class Inventory(Struct, frozen=True):
     beyond: list[str] = []  # why a restore in another cluster needs --trust; a restore does not rely on it
     failed_migration: int = 0  # the release whose maintenance window is still open
     commit: Commit | None = None
+    architectures: dict[str, str] = {}  # by volume, that of the machine which had it
 
 
 class _Header(Struct, frozen=True):

@@ -74,8 +74,9 @@ function rehearsals(name) {
   ])));
 }
 
-function survival({ answer, reasons, is_capacity_checked }) {
-  const capacity = is_capacity_checked ? "the other machines have enough capacity" : "spare capacity is not checked";
+function survival({ answer, reasons, is_capacity_checked, is_memory_checked }) {
+  const room = is_memory_checked ? "the other machines have enough capacity" : "reservations fit on the other machines; memory in use was not checked";
+  const capacity = is_capacity_checked ? room : "spare capacity is not checked";
   return `Survives the loss of any one machine: ${answer} (${reasons.join("; ") || capacity})`;
 }
 

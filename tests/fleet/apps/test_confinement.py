@@ -114,3 +114,21 @@ def test_a_volume_with_a_device_has_a_name_that_no_operator_can_mount(settings: 
     container = parser.load_shared(unit.name, readings.to_store(unit.name, unit.merged()[0])[0]).container
     assert container is not None
     assert "does not belong to shop" in problem(file(f"Volume={container.mounts[0]['Source']}:/host"))
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_allowed"),
+    [
+        ("", "Priority=30", True),
+        ("", "Priority=51", False),
+        ("Priority=80", "Priority=70", True),
+        ("Priority=80", "", True),
+        ("Priority=10", "", False),
+        ("Priority=10", "Priority=20", False),
+        ("Priority=90\nPriority=10", "Priority=90", False),
+        ("Priority=10", "Priority=10\n" + instances.section("1", file()), False),
+    ],
+)
+def test_an_operator_can_only_lower_a_priority(before: str, after: str, is_allowed: bool) -> None:
+    found = problem(file(f"[X-Argosy]\n{after}"), file(f"[X-Argosy]\n{before}"))
+    assert not found if is_allowed else found.startswith("only administrators can raise its priority")

@@ -174,3 +174,13 @@ def test_the_name_of_an_instance_gives_an_operator_no_directory_of_the_system(ya
     yard.ask("unit.start", {"units": ["box@ocker"], "no_block": True})
     with pytest.raises(ArgosyError, match="root on the machine"):
         yard.relay("unit.update", files("x:2"))
+
+
+def test_an_operator_escapes_a_low_priority_neither_by_deleting_it_nor_by_renaming_the_service(yard: Yard) -> None:
+    plain = CONTAINER.format("x:1")
+    low = plain + "[X-Argosy]\nPriority=10\n"
+    assert not deploy(yard, "shop", {"web.container": low})
+    yard.act_as(role="operator", applications=["shop"])
+    for name in ("web.container", "other.container"):
+        assert "raise its priority from 10 to 50" in deploy(yard, "shop", {name: plain})
+    assert not deploy(yard, "shop", {"other.container": low})

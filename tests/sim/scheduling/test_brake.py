@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.local.lease import KEEP_ALIVE_S, LEASE_S
+from fleet.scheduling.cold_start import RETURN_S
 from kernel.sim import Faults, World
 
 from ..seeds import few_of
@@ -46,6 +47,8 @@ def test_nothing_moves_when_five_of_eight_are_lost_until_enough_are_back(stage: 
     assert stage.running() == left
     assert "5 of 8 machines are lost, so nothing is moved" in stage.why(min(set(UNITS) - left))
     stage.machine("a1").start()
+    stage.world.run(RETURN_S - 2)
+    assert len(stage.running()) == len(left) + 2  # The other four may be about to return too.
     stage.until(*UNITS)
     assert "a1" in stage.homes().values()
 
@@ -69,3 +72,61 @@ def test_machines_that_were_lost_before_do_not_count(stage: Stage) -> None:
     stage.world.run(40)
     _kill(stage, "a3", "a4", "m3")
     stage.until(*UNITS)
+
+
+def _cut_power(stage: Stage) -> None:
+    for machine in stage.fleet.machines:
+        machine.crash(power=True)
+    stage.world.run(10)
+
+
+@pytest.mark.parametrize("at_once", [2, 6])
+def test_after_a_cold_start_each_unit_is_on_its_own_machine(stage: Stage, at_once: int) -> None:
+    """If six machines are back before any lease has ended, the brake never engages."""
+    homes = stage.homes()
+    _cut_power(stage)
+    for number, machine in enumerate(stage.fleet.machines, 1):
+        machine.start()
+        if number >= at_once:
+            stage.world.run(12 if number == at_once else 3)
+    stage.until(*UNITS)
+    assert stage.homes() == homes
+
+    _kill(stage, "a1")  # A single loss is no outage, however soon it follows one.
+    stage.wait(lambda: stage.running() == set(UNITS), 2 * LEASE_S)
+
+
+@pytest.mark.thorough
+def test_a_new_leader_goes_on_waiting(stage: Stage) -> None:
+    homes = stage.homes()
+    _cut_power(stage)
+    for machine in stage.fleet.machines[:6]:
+        machine.start()
+        stage.world.run(3)
+    leader = stage.fleet.leader()
+    leader.crash()
+    stage.world.run(3)
+    leader.start()
+    stage.world.run(12)
+    for machine in stage.fleet.machines[6:]:
+        machine.start()
+    stage.until(*UNITS)
+    late = {unit: machine for unit, machine in homes.items() if machine in ("a4", "a5")}
+    assert late.items() <= stage.homes().items()
+
+
+def test_doctor_names_the_remedy_for_a_very_uneven_cluster() -> None:
+    def findings() -> list[str]:
+        return [problem["fix"] for problem in stage.fleet.do("doctor")["problems"] if problem["id"] == "uneven"]
+
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(u_="")
+        stage.fleet.do("machine.drain", machine="m3")
+        stage.do("unit.start", *UNITS)
+        assert not findings()
+        stage.fleet.do("machine.undrain", machine="m3")
+        assert findings() == ["argosy cluster rebalance --apply"]
+        stage.fleet.do("cluster.rebalance", apply=True, per_minute=600)
+        stage.wait(lambda: list(stage.homes().values()).count("m3") == 5)
+        assert not findings()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator.troubles import survival
+from actors.operator.troubles import capacity, survival
 from fleet.records import MACHINES, MachineRecord
 from kernel.sim import Faults, World
 
@@ -36,7 +36,7 @@ def _verdict(stage, replicas):
 
 
 def test_ample_room_needs_no_trial(stage, monkeypatch):
-    monkeypatch.setattr(survival, "_MOVED_MAX", 0, raising=False)
+    monkeypatch.setattr(capacity, "_MOVED_MAX", 0)
     assert _verdict(stage, 10) == ("yes", True, "")
 
 
@@ -49,7 +49,7 @@ def test_the_last_free_machine_decides(stage):
 
 @pytest.mark.parametrize("limit", ["_MOVED_MAX", "_UNITS_MAX"])
 def test_what_is_too_large_to_check_is_unknown(stage, monkeypatch, limit):
-    monkeypatch.setattr(survival, limit, 10, raising=False)
+    monkeypatch.setattr(capacity if limit == "_MOVED_MAX" else survival, limit, 10)
     answer, is_checked, reason = _verdict(stage, MACHINE_COUNT - 1)
     assert (answer, is_checked) == ("unknown", False)
     assert reason.startswith("spare capacity was not checked: ")

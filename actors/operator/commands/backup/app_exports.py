@@ -17,7 +17,7 @@ from fleet.files.records import piece_key
 from fleet.images import names as image_names
 from fleet.images.records import IMAGES, ImageRecord
 from fleet.images.usage import images_in
-from fleet.records import SECRETS, key_of, name_in
+from fleet.records import MACHINES, SECRETS, MachineRecord, key_of, name_in
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser, pins, secrets
 from fleet.unitfile.spec import UnitSpec
@@ -105,7 +105,14 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         list(_notes(fleet, name, live, pulled, machines_apart)),
         sync,
         commit=release.commit if release is not None else None,
+        architectures=architectures_of(call, {volume: home for home, own in covered.volumes.items() for volume in own}),
     )
+
+
+def architectures_of(call: Call, homes: dict[str, str]) -> dict[str, str]:
+    """Return the architecture of each volume's machine."""
+    records = {volume: call.fleet.find(MachineRecord, MACHINES, home) for volume, home in homes.items()}
+    return {volume: record.architecture for volume, record in records.items() if record is not None}
 
 
 async def _created(call: Call, volumes: dict[str, list[str]], certain: set[str]) -> dict[str, list[str]]:

@@ -26,6 +26,7 @@ from fleet.records import (
     key_of,
 )
 from fleet.storage import choices
+from fleet.troubles import architectures
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
@@ -60,7 +61,7 @@ from ..security.secrets import KEYS_S, check_value, keys_actor
 from ..unit.edits import change_units, want
 from ..volume import volume_operations
 from . import app_settings, app_trust
-from .app_exports import known_volumes, read_secret, specs_of, stored_specs, stored_units
+from .app_exports import architectures_of, known_volumes, read_secret, specs_of, stored_specs, stored_units
 
 #: Seconds to fetch an image; well below :data:`RESUME_S`, because the service gives no sign of life meanwhile.
 FETCH_S = 600.0
@@ -170,6 +171,7 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     restored = storage.with_inner(homes, [*specs, *present])
     kept = sorted(used - restored.keys() - storage.path_volumes(present))
     warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
+    warnings += architectures.of_restore(specs or present, saved.architectures, architectures_of(call, homes))
     chosen = _storage_choices(saved, specs or present) if app_settings.has_storage(fleet) else {}
     is_rebuild = await is_being_rebuilt(call)
     if is_rebuild:  # a volume that was local may not fit into the storage, and stays local

@@ -48,11 +48,12 @@ async def plan_of(
                 reread = [f"! {one}" for one in partitions.changes(name, stored.content, part.content)]
                 row.diff = [*reread, *diff.lines(unmarked(stored.content), unmarked(part.content))][:DIFF_LINES_MAX]
                 await pace.spend(len(part.content))
+    evictions: list[str] = []
     if draft.is_new:
         owner = {unit: name for name, part in draft.new.parts.items() if name in draft.changes for unit in part.units}
         gone = [unit for name in draft.changes if name not in draft.new.parts for unit in draft.seen[name].runs]
         placed = [PlanRow(unit, "update") for unit in owner]
-        await predict(
+        evictions = await predict(
             call,
             [*placed, *(PlanRow(unit, "destroy") for unit in gone)],
             files,
@@ -69,6 +70,7 @@ async def plan_of(
         for job, services in parts.outdated_for(draft.new, draft.changes, draft.waits).items()
         if not is_rollback
     ]
+    warnings += evictions
     warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]

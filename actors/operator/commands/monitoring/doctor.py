@@ -49,6 +49,7 @@ from ...troubles import (
     shared_names,
     survival,
 )
+from ...troubles.crowding import unevenness
 from ...troubles.network import MEMBERS_MAX, Network
 from ...troubles.probes import probe_all
 from ...troubles.stopped import stopped_services
@@ -97,6 +98,7 @@ async def check(call: Call, _: Arguments) -> Report:
         await host_paths.check_originals(call, findings)
         await old_containers.check(call, findings)
         await own_proxies.check(call, findings)
+        findings.add(await unevenness(call))
         findings.add(await limits.problems(call))
         if status.leader:
             await _check_targets(call, findings)

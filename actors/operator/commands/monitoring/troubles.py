@@ -33,6 +33,7 @@ from ...arguments import Arguments
 from ...call import Call
 from ...conditions import conditions
 from ...troubles.circumstances import with_circumstances
+from ...troubles.crowding import low_memory
 from ...troubles.equipment import uses_docker
 from ...troubles.held_applications import held_applications
 from ...troubles.index import TroubleIndex
@@ -139,6 +140,8 @@ class _Survey:
             self._found += of_retirement(retirement, call.wall())
         if Kind.DISK_LOW in self._kinds:
             self._found += (await low_disks(call, self._found))[0]
+        if Kind.MEMORY_LOW in self._kinds:
+            self._found += await low_memory(call)
         if Kind.LOCK_OVERDUE in self._kinds and fleet.items(LOCKS):
             await self._check_locks()
         if any(kind in self._kinds for kind in _OF_INGRESS):

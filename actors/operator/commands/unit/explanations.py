@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord, VolumePhase
 from fleet.scheduling import placement
+from fleet.scheduling.criteria import EXPLANATIONS
 from fleet.scheduling.placement import Placements
 from fleet.storage import homes
 from fleet.unitfile import names, parser, timer
@@ -40,6 +41,9 @@ class Explanation(Struct):
     unit: str
     reason: str
     machines: dict[str, str] = {}
+    #: The criterion of the ranking that decided for its machine, and the same as a sentence. Both may be empty.
+    criterion: str = ""
+    choice: str = ""
 
 
 async def why(call: Call, args: ExplainArguments) -> Explanation:
@@ -105,12 +109,19 @@ def _explained(fleet: FleetMirror, unit: str, snapshot: Placements, refusals: di
     alive = [machine for machine in placed_on if machine in snapshot.machines]
     operation, is_running = _volume_operation(spec, snapshot) if spec is not None else ("", False)
     if alive:
-        return Explanation(
-            unit, "; ".join(filter(None, (_why_there(fleet, unit, alive, snapshot), operation))), machines
-        )
+        reason = "; ".join(filter(None, (_why_there(fleet, unit, alive, snapshot), operation)))
+        return Explanation(unit, reason, machines, *_choice(fleet, unit, alive))
     if is_running and finished_run(fleet, unit, record) is None:
         return Explanation(unit, f"it waits for {operation}", machines)
     return Explanation(unit, _why_nowhere(fleet, unit, record, spec, snapshot, refusals), machines)
+
+
+def _choice(fleet: FleetMirror, unit: str, alive: list[str]) -> tuple[str, str]:
+    """Return the criterion that the scheduler has stored with a unit's placement, and its explanation."""
+    place = fleet.placements_of(unit).get(alive[0]) if len(alive) == 1 else None
+    if place is None or place.chosen_by not in EXPLANATIONS:
+        return "", ""
+    return place.chosen_by, f"{fleet.machine_name(alive[0])} was chosen because {EXPLANATIONS[place.chosen_by]}"
 
 
 async def in_short(call: Call, units: Sequence[str]) -> list[str]:
@@ -187,7 +198,7 @@ def _why_nowhere(
         return why
     placed_on = fleet.placements_of(unit)
     if placed_on:
-        return _why_lost(fleet, list(placed_on), snapshot)
+        return _why_lost(fleet, list(placed_on), snapshot, refusals)
     if not refusals:
         return "no machine is alive; 'argosy machine list' shows them"
     if not all(refusals.values()):
@@ -247,10 +258,12 @@ def _split_volumes(spec: UnitSpec, snapshot: Placements) -> str:
     return ""
 
 
-def _why_lost(fleet: FleetMirror, placed_on: list[str], snapshot: Placements) -> str:
+def _why_lost(fleet: FleetMirror, placed_on: list[str], snapshot: Placements, refusals: dict[str, str]) -> str:
     known = fleet.machines().keys()
     missing = len(known - snapshot.machines.keys())
     then = "it will be moved"
+    if refusals and all(refusals.values()):
+        then = f"no other machine takes it now ({'; '.join(sorted(set(refusals.values()))[:REFUSALS_SHOWN])})"
     if placement.brake(missing, len(known)):
         then = (
             f"{missing} of {len(known)} machines are lost, so nothing is moved until enough are back; "

@@ -21,7 +21,8 @@ from fleet.apps.records import owner_of
 from fleet.deploy import pruning
 from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, VolumeCopy, key_of, name_in
 from fleet.scheduling import placement
-from fleet.scheduling.placement import Placements
+from fleet.scheduling.trial import Trial
+from fleet.troubles.report import some
 from fleet.unitfile import diff, names, parser, readings
 from fleet.unitfile.dialect import unmarked
 from fleet.volumes import partitions
@@ -165,7 +166,7 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
         rows += [PlanRow(unit, "destroy", reason="its file is not there any more") for unit in gone]
         seen |= {unit: _seen(stored, unit) for unit in gone}
     await _check_routes(call, rows, files, units)
-    await predict(call, [row for row in rows if row.unit not in timed], checked)
+    warnings += await predict(call, [row for row in rows if row.unit not in timed], checked)
     hashes = [[unit, parser.content_hash(text)] for unit, text in sorted(files.items())]
     about = [[[row.unit, row.change, row.machine] for row in rows], seen, hashes]
     token = hashlib.sha256(msgspec.json.encode([group, args.prune, about], order="sorted")).hexdigest()[:16]
@@ -343,18 +344,35 @@ async def predict(
     files: CheckedFiles,
     homes: Mapping[str, str] | None = None,
     platforms: Mapping[str, dict[str, tuple[str, ...]]] | None = None,
-) -> None:
-    """Note in each row where its unit will run, by the scheduler's own rules; ``homes``: machines of new volumes."""
+) -> list[str]:
+    """Note in each row where its unit will run, by the scheduler's own rules; ``homes``: machines of new volumes.
+
+    Return warnings about the units that will be evicted.
+    """
     async with view_of(call) as view:
         view.state.image_platforms.update(platforms or {})
         for volume, machine in (homes or {}).items():
             view.state.volumes.set(volume, machine, VolumeCopy(call.fleet.machine_name(machine), ()))
-        await _predict(call.fleet, rows, files, view.state, Pace(call.actor))
+        with Trial(view.state) as trial:
+            await _predict(call.fleet, rows, files, trial, Pace(call.actor))
+            return _about_victims(trial)
 
 
-async def _predict(
-    fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, snapshot: Placements, pace: Pace
-) -> None:
+def _about_victims(trial: Trial) -> list[str]:
+    outcomes = {
+        "will move to another machine": trial.evicted.keys() - trial.refused.keys(),
+        "cannot run elsewhere, and will be stopped": trial.evicted.keys() & trial.refused.keys(),
+    }
+    return [
+        f"{some(victims)} {outcome} to make room for {some({trial.evicted[victim] for victim in victims})}, "
+        "whose priority is higher"
+        for outcome, victims in outcomes.items()
+        if victims
+    ]
+
+
+async def _predict(fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, trial: Trial, pace: Pace) -> None:
+    snapshot = trial.state
     for row in rows:
         if row.change == "destroy":
             for machine in list(snapshot.where.get(row.unit, ())):
@@ -382,6 +400,10 @@ async def _predict(
             row.reason, target = f"leaves {fleet.machine_name(target)}: {why}", ""
         if not target:
             target, refusals = placement.choose(spec, snapshot)
+            if not target and placement.preempt(spec, snapshot).machine:
+                for _ in trial.place([spec]):
+                    await pace.count(len(snapshot.machines))
+                target = trial.targets.get(unit, "")
             if not target:
                 row.machine = "none"
                 row.reason = "no machine qualifies: " + "; ".join(sorted(set(refusals.values()))[:3])
