@@ -368,6 +368,7 @@ class Machine(StoreClient):
             revision=item.mod if record.writes else 0,
             mounts=record.mounts,
             follows_storage=record.follows_storage,
+            host_name=record.host_name,
         )
         placement = keep_mounts(self._placements.get(unit), placement)
         if self._placements.get(unit) == placement and unit in self._units:

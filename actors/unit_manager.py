@@ -22,8 +22,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from fleet import withdrawal, workloads
-from fleet.apps import image_volumes
+from fleet.apps import host_names, image_volumes
 from fleet.causes import Cause
+from fleet.container.host_names import Naming
 from fleet.figures.port import Target
 from fleet.records import StateRecord
 from fleet.recovery import CONTENT_CHARS_MAX, Notes
@@ -219,6 +220,13 @@ class UnitManager(Actor):
         if spec is not None and spec.container is not None and containers is not None and self._keeps_volumes:
             declared_volumes = containers.image_volumes(self.unit)
             self._status.has_unnamed_volumes = bool(image_volumes.unmounted(spec, declared_volumes))
+
+    def _note_host_name(self) -> None:
+        """Record the container's host name in the unit's state, so that the scheduler can pass it on."""
+        containers = self._ports.containers
+        self._status.naming = Naming()
+        if self._spec is not None and containers is not None and host_names.keeps_name(self._spec):
+            self._status.naming = containers.naming(self.unit)
 
     def _connect(self) -> None:
         """Open the connection to the unit's shim or container, which answers with a ``Hello`` or a ``Lost`` event.
@@ -644,6 +652,7 @@ class UnitManager(Actor):
             content=content if needs_graceful_stop and len(content) <= CONTENT_CHARS_MAX else "",
             mounts=self.placement.mounts,
             follows_storage=self.placement.follows_storage,
+            host_name=self.placement.host_name,
         )
         notes = self._executor.hooks.allocate(service.spec, notes)  # The hooks add the run's resources, such as ports.
         self.workload.note(notes)
@@ -693,6 +702,8 @@ class UnitManager(Actor):
             self._is_start_asked = False  # The start of ExecStart= answers a pending ``systemctl start``.
         if isinstance(event, workloads.Hello | workloads.Lost) or (isinstance(event, workloads.Started) and event.main):
             self._note_unnamed_volumes()
+        if isinstance(event, workloads.Hello | workloads.Started):
+            self._note_host_name()
         match event:
             case workloads.Hello():
                 self._on_hello(event)
@@ -721,7 +732,7 @@ class UnitManager(Actor):
         self._settle()
 
     def _on_start_asked(self) -> None:
-        """Handle a local ``systemctl start`` or ``systemctl restart`` by preparing a new run.
+        """Handle a local ``systemctl start``, ``systemctl restart`` or ``docker restart`` by preparing a new run.
 
         Like any other run, it begins only if the placement, the lease and the permission allow it.
         """

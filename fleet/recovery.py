@@ -64,6 +64,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     follows_storage: bool = False  # as in its placement
     was_healthy: bool = False  # of a container that heals: it has passed its health check in this run
     has_served: bool = False  # of a unit that fails open: it has passed its check, perhaps before an automatic restart
+    host_name: str = ""  # as in its placement
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -15,6 +15,7 @@ import msgspec
 
 from .causes import Cause
 from .container.arguments import ContainerRun, ImageSource
+from .container.host_names import HostName, Naming
 from .records.machines import Devices
 from .service import Exit
 from .sessions import Channel, Execute
@@ -166,7 +167,7 @@ class HealthChanged(Event, frozen=True):
 
 
 class StartAsked(Event, frozen=True):
-    """Somebody on the machine asks for a new run of the unit (``systemctl start``, ``systemctl restart``).
+    """Somebody on the machine asks for a new run of the unit (``systemctl start``, ``docker restart``).
 
     The request is answered by the next start of ExecStart=, or by :meth:`Handle.decline_start`.
     """
@@ -280,6 +281,10 @@ class Handle(Protocol):
 
     def keep_volumes(self) -> None:
         """Hand volumes without a name from each container to the next; processes have none."""
+        return
+
+    def keep_host_name(self, wanted: HostName) -> None:
+        """Store the host name of a running container with its data."""
         return
 
     def find_main(self, pid_file: str, guess: bool) -> None:
@@ -470,6 +475,10 @@ class Containers(Runner, Protocol):
     def image_volumes(self, unit: str) -> Sequence[str]:
         """The volumes that the last container of a unit has declared, if they are kept.  It needs no engine."""
         return ()
+
+    def naming(self, unit: str) -> Naming:
+        """The generated host name of the last container of a unit.  It needs no engine."""
+        return Naming()
 
     def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
         """Close a unit's handle without the engine, if nothing of it runs and a returning engine cannot start it.

@@ -46,6 +46,8 @@ class Finding(Struct, frozen=True):
     copies: tuple[str, ...] = ()
     #: a path without its symbolic links; versions before 0.7.0 do not tell
     real_path: str = ""
+    #: the host names under which it has data, the newest first, unless one of them is that of an instance
+    filed_under: tuple[str, ...] = ()
 
 
 class ComposeMount(Struct, frozen=True):
@@ -72,6 +74,18 @@ class ComposeContainer(Struct, frozen=True):
     sources: tuple[str, ...] = ()
 
 
+class NamedContainer(Struct, frozen=True):
+    """A container of Compose whose host name Docker has generated."""
+
+    project: str
+    service: str
+    replica: str
+    host_name: str
+    is_running: bool = False
+    #: the volumes and paths to which it may write
+    sources: tuple[str, ...] = ()
+
+
 class Findings(Struct, frozen=True):
     """``found``: by name or path, what was asked for and the sources of ``mounts``."""
 
@@ -82,3 +96,5 @@ class Findings(Struct, frozen=True):
     returning: tuple[ComposeContainer, ...] = ()
     #: the paths that have held data of a unit, and are missing
     missing: tuple[str, ...] = ()
+    #: the containers of the projects, and those that write to what was found; versions before 0.8.0 name none
+    named: tuple[NamedContainer, ...] = ()

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
+from fleet.apps.host_names import instance_of
 from fleet.apps.parts import Seen
 from fleet.apps.records import owner_of, set_of
 from fleet.apps.release_edits import Delete, Edit, Halt, Put, Revert, Roll
@@ -140,7 +141,14 @@ class UnitStates:
         return health.judge(unit, wanted, self.places_of(unit), self.states_of(unit), end, self.refusals.get(unit, ""))
 
 
-def transaction(application: str, number: int, edits: Iterable[Edit], known: StoredVersions, now: float) -> Transaction:
+def transaction(
+    application: str,
+    number: int,
+    edits: Iterable[Edit],
+    known: StoredVersions,
+    now: float,
+    host_names: Mapping[str, str] | None = None,
+) -> Transaction:
     """The conditions and operations that make the edits of a step of release ``number``."""
     guards, steps = [], []
     for edit in edits:
@@ -150,7 +158,7 @@ def transaction(application: str, number: int, edits: Iterable[Edit], known: Sto
             case Delete():
                 steps.append(commands.delete(key_of(UNITS, unit)))
             case Put():
-                steps += _put(application, number, edit, known, now)
+                steps += _put(application, number, edit, known, now, host_names or {})
             case Roll():
                 begun = begin(known, unit, edit.part.content, edit.policy, now, of_release=True, is_undo=edit.is_undo)
                 guards += begun.guards
@@ -167,11 +175,15 @@ def transaction(application: str, number: int, edits: Iterable[Edit], known: Sto
     return guards, steps
 
 
-def _put(application: str, number: int, edit: Put, known: StoredVersions, now: float) -> list[commands.Operation]:
+def _put(
+    application: str, number: int, edit: Put, known: StoredVersions, now: float, host_names: Mapping[str, str]
+) -> list[commands.Operation]:
     unit, part = edit.unit, edit.part
     exists = unit in known.units
     # a machine may still report a destroyed unit of this name, whose runs had lower numbers
     before = known.units[unit].record if exists else replace(new_record(part.content), run=number)
+    if not exists and unit.endswith(".service") and not names.parse(unit).is_template:
+        before = replace(before, host_name=host_names.get(instance_of(unit), ""))
     record = replace(
         before,
         content=part.content,

@@ -82,6 +82,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None, c
         follows_storage=follows_storage,
         awaits_stop=hold is not None and hold.awaits_stop,
         chosen_by=chosen_by if item is None else PlaceRecord.load(item.value).chosen_by,
+        host_name=wanted.host_name,
     )
     return dumped(record)
 

@@ -313,7 +313,7 @@ class Releases(IndexedActor):
 
         # Turn the decision into one transaction.
         versions = StoredVersions(units.stored, self.items(ROLLOUTS), self.items(VERSIONS))
-        guards, writes = transaction(name, newest.number, step.edits, versions, now)
+        guards, writes = transaction(name, newest.number, step.edits, versions, now, record.deployment.host_names)
         if step.proceeds:
             for (restore_key, item), operation in zip(restore_items.items(), restores, strict=True):
                 guards.append(commands.modified_at(restore_key, item.mod))

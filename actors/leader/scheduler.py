@@ -64,6 +64,7 @@ from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason
 from .downgrade import mark_volumes
+from .host_names import record_host_names, unrecorded_name
 from .impaired import leave_engineless
 from .leader_actor import LeaderActor, NotWritten
 from .leaving import drain, drop_unwanted, leave_failed, leave_halted, leave_stalled, rebalance
@@ -400,7 +401,8 @@ class Scheduler(LeaderActor):
         self._unconfirmed.remove(unit)
         view = self._view
         is_awaited = view is not None and (unit in view.watched or view.dependencies.is_involved(unit))
-        if item is None or self._is_draining or is_awaited:
+        has_new_name = view is not None and unrecorded_name(view, unit, item)
+        if item is None or self._is_draining or is_awaited or has_new_name:
             if item is None:
                 self._room_changed = True
             self._due.add([unit])
@@ -508,6 +510,7 @@ class Scheduler(LeaderActor):
         mark_volumes(turn)
         create_volumes(turn)
         keep_data(turn)
+        record_host_names(turn)
 
         # Take units off the machines that they must leave.
         drop_unwanted(turn)

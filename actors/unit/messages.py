@@ -26,6 +26,7 @@ class Placement:
     revision: int = 0  # of the record, if it has storage: a later one may have taken that away
     mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
     follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
+    host_name: str = ""  # of its containers, if that is not the generated one
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleet.causes import Cause
+from fleet.container.host_names import Naming
 from fleet.endpoints import fallback_routes
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
@@ -38,6 +39,7 @@ class Status:
         self.is_muted = False
         #: see :class:`StateRecord`
         self.has_unnamed_volumes = False
+        self.naming = Naming()
         self._last_sub: Sub | None = None
         self._clock = context.ports.clock
         self._workload = context.workload
@@ -84,6 +86,8 @@ class Status:
             state = replace(state, cause=self.cause)
         if self.has_unnamed_volumes:
             state = replace(state, has_unnamed_volumes=True)
+        if self.naming.name:
+            state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
         return replace(state, sub=WITHDRAWN) if self.is_withdrawn and state.sub == WITHDRAWING else state
 
     def endpoint(self, spec: UnitSpec) -> EndpointRecord | None:

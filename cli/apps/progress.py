@@ -80,6 +80,9 @@ class Followed(NamedTuple):
                 f"warning: {service} runs, but its routed port accepts no connections. Check the route's port=, and "
                 "that the program listens on all addresses; 'argosy ingress list' shows when it does"
             )
+        for row in self.status.services:
+            if row.warning:
+                warn(show.cell(f"warning: {row.unit}: {row.warning}"))
         if self.status.maintenance_advice:
             warn(show.cell(self.status.maintenance_advice))
         if release.warning:

@@ -14,12 +14,13 @@ from typing import NamedTuple
 from kernel.findings import Finding, Findings, Question, User
 
 from ..compose import folders
+from ..container.host_names import remedy
 from ..records import VolumePhase
 from ..scheduling.placement import Placements, lasting_refusal
 from ..unitfile import names as unit_names
 from ..unitfile.spec import UnitSpec
 from ..volumes import host_paths, missing_paths
-from . import earlier_copies, old_containers
+from . import earlier_copies, host_names, old_containers
 from .data_search import Copy, Search
 from .precautions import Precautions
 from .project import scoped
@@ -62,6 +63,8 @@ class Adoption:
     was_used: bool = False
     #: the notes that hold for the live release
     live_notes: list[str] = field(default_factory=list)
+    #: the host names that new instances inherit
+    host_names: dict[str, str] = field(default_factory=dict)
 
 
 class _Candidate(NamedTuple):
@@ -169,6 +172,7 @@ class Adopter:
         self._name_missing_paths()
         self._name_earlier_imports()
         self._retire_containers()
+        self._inherit_host_names(specs, live)
         new = sorted({use.source for use in (*wanted, *untied) if not self._state.volumes.copies(use.source)})
         if new and self._survey.without_engine:
             result.warnings.append(
@@ -252,6 +256,24 @@ class Adopter:
                         f"the container {user.name} starts again whenever Docker restarts, and then uses "
                         f"{self._where(data)}; run '{old_containers.update_command('no', [user.name])}' there"
                     )
+
+    def _inherit_host_names(self, specs: Sequence[UnitSpec], live: Sequence[UnitSpec]) -> None:
+        """Give new instances the names of their old containers, and warn of data whose name nobody gets."""
+
+        def is_taken(machine: str, source: str) -> bool:
+            return any(data.machine == machine and data.includes(source) for data in self._taken)
+
+        named = {spec.name.full: spec.name.prefix for spec in specs if host_names.keeps_name(spec)}
+        new_services = set(named.values()).difference(spec.name.prefix for spec in live)
+        self._result.host_names = host_names.of_compose(self._search, self._survey.answers, is_taken, new_services)
+        given = {*self._result.host_names.values(), *(spec.container.hostname for spec in specs if spec.container)}
+        for data in self._taken:
+            filed = data.finding.filed_under
+            if filed and data.use.writes and data.use.unit in named and given.isdisjoint(filed):
+                self._result.warnings.append(
+                    f"{self._where(data)} has data under a host name that {data.use.unit} does not get; "
+                    f"{remedy(filed[0])}"
+                )
 
     def _projects_of(self, data: _Candidate) -> set[str]:
         """Return the Compose projects whose data this is.  Data that is used in place may be shared with others."""

@@ -288,6 +288,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     stopped: tuple[str, ...] = ()
     #: Its restores skip a volume that has a copy from before a failed migration, so they are no repair.
     leaves_damage: bool = False
+    #: The host names that new instances inherit, by names such as ``shop-web@1``.  Hosts before 0.8.0 drop them.
+    host_names: dict[str, str] = {}
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):

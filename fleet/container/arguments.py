@@ -11,6 +11,7 @@ from ..images import logins
 from ..images.names import local_name
 from ..unitfile import legacy, secrets, variables
 from . import devices, engine_keys, hooks, inline_secrets, mounts
+from .host_names import HostName
 from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at
 
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
@@ -281,6 +282,7 @@ class ContainerRun:
     one_off: str = ""  # the value of OneOff=
     #: the mount points of replicated volumes, if it outlasts the lease for as long as they accept writes
     follows: tuple[str, ...] = ()
+    host_name: HostName | None = None  # None: its file or the engine decides
 
 
 def run_arguments(

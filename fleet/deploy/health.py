@@ -22,6 +22,8 @@ from .census import Target
 TROUBLE_S = 5.0
 #: The highest value of ``OOMScoreAdjust=``. The kernel kills such processes first when memory runs out.
 _KILLED_FIRST = 1000
+#: The signals after which systemd does not count a service as failed.
+_CLEAN_SIGNALS = ("SIGHUP", "SIGINT", "SIGTERM", "SIGPIPE")
 #: The number of automatic restarts after which an unhealthy unit counts as being in a crash loop.
 LOOP_RESTARTS = 5
 #: The seconds for which a new unit without a health check must keep running before its release goes live.
@@ -51,6 +53,10 @@ class Run:
     restarts: int = 0
     #: The scheduler holds the unit back until another unit is ready.
     is_held: bool = False
+    #: The signal that has ended the unit, if that counts as a clean exit.
+    ended_by: str = ""
+    #: Another host name, under which the unit's volume has data.
+    missed_host_name: str = ""
 
     @property
     def is_ailing(self) -> bool:
@@ -190,6 +196,8 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         is_troubled=is_troubled,
         has_ended=state.is_over,
         restarts=state.restarts,
+        ended_by=str(state.last_exit) if state.is_over and state.last_exit in _CLEAN_SIGNALS and not has_failed else "",
+        missed_host_name=state.missed_host_name,
     )
 
 

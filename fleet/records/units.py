@@ -65,6 +65,7 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
     set: str | None = None  # the set of files that ``unit apply`` took it from
     next: NextVersion | None = None
     origin: Origin | None = None  # hosts before 0.3.0 drop it when they write the record
+    host_name: str = ""  # of its containers, unless it has only had the generated one; hosts before 0.8.0 drop it
 
     def __post_init__(self) -> None:
         """Units with the same file share its text in memory."""
@@ -104,6 +105,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
     awaits_stop: bool = False  # ``hold`` is about a unit that has its storage, and is stopping
     chosen_by: str = ""  # the criterion that decided for this machine; see ``fleet/scheduling/criteria.py``
+    host_name: str = ""  # as in the unit's record
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -164,6 +166,8 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     has_unnamed_volumes: bool = False  # its image has volumes that its file lacks, whose data only this machine keeps
     is_overdue: bool = False  # its start takes longer than expected, and is allowed to go on
     stop_timeout: float = 0.0  # while it stops: the seconds from its stop signal until it is killed; 0 if not known
+    host_name: str = ""  # of its container, if Argosy keeps that
+    missed_host_name: str = ""  # another one, under which its volume has data
 
     @property
     def blame(self) -> Cause:

@@ -152,7 +152,8 @@ KINDS = {
         Check.UNITS,
         ("data left behind in", "volumes left behind"),
         "A unit has failed over without the data in [its image's volume](volumes.md#volumes-of-images). "
-        "It clears when you use or forget the old copy.",
+        "It clears when you use or forget the old copy. Also while a service's volume has data under "
+        "[another host name](compose.md#host-names).",
     ),
     Kind.BACKUP_FAILED: Row(
         Check.BACKUPS,

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ..causes import Cause
+from ..container import host_names
 from ..ingress.claims import family
 from ..records import StateRecord
 from ..scheduling.obstacles import Obstacle, ObstacleKind
@@ -72,7 +73,7 @@ def _of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
         remedy = "Fix the cause. If the unit does not recover automatically, restart it"
         reason = state.health_detail or "the check has not passed"
         return _trouble(copy, Kind.UNIT_UNHEALTHY, "fails its health check", reason, remedy, _restart([copy.unit]))
-    return None
+    return misses_data(copy, state.missed_host_name) if state.missed_host_name else None
 
 
 def changes_at(state: StateRecord, now: float) -> float | None:
@@ -176,6 +177,14 @@ def exited(copy: Copy, state: StateRecord) -> Trouble:
     remedy = f"Set Restart=always, or Type=oneshot if it is meant to exit ({deploy_again(copy.app)}). To run it again"
     found = _trouble(copy, Kind.UNIT_FAILED, "has exited", state.last_exit or "", remedy, _restart([copy.unit]))
     return replace(found, severity=Severity.WARNING, since=state.since)
+
+
+def misses_data(copy: Copy, host_name: str) -> Trouble:
+    """A service runs, but its volume has data under another ``host_name``."""
+    reason = f"its volume has a folder for the host name {host_name}, and the container has another name"
+    remedy = f"If the folder is obsolete, delete it and restart the service; {host_names.remedy(host_name)}, and deploy"
+    found = _trouble(copy, Kind.VOLUME_LEFT, "runs without its earlier data", reason, remedy, deploy_again(copy.app))
+    return replace(found, severity=Severity.WARNING)
 
 
 def cannot_start(copy: Copy, reason: str, since: float | None = None) -> Trouble:

@@ -92,6 +92,9 @@ class ContainerState:
     check_interval_s: float = 0.0
     #: It is unhealthy because it is or was paused, and not because its checks have failed.
     is_unhealthy_from_pause: bool = False
+    host_name: str = ""
+    #: When it was last started, in seconds since 1970.
+    started_at: float = 0.0
 
     @property
     def address(self) -> str:
@@ -143,6 +146,8 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         checked_at=waiting_since if results and not is_starting else 0.0,
         check_interval_s=interval_s,
         is_unhealthy_from_pause=health.get("Status") == "unhealthy" and _was_paused(state, config),
+        host_name=str(config.get("Hostname") or ""),
+        started_at=_timestamp(state["StartedAt"]),
     )
 
 

@@ -45,6 +45,8 @@ class EngineCalls:
         self.loop = loop
         self.events = EngineEvents(engine, loop)
         self.pulls = asyncio.Semaphore(PULLS_AT_ONCE)
+        #: Limits the programs that mark volumes when the host adopts all of its containers at once.
+        self.marking = asyncio.Semaphore(CALLS_AT_ONCE)
         self._calls = asyncio.Semaphore(CALLS_AT_ONCE)
         self._locks: dict[str, asyncio.Lock] = {}
         self._in_flight: dict[str, set[asyncio.Future[Any]]] = {}

@@ -6,7 +6,7 @@ import os
 from contextlib import suppress
 
 from . import anchors
-from .engine import CHANGE_S_MAX, Engine, Missing
+from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing
 
 
 def exists(engine: Engine, volume: str) -> bool:
@@ -16,6 +16,23 @@ def exists(engine: Engine, volume: str) -> bool:
     except Missing:
         return False
     return True
+
+
+def bound_folder(options: dict[str, str]) -> str:
+    """The folder that a volume with these options binds; empty if it binds none."""
+    return options.get("device", "") if {"bind", "rbind"} & {*options.get("o", "").split(",")} else ""
+
+
+def data_folder(engine: Engine, volume: str) -> str:
+    """The folder with a volume's data; empty if it does not exist, or is mounted only while a container runs."""
+    try:
+        info = engine.call(QUERY_S_MAX, lambda client: client.inspect_volume(volume))
+    except Missing:
+        return ""
+    options = info.get("Options") or {}
+    if info["Driver"] != "local":
+        return ""
+    return bound_folder(options) if options.get("device") else str(info["Mountpoint"])
 
 
 def has_data(engine: Engine, volume: str) -> bool:

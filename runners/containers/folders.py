@@ -11,7 +11,7 @@ import sys
 import threading
 from collections.abc import Callable
 
-from . import volume_sync
+from . import name_marks, volume_sync
 
 #: Seconds between two checks whether the start was cancelled.
 _CHECK_S = 0.2
@@ -43,6 +43,11 @@ def chown_tree(folder: str, uid: int, gid: int, check: Callable[[], None]) -> No
 def sync(action: str, folder: str, source: str, check: Callable[[], None]) -> bytes:
     """Run ``volume_sync.py``, also for a local volume; returns its report in JSON."""
     return _run('exec "$@"', [sys.executable, "-P", "-m", volume_sync.__name__, action, folder, source], check)
+
+
+def marks(arguments: list[str], check: Callable[[], None]) -> bytes:
+    """Run ``name_marks.py``, also for local folders; returns its output."""
+    return _run('exec "$@"', [sys.executable, "-I", "-S", name_marks.__file__, *arguments], check)
 
 
 def _has_content(source: str) -> bool:

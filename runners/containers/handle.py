@@ -11,11 +11,13 @@ import time
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
+from http import HTTPStatus
 from typing import Any, TypeVar
 
 from fleet.causes import Cause
 from fleet.container import hooks
 from fleet.container.arguments import ContainerRun
+from fleet.container.host_names import HostName, Naming, is_generated
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute, Observe
 from fleet.workloads import (
@@ -31,6 +33,7 @@ from fleet.workloads import (
     KnownProcess,
     Lost,
     Process,
+    StartAsked,
     Started,
 )
 from kernel.weak import weakly
@@ -40,7 +43,7 @@ from ..images.pull import Cancelled, PullFailed
 from ..machine.processes import descendants, send_signal, visible_start
 from ..storage_watch import STORAGE_LABEL
 from ..units.sessions import UnitSession
-from . import anchors, certainty, channels, observation
+from . import anchors, certainty, channels, host_names, observation, restarts
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
@@ -82,6 +85,8 @@ class ContainerHandle(Handle):
         self._volumes = KeptVolumes(self._engine, unit, self._folder, self._anchor)
         self._current: ContainerState | None = None
         self._stale: list[str] = []  # running containers of other runs
+        self._stopped = ""  # the container that this handle has last told to end
+        self._restarted = ""  # the container that a client of the engine has last started again
         self._start: ContainerStart | None = None
         self._rendezvous: Rendezvous | None = None  # of a one-off container
         self._tail: Tail | None = None
@@ -189,6 +194,19 @@ class ContainerHandle(Handle):
 
     def keep_volumes(self) -> None:
         self._volumes.enable()
+
+    def keep_host_name(self, wanted: HostName) -> None:
+        if self._current is not None and wanted.stores:
+            self._spawn(self._mark_data(host_names.Namer(self._engine, self._folder, wanted, self._raise_if_ended)))
+
+    async def _mark_data(self, namer: host_names.Namer) -> None:
+        with suppress(Cancelled, EngineUnavailable, Refused):  # the next start marks it
+            async with self._calls.marking:
+                await self._calls.stream(namer.mark)
+
+    def _raise_if_ended(self) -> None:
+        if self.is_closed or self._current is None:
+            raise Cancelled
 
     def find_main(self, pid_file: str, guess: bool) -> None:
         """The main process of a container is its first."""
@@ -324,6 +342,7 @@ class ContainerHandle(Handle):
                     self._lose(str(error), gone=False)
                     return
             await back_off.pause()
+        before = self._record.running
         if current is not None:
             self._adopt(current)
         self._ready = True
@@ -338,6 +357,8 @@ class ContainerHandle(Handle):
             )
         )
         self._commands.watch()
+        if current is not None and before is not None and current.address and current.pid != before.pid:
+            self._replace_restarted(current)
 
     def _is_alive(self, recorded: RunningContainer) -> bool:
         return recorded.boot_id == self._context.boot_id and recorded.is_alive
@@ -353,6 +374,8 @@ class ContainerHandle(Handle):
         self._stale = []
         for seen in found:
             same = bool(invocation) and seen.invocation == invocation
+            if seen.started:
+                self._note_host_name(seen)
             if seen.running and same:
                 current = seen
             elif seen.running:
@@ -379,6 +402,11 @@ class ContainerHandle(Handle):
         elif current is None and all(seen.started for seen in found):
             certainty.note(self._folder, self._record)
         return current
+
+    def _note_host_name(self, seen: ContainerState) -> None:
+        """Remember the name of a container that an earlier version of Argosy has left to the engine."""
+        if is_generated(seen.host_name) and seen.host_name != host_names.last_naming(self._folder).name:
+            host_names.remember(self._folder, Naming(seen.host_name))
 
     def _note_end(self, container: ContainerState | RunningContainer, end: Exit) -> Ended:
         self._context.fence.unwatch(self.unit)
@@ -500,6 +528,15 @@ class ContainerHandle(Handle):
         except EngineUnavailable as error:
             self._lose(f"its process is gone, and how it ended is not known: {error}", gone=True)
             return
+        sequel = await restarts.sequel_of(self._calls, self.unit, seen, is_expected=self._stopped == seen.id)
+        if sequel.restarted is not None:
+            if self._tail is not None:
+                self._tail.close()
+            self._adopt(sequel.restarted)
+            self._replace_restarted(sequel.restarted)
+            return
+        if sequel.was_stopped and end == Exit():  # it has handled the signal, and has not completed its work
+            end = Exit(signal=signal.SIGTERM)
         event = None
         if end is REMOVED:  # another handle may have seen how it ended
             saved = ContainerRecord.read(self._folder)
@@ -516,10 +553,27 @@ class ContainerHandle(Handle):
         self._report_empty()
         try:
             async with self._calls.lock(self.unit):
-                await self._remove(seen.id)
+                await self._remove_ended(seen)
                 await self._seal.remove()
         except (EngineUnavailable, Refused):
             pass  # the next start or the next handle removes it
+
+    async def _remove_ended(self, seen: ContainerState) -> None:
+        """Remove a container whose end is reported. If it has been started again since, ask for a new run."""
+        try:
+            await self._call(partial(self._volumes.remove_container, seen.id, False))
+        except Refused as error:
+            if error.status == HTTPStatus.CONFLICT:
+                await self._call(partial(self._volumes.remove_container, seen.id, True))
+                if self._start is None and self._current is None:
+                    self._replace_restarted(seen)
+
+    def _replace_restarted(self, seen: ContainerState) -> None:
+        """Ask for a new run after ``docker restart``, which bypasses the lease, the private network and the hooks."""
+        if self._rendezvous is None:
+            self._restarted = seen.id
+            self._write("the container was restarted through Docker, and is replaced with a new one")
+            self._report(StartAsked())
 
     async def _run_inside(self, step: str, command: Inside) -> None:
         current = self._current
@@ -558,6 +612,11 @@ class ContainerHandle(Handle):
     # -- stopping ------------------------------------------------------------------------------------
 
     async def _signal(self, number: int) -> None:
+        current = self._current
+        if current is not None and number in (signal.SIGTERM, signal.SIGKILL):
+            self._stopped = current.id
+            if current.id == self._restarted and restarts.is_young(current):
+                number = int(signal.SIGKILL)
         back_off = BackOff()
         while not self.is_closed:
             try:

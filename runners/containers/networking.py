@@ -9,6 +9,7 @@ import tarfile
 import time
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -75,9 +76,10 @@ class Connector:
         wanted, options, labels = self._wanted, dict(body["HostConfig"]), dict(body["Labels"])
         body, resolv_conf = {**body, "HostConfig": options, "Labels": labels}, ""
         if wanted.is_sealed:
-            labels[SEAL] = await self._start_holder()
+            labels[SEAL] = await self._start_holder(body.get("Hostname", ""))
             if labels[SEAL]:
                 options["NetworkMode"] = f"container:{labels[SEAL]}"
+                body.pop("Hostname", None)  # it gets that of the holder
         if wanted.pod:
             pod = await self._pod(check)
             if wanted.is_sealed != (SEAL in pod.labels):
@@ -100,14 +102,15 @@ class Connector:
             options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, ["ro"])]
         return body
 
-    async def _start_holder(self) -> str:
+    async def _start_holder(self, host_name: str) -> str:
         """The id of the container that holds the sealed namespace; empty in a pod, and without any network."""
         if self._wanted.joined or self._seal is None:
             raise ValueError("a sealed container needs the private network, which a cluster on loopback cannot have")
         if self._wanted.holder is None:
             return ""
         await self._call(self._provide_image)
-        return await self._seal.create(self._wanted)
+        holder = {"Hostname": host_name, **self._wanted.holder}
+        return await self._seal.create(replace(self._wanted, holder=holder))
 
     def admitting(self) -> AbstractAsyncContextManager[None]:
         """Surrounds the start of the container.  A sealed one uses its holder's port, which is admitted already."""

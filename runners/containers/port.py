@@ -19,6 +19,7 @@ from pathlib import Path
 from fleet import workloads
 from fleet.container import pods
 from fleet.container.arguments import ImageSource
+from fleet.container.host_names import Naming
 from fleet.images.names import local_name
 from fleet.records.machines import Devices
 from fleet.workloads import Event
@@ -36,6 +37,7 @@ from .engine_networks import StandIns
 from .fence import ContainerFence
 from .guard_contacts import GuardContacts
 from .handle import ContainerHandle
+from .host_names import last_naming
 from .kept_volumes import declared_paths
 from .record import CLUSTER, HOLDS, MACHINE, UNIT, ContainerContext
 from .secrets import ContainerSecrets
@@ -129,6 +131,9 @@ class Containers(workloads.Containers):
 
     def image_volumes(self, unit: str) -> Sequence[str]:
         return declared_paths(self.folder(unit))
+
+    def naming(self, unit: str) -> Naming:
+        return last_naming(self.folder(unit))
 
     def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
         async def release(handle: ContainerHandle) -> None:

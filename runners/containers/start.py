@@ -16,6 +16,7 @@ from typing import Any
 
 from fleet.container.arguments import ContainerRun
 from fleet.workloads import EngineSilent, Event, Pulled
+from kernel.weak import weakly
 
 from ..images.pull import Cancelled, ImagePull
 from ..storage_watch import STORAGE_LABEL
@@ -23,6 +24,7 @@ from . import certainty
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
 from .engine_log import write_note
+from .host_names import Namer
 from .kept_volumes import KeptVolumes
 from .networking import Connector
 from .one_off import Rendezvous
@@ -89,6 +91,9 @@ class ContainerStart:
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
         self._volumes = volumes or KeptVolumes(self._engine, unit, context.folder(unit))
         self._connector = Connector(context, unit, wanted.networking, seal)
+        self._namer: Namer | None = None
+        if wanted.host_name is not None:
+            self._namer = Namer(self._engine, context.folder(unit), wanted.host_name, weakly(self._raise_if_cancelled))
 
     def cancel(self, number: int) -> None:
         """Cancel the start, which is then reported as if the signal ``number`` had killed the container."""
@@ -131,6 +136,8 @@ class ContainerStart:
                 unit_folder = self._context.folder(self._unit)
                 sync = partial(self._preparer.sync, existing.id, unit_folder, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, sync)
+            if self._namer is not None:
+                await self._context.calls.call_long(self._unit, self._namer.mark)
             await self._connector.join(existing.id)
             if self._rendezvous is not None:
                 is_detached = self._wanted.one_off == "detached"
@@ -166,6 +173,8 @@ class ContainerStart:
                 await self._connector.prepare(self._raise_if_cancelled)
                 await self._pull()
                 request = await self._call(self._body)
+                if self._namer is not None:
+                    request["Hostname"] = await self._context.calls.call_long(self._unit, self._namer.choose)
                 body = await self._connector.complete(request, self._raise_if_cancelled)
             try:
                 create = partial(self._engine.create, body, name, self._wanted.source.platform)

@@ -143,13 +143,14 @@ class ContainerWatch:
                 return REMOVED
             else:
                 silent_since = 0.0
-                if not seen.running:
+                if not seen.running or seen.pid != self._container.pid:  # The second follows `docker restart`.
                     await drain(self._calls, self._tail, following)
                     return seen.end()
                 self.report_health(seen)
                 if following is not None or not self._tail.readable:
                     back_off.reset()
                     continue
+                self.wake()  # The next read may already follow the container's next process, and so not end.
             await back_off.pause()
 
     def report_health(self, seen: ContainerState) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 
 from fleet.causes import cause_of_pull
 from fleet.container.arguments import ContainerRun, ImageSource
+from fleet.container.host_names import Naming
 from fleet.records.machines import Devices
 from fleet.unitfile.secrets import Secret
 from fleet.unitfile.spec import Condition
@@ -71,6 +72,8 @@ class _Shim:
         self.notes: dict[str, Any] = {}
         self.main: KnownProcess | None = None
         self.pid = 0
+        #: the host name of its last container; simulated volumes have no marks
+        self.naming = Naming()
         self.listener: SimHandle | None = None
         self.pending: list[ShimEvent] = []
         self.ends: dict[str, Ended] = {}
@@ -338,6 +341,8 @@ class SimHandle(Handle):
             self._await_image(step, command, images)
         elif isinstance(command, ContainerRun):
             self._shim.follows = command.follows
+            if command.host_name is not None and not self._shim.naming.name:
+                self._shim.naming = Naming(command.host_name.default)
             self._shim.start(step, True, int(command.create["Labels"]["argosy.generation"]))
         elif isinstance(command, Process) and command.main:
             self._shim.start(step, True, int(command.environment["ARGOSY_FENCE"]))
@@ -573,6 +578,10 @@ class SimContainers(SimRunner, Containers):
 
     def image_volumes(self, unit: str) -> Sequence[str]:
         return self.workloads.image_volumes
+
+    def naming(self, unit: str) -> Naming:
+        shim = self.workloads.shims.get(unit)
+        return shim.naming if shim is not None else Naming()
 
     def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
         shim = self.workloads.shims.get(unit)

@@ -11,10 +11,13 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
+from fleet.container.host_names import Traces, is_generated, marked_names
 from fleet.volumes.host_paths import overlap
-from kernel.findings import ComposeContainer, ComposeMount, Finding, Findings, Question, User
+from kernel.findings import ComposeContainer, ComposeMount, Finding, Findings, NamedContainer, Question, User
 
+from ..containers import name_marks
 from ..containers.engine import QUERY_S_MAX, Engine, Missing
+from ..containers.engine_volumes import bound_folder
 from ..containers.record import CLUSTER
 from ..storage.lineage import read_lineage
 from . import host_paths
@@ -43,7 +46,7 @@ class _Mount(NamedTuple):
 def search(engine: Engine, cluster: str, question: Question, base: Path | None = None) -> Findings:
     """What this machine has of what is asked for; raises the engine's errors.  ``base``: the host's directory."""
     volumes = engine.call(QUERY_S_MAX, lambda client: client.volumes())["Volumes"] or ()
-    bound = {one["Name"]: _bound_folder(one.get("Options") or {}) for one in volumes}
+    bound = {one["Name"]: bound_folder(one.get("Options") or {}) for one in volumes}
     containers = engine.call(QUERY_S_MAX, lambda client: client.containers(all=True))
     mounts = list(_foreign_mounts(containers, read_lineage(base, cluster).ids(cluster), bound))
     of_projects = tuple(
@@ -78,10 +81,11 @@ def search(engine: Engine, cluster: str, question: Question, base: Path | None =
         if one["Driver"] != "local" or not os.access(one["Mountpoint"], os.R_OK) or not _is_empty(one["Mountpoint"])
     )
     returning = tuple(_returning(engine, containers)) if question.returning else ()
+    named = tuple(_named(engine, containers, question.projects, found))
     if base is None:
-        return Findings(found, of_projects, others, returning)
+        return Findings(found, of_projects, others, returning, named=named)
     found = {name: _with_copies(base, name, finding) for name, finding in found.items()}
-    return Findings(found, of_projects, others, returning, missing_among(base, question.paths))
+    return Findings(found, of_projects, others, returning, missing_among(base, question.paths), named)
 
 
 def _with_copies(base: Path, name: str, finding: Finding) -> Finding:
@@ -91,12 +95,41 @@ def _with_copies(base: Path, name: str, finding: Finding) -> Finding:
     return replace(finding, was_copied=bool(directories), copies=tuple(dict.fromkeys(copies)))
 
 
-def _returning(engine: Engine, containers: list[dict[str, Any]]) -> Iterator[ComposeContainer]:
-    for container in containers:
-        labels = container.get("Labels") or {}
-        # Images that Compose has built pass the project's label on to every container, but not the one for one-offs.
-        if _PROJECT not in labels or labels.get(_ONE_OFF) != "False" or CLUSTER in labels:
+def _is_of_compose(container: dict[str, Any]) -> bool:
+    """Images that Compose has built pass the project's label on to every container, but not the one for one-offs."""
+    labels = container.get("Labels") or {}
+    return _PROJECT in labels and labels.get(_ONE_OFF) == "False" and CLUSTER not in labels
+
+
+def _written_by(container: dict[str, Any]) -> tuple[str, ...]:
+    return tuple(mount.get("Name") or mount.get("Source", "") for mount in container.get("Mounts") or () if mount["RW"])
+
+
+def _named(
+    engine: Engine, containers: list[dict[str, Any]], projects: tuple[str, ...], found: dict[str, Finding]
+) -> Iterator[NamedContainer]:
+    for container in filter(_is_of_compose, containers):
+        labels = container["Labels"]
+        sources = _written_by(container)
+        is_writer = any(f"{source}/".startswith(f"{name}/") for source in sources for name in found)
+        if labels[_PROJECT] not in projects and not is_writer:
             continue
+        with suppress(Missing):
+            seen = engine.inspect(container["Id"])
+            if is_generated(seen.host_name):
+                yield NamedContainer(
+                    project=labels[_PROJECT],
+                    service=labels.get(_SERVICE, ""),
+                    replica=labels.get(_NUMBER, "1"),
+                    host_name=seen.host_name,
+                    is_running=seen.running,
+                    sources=sources,
+                )
+
+
+def _returning(engine: Engine, containers: list[dict[str, Any]]) -> Iterator[ComposeContainer]:
+    for container in filter(_is_of_compose, containers):
+        labels = container["Labels"]
         if policy := returning_policy(engine, container["Id"]):
             yield ComposeContainer(
                 container["Id"],
@@ -105,11 +138,7 @@ def _returning(engine: Engine, containers: list[dict[str, Any]]) -> Iterator[Com
                 labels.get(_SERVICE, ""),
                 policy,
                 is_running=container["State"] not in _STOPPED,
-                sources=tuple(
-                    mount.get("Name") or mount.get("Source", "")
-                    for mount in container.get("Mounts") or ()
-                    if mount["RW"]
-                ),
+                sources=_written_by(container),
             )
 
 
@@ -117,8 +146,11 @@ def _name_of(container: dict[str, Any]) -> str:
     return str(min(container["Names"] or [container["Id"]], key=len)).lstrip("/")
 
 
-def _bound_folder(options: dict[str, str]) -> str:
-    return options.get("device", "") if {"bind", "rbind"} & {*options.get("o", "").split(",")} else ""
+def _filed_under(folder: str) -> tuple[str, ...]:
+    filed = name_marks.filed_names(folder)
+    if not filed or not marked_names(Traces(name_marks.read_marks(folder))).isdisjoint(filed):
+        return ()
+    return tuple(sorted(filed, key=filed.__getitem__, reverse=True))
 
 
 def _foreign_mounts(containers: list[dict[str, Any]], clusters: list[str], bound: dict[str, str]) -> Iterator[_Mount]:
@@ -141,14 +173,17 @@ def _of_volume(engine: Engine, name: str, mounts: list[_Mount]) -> Finding:
     folder = info["Mountpoint"]
     if options.get("device") or not os.access(folder, os.R_OK):  # it is not mounted now, or out of this host's sight
         return Finding(f"{_boot()}:{folder}:{info.get('CreatedAt')}", False, users, project)
-    return Finding(_identity(folder), _is_empty(folder), users, project, stamp_of(folder))
+    return Finding(
+        _identity(folder), _is_empty(folder), users, project, stamp_of(folder), filed_under=_filed_under(folder)
+    )
 
 
 def _of_path(engine: Engine, path: str, mounts: list[_Mount], is_of_project: bool) -> Finding:
     inside = f"{os.path.realpath(path)}/"
     users = _users(engine, [one for one in mounts if f"{one.path}/".startswith(inside)])
     try:
-        return Finding(_identity(path), _is_empty(path), users, stamp=stamp_of(path) if is_of_project else "")
+        stamp = stamp_of(path) if is_of_project else ""
+        return Finding(_identity(path), _is_empty(path), users, stamp=stamp, filed_under=_filed_under(path))
     except PermissionError:  # the engine is root, and may well find data there
         return Finding(f"{_boot()}:{path}", False, users)
 
@@ -165,6 +200,7 @@ def _of_directory(engine: Engine, path: str, mounts: list[_Mount], base: Path | 
             stamp=stamp_of(path),
             obstacle=host_paths.obstacle(path, base),
             has_changed=base is not None and host_paths.has_changed(base, path),
+            filed_under=_filed_under(path),
         )
     except PermissionError:
         return Finding(f"{_boot()}:{path}", False, users, obstacle="the host is not allowed to read it")

@@ -132,7 +132,9 @@ class Examiner:
         state = StateRecord.load(item.value) if item is not None else None
         if b'"blocked":true' in place.value and (state is None or not state.is_busy):
             return Verdict([units.cannot_start(self.copy(unit, machine), PlaceRecord.load(place.value).hold or "")])
-        if state is None or (state.active == "active" and state.health != "failing" and not state.restarts):
+        if state is None:
+            return _FINE
+        if state.active == "active" and state.health != "failing" and not (state.restarts or state.missed_host_name):
             return _FINE
         copy = self.copy(unit, machine)
         if copy.app and state.active == "activating":

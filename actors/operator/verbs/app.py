@@ -162,6 +162,7 @@ class ServiceRow(Struct):
     healthy: int
     detail: str
     cause: Cause | None = None  # if it is failed or degraded
+    warning: str = ""  # about data that it does not read
 
 
 class ReleaseRow(Struct):

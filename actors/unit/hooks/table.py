@@ -6,6 +6,7 @@ from .backup import BackupHook
 from .directories import DirectoriesHook
 from .files import FilesHook
 from .hook import Hook
+from .host_name import HostNameHook
 from .host_paths import HostPathsHook
 from .ingress import IngressHook
 from .names import NamesHook
@@ -30,6 +31,7 @@ HOOKS: tuple[type[Hook], ...] = (
     FilesHook,
     IngressHook,
     StorageDaemonHook,
+    HostNameHook,
     NetworkHook,
     NamesHook,
     BackupHook,

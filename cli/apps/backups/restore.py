@@ -214,4 +214,7 @@ def _await_release(session: PatientSession, name: str, number: int) -> None:
     if reason := row().reason:
         how = f"'argosy app status {name}' shows what runs on it"
         raise Failed(f"the data is restored, but release {number} has failed: {reason}; {how}")
+    for service in answer(session, app_verbs.STATUS(name), app_verbs.AppProgress).services:
+        if service.warning:
+            logger.warning("warning: %s: %s", service.unit, service.warning)
     logger.info("%s is restored, and release %d is live", name, number)

@@ -103,6 +103,25 @@ CADDY = Image(
     },
     folders=("config", "data"),
 )
+RABBITMQ = Image(
+    "rabbitmq:3.10",
+    "rabbitmq-server amqp-tools gosu",
+    {
+        "Cmd": ["rabbitmq-server"],
+        "Env": [
+            "PATH=/usr/lib/rabbitmq/bin:/usr/sbin:/usr/bin",
+            "HOME=/var/lib/rabbitmq",
+            "LANG=C.UTF-8",
+            "RABBITMQ_LOGS=-",
+            "ERL_FLAGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none +Q 1024",  # Idle schedulers would spin.
+        ],
+        "Volumes": {"/var/lib/rabbitmq": {}},
+        "ExposedPorts": {"5672/tcp": {}},
+    },
+    "rabbitmq",
+    ("var/lib/rabbitmq", "var/lib/rabbitmq/mnesia", "var/log/rabbitmq", "etc/rabbitmq"),
+    'exec gosu rabbitmq "$@"',
+)
 #: The base of ``examples/shop/app``, with the packages that its Dockerfile would install.
 DJANGO = Image("debian:12-slim", "gunicorn python3-django python3-psycopg2 python3-redis python3-rq")
 

@@ -7,6 +7,7 @@ from fleet.apps.records import AppRecord, Change, Contents, Deployment, Part, Ph
 from fleet.apps.release import is_at_work
 from fleet.causes import Cause
 from fleet.cluster.stalls import STALLS
+from fleet.container import host_names
 from fleet.records import RolloutPhase
 
 from ...fleet_mirror import FleetMirror
@@ -33,6 +34,13 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
         units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
         down = list(units) if fleet.is_outdated else [run for run in units if not one.is_up(run)]
         state, detail = _condition(part, one, units, down)
+        signaled = [run for run in units if one.is_up(run) and one.runs[run].ended_by and not fleet.is_outdated]
+        if signaled and not down:
+            state = "stopped" if len(signaled) == len(units) else "degraded"
+            detail = (
+                f"{one.runs[signaled[0]].ended_by} has ended it; 'argosy unit restart {signaled[0]}' starts it again"
+            )
+        down += signaled
         unseen = _unseen(fleet, one, units)
         if unseen and not down:
             state = "unknown" if len(unseen) == len(units) else "degraded"
@@ -48,8 +56,12 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
                 down = units
         state = "unknown" if fleet.is_outdated else state
         cause = _cause(one, down) if state in ("failed", "degraded") else None
-        found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause))
+        found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause, _warning(one)))
     return found
+
+
+def _warning(seen: Seen) -> str:
+    return next((host_names.warning(run.missed_host_name) for run in seen.runs.values() if run.missed_host_name), "")
 
 
 def _unseen(fleet: FleetMirror, seen: Seen, units: list[str]) -> list[str]:

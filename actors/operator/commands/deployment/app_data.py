@@ -9,13 +9,14 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
-from fleet.apps import adoption, path_volumes, precautions, storage
+from fleet.apps import adoption, host_names, path_volumes, precautions, storage
 from fleet.apps.adoption import Adopter, Adoption, Survey
 from fleet.apps.clones.records import CLONES
 from fleet.apps.data_search import Search
 from fleet.apps.records import Contents
 from fleet.apps.replication import Replicator, share_excess
 from fleet.container.devices import engine_problem
+from fleet.container.host_names import generate
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import yielding_volume
@@ -67,6 +68,9 @@ async def plan_data(
     if search is not None:
         async with view_of(call) as view:
             result = Adopter(name, search, survey, view.state).decide(specs, wanted, live)
+    for instance, unit in host_names.predecessors(specs, live).items():
+        if (predecessor := fleet.unit(unit)) is not None:
+            result.host_names[instance] = predecessor.host_name or generate(unit)
     if result.adopted and call.keeps_rights:
         how = "an administrator deploys this release"
         if result.copies:

@@ -400,6 +400,7 @@ def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan) -> Deploymen
         begun.deployment,
         snapshots_yield=bool(answer.snapshots) and (bool(entry.restores) or not draft.runs_job),
         maintenance=draft.maintenance,
+        host_names=draft.data.host_names,
         stopped=parts.stopped_by_hand(draft.new, draft.seen) if entry.conversion is not None else (),
     )
 

@@ -28,6 +28,18 @@ def differences(compose: View, argosy: View) -> set[Difference]:
     return found
 
 
+def lasting_differences(event: str, before: tuple[View, View], after: tuple[View, View]) -> set[Difference]:
+    """Return what an event changes on only one side. Each pair has Compose's view first."""
+    compose, argosy = ({found[:2] for found in differences(*views)} for views in zip(before, after, strict=True))
+    ended = {instance for instance, aspect in compose | argosy if aspect == "runs"}
+    return {
+        Difference(instance, f"{event}: {aspect}", *verdicts)
+        for changes, verdicts in ((compose - argosy, ("changed", "kept")), (argosy - compose, ("kept", "changed")))
+        for instance, aspect in changes
+        if aspect == "runs" or instance not in ended
+    }
+
+
 def is_named(difference: Difference, plan: str, touched: Collection[str], argosy: View) -> bool:
     """``touched``: the services that the edits concern; for others, a row of the plan excuses no restart."""
     service = difference.instance.partition("@")[0]

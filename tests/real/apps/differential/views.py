@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 from .... import docker_compose
 from ...network.machine import Machine
@@ -35,6 +37,27 @@ for name; do
     (answer=$(probe get "$name" 80); say "name $name" "${answer%% *}") &
 done
 wait
+"""
+#: Likewise, what the engine has set up around the first process.
+_SURROUNDINGS = r"""
+say hostname "$(hostname)"
+say domainname "$(cat /proc/sys/kernel/domainname)"
+say oom_score_adj "$(cat /proc/1/oom_score_adj)"
+say descriptors "$(for n in 0 1 2; do readlink /proc/1/fd/$n; done | tr -d 0-9)"
+say listeners "$(netstat -ltun | awk 'NR > 2 && !/127.0.0.11/ {print $1, $4}' | sort)"
+say loopback "$(ip -o address show lo | awk '{print $4}')"
+for file in hosts hostname resolv.conf; do say "/etc/$file" "$(grep -v '^#' /etc/$file)"; done
+{
+    grep -E '^(Cap|Seccomp|SigIgn|Cpus_allowed_list)' /proc/1/status | sed 's/^/status /; s/:\s*/=/'
+    grep -s . /proc/sys/net/core/somaxconn /proc/sys/net/ipv4/ip_* /proc/sys/net/ipv4/ping* | sed 's/:/=/'
+    (cd /sys/fs/cgroup; grep -s . *.max *.low cpu.weight */*.max */*limit_in_bytes cpu/*.shares cpu/*quota_us) |
+        sed 's/^/cgroup /; s/:/=/'
+    stat -c 'device %n=%F %a %u:%g' /dev/*
+    while read -r _ path _ options _; do
+        echo "mount $path=$(echo $options | tr , '\n' | grep -E '^(r[ow]$|no(exec|suid|dev)$|size=)' | xargs)"
+        stat -c 'owner %n=%a %u:%g' "$path"
+    done < /proc/1/mounts
+} | tr '\n' '\0'
 """
 #: Writes wherever it may.
 _WRITE = """
@@ -69,6 +92,19 @@ class Containers:
         with ThreadPoolExecutor() as threads:  # a name that does not exist may take seconds
             return dict(zip(running, threads.map(look, running), strict=True))
 
+    def whole_view(self) -> View:
+        """Return all of ``docker inspect``, and all that is visible from inside."""
+        found = {}
+        with closing(self._machine.engine()) as client:
+            for instance, (container, _) in self._running().items():
+                records = self._run(container, _LOOK + _SURROUNDINGS).split("\0")[:-1]
+                found[instance] = dict(record.split("=", 1) for record in records)
+                found[instance] |= _inspection(client.inspect_container(container))
+        return found
+
+    def count(self) -> int:
+        return len(self._running())
+
     def id_of(self, instance: str) -> str:
         return self._running()[instance][0]
 
@@ -85,6 +121,26 @@ class Containers:
 
     def _run(self, container: str, script: str, *arguments: str) -> str:
         return self._machine.run("docker", "exec", container, "sh", "-c", script, "sh", *arguments).stdout
+
+
+def _inspection(document: dict[str, Any]) -> dict[str, str]:
+    """Return the fields of an inspection by their paths. Variables and mounts get their names instead of positions."""
+    document["Config"]["Env"] = dict(line.partition("=")[::2] for line in document["Config"]["Env"] or ())
+    document["Mounts"] = {mount["Destination"]: mount for mount in document["Mounts"]}
+    networks = document["NetworkSettings"]["Networks"]
+    document["NetworkSettings"]["Networks"] = dict(enumerate(networks.values()))
+    document["HostConfig"]["Binds"] = sorted(document["HostConfig"]["Binds"] or ())
+    for field in ("ExposedPorts", "Volumes"):
+        document["Config"][field] = dict.fromkeys(document["Config"].get(field) or (), True)
+    return {path: text for key, value in document.items() for path, text in _fields(key, value)}
+
+
+def _fields(path: str, value: object) -> Iterator[tuple[str, str]]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _fields(f"{path}.{key}", inner)
+    elif value not in (None, "", []):
+        yield path, value if isinstance(value, str) else json.dumps(value, sort_keys=True)
 
 
 def plain(text: str) -> str:

@@ -1,0 +1,39 @@
+"""Records the host names that instances have from elsewhere, so that they keep them on other machines."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.store import Item
+from fleet.container.host_names import generate, is_generated
+from fleet.records import STATES, UNITS, StateRecord, key_of
+
+from .decisions import Pass
+from .view import View
+
+
+def unrecorded_name(view: View, unit: str, state: Item | None) -> str:
+    """Return the host name in a unit's stored state if the next placement would not have it."""
+    if state is None or b'"host_name"' not in state.value:
+        return ""
+    record = view.units.get(unit)
+    spec = view.specs.shared.get(unit)
+    if record is None or spec is None or spec.is_global:
+        return ""
+    reported = StateRecord.load(state.value)
+    is_new = reported.host_name != (record.host_name or generate(unit))
+    return reported.host_name if is_new and is_generated(reported.host_name) else ""
+
+
+def record_host_names(turn: Pass) -> None:
+    """Copy new host names from the states of units into their records."""
+    view = turn.view
+    for unit in turn.units:
+        machines = view.placed.get(unit, ())
+        if len(machines) != 1:
+            continue
+        name = unrecorded_name(view, unit, view.kept(STATES, f"{min(machines)}/{unit}"))
+        if name:
+            record = replace(view.units[unit], host_name=name)
+            turn.steps.add([view.stored.guard(unit)], [commands.put(key_of(UNITS, unit), record.dump())])
