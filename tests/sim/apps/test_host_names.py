@@ -1,0 +1,59 @@
+"""The cluster passes an instance's host name from one machine to the next, and shows what a signal has ended."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.container.host_names import Naming
+from kernel.findings import NamedContainer
+from runners.sim.volumes import SimVolumes
+
+from .test_host_paths import MOUNT, PATH, Site, shop
+
+__all__ = ["shop"]
+NAME, OTHER = "0123456789ab", "ba9876543210"
+
+
+def shim_of(shop: Site, service: str):
+    return shop.stage.machine(shop.machines()[service]).place.shims[f"shop-{service}.service"]
+
+
+def test_a_name_that_a_machine_has_found_outlives_that_machine(shop: Site) -> None:
+    shop.write(web="")
+    shop.deploy()
+    shim = shim_of(shop, "web")
+    process = shim.main
+    shim.naming = Naming(NAME, OTHER)
+    shim.lose_link(0.1)
+    shop.stage.world.run(2)
+    assert f'hostname: "{OTHER}"' in shop.problems()["volume-left/shop-web.service"]["remedy"]
+    assert shim.main is process
+    shim.workloads.machine.crash(power=True)
+    shop.stage.wait(lambda: "web" in shop.machines(), 90)
+    assert shim_of(shop, "web").naming.name == NAME
+
+
+def test_a_migrated_service_keeps_its_name_when_it_is_renamed(shop: Site) -> None:
+    named = (
+        NamedContainer("shop", "db", "1", OTHER),
+        NamedContainer("folder", "db", "1", NAME, sources=(PATH,)),
+        NamedContainer("blog", "web", "1", OTHER),
+    )
+    search = SimVolumes.search
+    shop.patch.setattr(SimVolumes, "search", lambda *arguments: replace(search(*arguments), named=named))
+    shop.write(db=MOUNT, web="")
+    shop.deploy()
+    assert shim_of(shop, "db").naming.name == NAME
+    assert shim_of(shop, "web").naming.name not in ("", NAME, OTHER)
+    shop.write(store=MOUNT, web="")
+    shop.deploy()
+    assert shim_of(shop, "store").naming.name == NAME
+
+
+def test_a_server_that_a_signal_has_ended_is_not_healthy(shop: Site) -> None:
+    shop.write(web={"restart": "no"})
+    shop.deploy()
+    shim_of(shop, "web").end(15)
+    shop.stage.world.run(2)
+    status = shop.shell.ask("app.status", {"name": "shop"})
+    assert (status["state"], status["healthy"]) == ("stopped", 0)
