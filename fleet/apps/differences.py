@@ -19,6 +19,7 @@ _TRANSLATIONS = {
     "cap_add": "AddCapability",
     "cap_drop": "DropCapability",
     "command": "Exec",
+    "configs": "CopySecret",
     "cpu_shares": "CPUWeight",
     "cpus": "CPUQuota",
     "cpuset": "CpuSet",

@@ -86,11 +86,19 @@ def translate(context: Context, unit: Unit, names: dict[tuple[str, str], str]) -
             if name := names.get((section, grant.source)):
                 given = _options({"target": target, **options})
                 unit.text.add_words(section, "Secret", [",".join((name, *given))])
+                if section == "configs" and not context.model.configs[grant.source].external:
+                    _copy_in(context, unit, target)
                 _explain_access(context, options)
             elif content := getattr(context.model, section).get(grant.source):
                 ship(context, unit, section, content.file, target, **options)
             else:
                 unit.text.refuse(section, f"{grant.source} is not among the project's {section}")
+
+
+def _copy_in(context: Context, unit: Unit, target: str) -> None:
+    """Compose writes an inline config into the container, where an entrypoint may edit it or change its owner."""
+    if context.source.is_upgraded and context.source.is_since("0.8.0"):
+        unit.text.add_words("configs", "CopySecret", [target])
 
 
 def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **options: str) -> None:

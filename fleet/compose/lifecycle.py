@@ -119,9 +119,7 @@ def _health(unit: Unit, hider: Hider) -> None:
     if health.test:
         text.add_list(origin, "HealthCmd", [health.test[0], *hider.command(origin, health.test[1:])])
     elif health != Health():
-        text.note(
-            origin, "the image's health check command is used; timings that are not set here use Docker's defaults"
-        )
+        text.note(origin, "the image's health check command is used; its interval is 30 s unless it is set here")
     spans = {"Interval": health.interval, "Timeout": health.timeout, "StartPeriod": health.start_period}
     for key, span in spans.items():
         text.add(origin, f"Health{key}", _span(_seconds(unit, origin, span)))

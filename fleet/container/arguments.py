@@ -100,6 +100,18 @@ def _healthcheck(spec: ContainerSpec) -> dict[str, Any]:
     return out
 
 
+def _health_defaults(spec: ContainerSpec) -> tuple[str, ...]:
+    """The limits of a health check that its file leaves open. A slow program's image may need higher ones."""
+    if not spec.health_given or spec.health_cmd == ["NONE"] or not spec.has_own_environment:
+        return ()
+    return tuple(name for name in ("Timeout", "Retries") if f"health_{name.lower()}" not in spec.health_settings)
+
+
+def _copied_secrets(spec: ContainerSpec) -> tuple[str, ...]:
+    """The targets of CopySecret=, unless the container's own files are read-only."""
+    return () if spec.read_only else tuple(spec.copied_secrets)
+
+
 def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
     bindings: dict[str, list[dict[str, str]]] = {}
     for port in spec.publish:
@@ -232,6 +244,10 @@ class Preparation:
     folders: tuple[MountedFolder, ...] = ()
     #: for ``mount=sync``: the machine's file with a packed tree, and the mount point of the volume that gets it
     synced: tuple[tuple[str, str], ...] = ()
+    #: the targets of the secrets that are copied into the container
+    copied: tuple[str, ...] = ()
+    #: the fields of the health check for which the image may have a higher value
+    health_defaults: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,6 +325,8 @@ def run_arguments(
         tuple(_scratch(spec)) if spec.has_full_scratch else (),
         tuple(v for v in spec.volume_files.values() if max(v.uid, v.gid) >= 0 and not v.driver and not v.options),
         tuple(spec.chowned),
+        copied=_copied_secrets(spec),
+        health_defaults=_health_defaults(spec),
     )
     networking = Networking(is_pod=spec.is_pod, is_sealed=spec.is_sealed)
     return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files), preparation, networking)

@@ -60,6 +60,7 @@ KEYS: dict[str, Callable[[ContainerSpec, str], None]] = {
     since("0.6.0", "DeviceRequest"): devices.take_request,
     since("0.6.0", "PostStart"): lambda spec, value: hooks.take(spec.post_start, value),
     since("0.6.0", "PreStop"): lambda spec, value: hooks.take(spec.pre_stop, value),
+    since("0.8.0", "CopySecret"): lambda spec, value: spec.copied_secrets.append(value),
 }
 
 

@@ -195,6 +195,10 @@ class ContainerSpec:
     post_start: list[ContainerHook] = field(default_factory=list)
     pre_stop: list[ContainerHook] = field(default_factory=list)
     device_requests: list[DeviceRequest] = field(default_factory=list)
+    #: the targets of the secrets that become files of the container itself, instead of mounts
+    copied_secrets: list[str] = field(default_factory=list)
+    #: the attributes of the health check that its file sets, such as ``health_retries``
+    health_settings: list[str] = field(default_factory=list, compare=False)
 
     @property
     def has_health(self) -> bool:

@@ -40,7 +40,7 @@ _FORMS = {
         Form.NAMES: "AddCapability AddDevice DropCapability GIDMap LogOpt RemapGid RemapUid Sysctl UIDMap "
         "HostNamespace",
         Form.ARGUMENTS: "Annotation BuildArg Environment EnvironmentFile GlobalArgs Label Mask Mount PodmanArgs "
-        "Inline Secret Unmask",
+        "CopySecret Inline Secret Unmask",
     }.items()
     for key in keys.split()
 }

@@ -96,7 +96,7 @@ class KeptVolumes:
             found = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_container(container))
         except Missing:
             return set(), {}
-        given = _sources(found["HostConfig"]).values()
+        given = mount_sources(found["HostConfig"]).values()
         mounted = {mount["Destination"]: mount.get("Name", "") for mount in found["Mounts"]}
         named = {
             mount["Name"] for mount in found["Mounts"] if mount.get("Driver") == "local" and mount["Name"] in given
@@ -113,7 +113,7 @@ class KeptVolumes:
 
     def mounts(self, create: dict[str, Any], movable: Collection[str]) -> list[dict[str, str]]:
         """Give the kept data to the container of this request; returns the mounts that must be added for that."""
-        kept, sources, added = self._read(), _sources(create["HostConfig"]), []
+        kept, sources, added = self._read(), mount_sources(create["HostConfig"]), []
         fresh = {posixpath.normpath(target) for target in create.get("Volumes", ())}
         for target, volume in kept.items():
             if not engine_volumes.exists(self._engine, volume):
@@ -131,7 +131,7 @@ class KeptVolumes:
         """For the unit's log: which volumes of its image the container of this request will not pass on."""
         if self._is_enabled:
             return ""
-        given = {*_sources(create["HostConfig"]), *map(posixpath.normpath, create.get("Volumes", ()))}
+        given = {*mount_sources(create["HostConfig"]), *map(posixpath.normpath, create.get("Volumes", ()))}
         declared = sorted(self._declared(create["Image"]) - given)
         lost = [path for path in declared if of_images.can_name(path) and not of_images.is_scratch(path)]
         return "\n".join(
@@ -164,7 +164,7 @@ class KeptVolumes:
         write_atomically(self._path, msgspec.json.encode(volumes), mode=0o600, sync=True)
 
 
-def _sources(options: dict[str, Any]) -> dict[str, str]:
+def mount_sources(options: dict[str, Any]) -> dict[str, str]:
     """What the ``HostConfig`` of a container mounts, by mount point; empty for a volume without a name."""
     found = {bind.split(":")[1]: bind.split(":")[0] for bind in options.get("Binds") or ()}
     found |= {mount["Target"]: mount.get("Source", "") for mount in options.get("Mounts") or ()}

@@ -99,7 +99,8 @@ class Connector:
             options["PortBindings"] = connection.beside_resolver(options["PortBindings"], addresses - {wanted.resolver})
         taken = [mount["Target"] for mount in options["Mounts"]] + [b.split(":")[1] for b in options.get("Binds", ())]
         if resolv_conf and _RESOLV_CONF not in taken:
-            options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, ["ro"])]
+            access = "ro" if options.get("ReadonlyRootfs") else "rw"  # as for the engine's own file
+            options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, [access])]
         return body
 
     async def _start_holder(self, host_name: str) -> str:
@@ -158,6 +159,7 @@ class Connector:
 
     def _write_resolv_conf(self) -> str:
         path = self._context.folder(self._unit).absolute() / "resolv.conf"
+        path.unlink(missing_ok=True)  # the previous container may have changed its owner
         path.write_text(self._wanted.resolv_conf)
         path.chmod(0o644)
         return str(path)

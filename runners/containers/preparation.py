@@ -6,6 +6,7 @@ import io
 import os
 import posixpath
 import tarfile
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -18,13 +19,17 @@ from fleet.container.arguments import ContainerRun, MountedFolder
 from fleet.container.section import VolumeSpec
 from fleet.files.layout import MERGED
 from fleet.files.sync import Report
+from fleet.unitfile.secrets import Secret
 
 from . import folders, owners, paths
-from .engine import Engine, Missing
+from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing
 from .engine_log import write_note
+from .kept_volumes import mount_sources
 
 #: Bytes of an archive that are read to find its second entry, and to read /etc/passwd or /etc/group.
 _HEAD_BYTES, _ACCOUNTS_BYTES_MAX = 16 * 1024, 1024 * 1024
+#: The files that the engine mounts into every container.
+_ENGINE_FILES = ("/etc/hostname", "/etc/hosts", "/etc/resolv.conf")
 
 
 class Preparer:
@@ -61,7 +66,37 @@ class Preparer:
         if filled := self._filled(self._wanted.scratch):  # the engine copies files to a volume, but not to a tmpfs
             options["Tmpfs"] = {path: flags for path, flags in options["Tmpfs"].items() if path not in filled}
             create["Volumes"] = {**create.get("Volumes", {}), **{path: {} for path in filled}}
+        if self._wanted.health_defaults:
+            create["Healthcheck"] = self._with_limits_of_image(create["Healthcheck"])
         return create
+
+    def _with_limits_of_image(self, check: dict[str, Any]) -> dict[str, Any]:
+        image = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_image(self._run.create["Image"]))
+        own = (image.get("Config") or {}).get("Healthcheck") or {}
+        return check | {name: max(check[name], own.get(name) or 0) for name in self._wanted.health_defaults}
+
+    def is_copied(self, secret: Secret) -> bool:
+        """Whether a secret becomes a file of the container. A mount above it would hide that, or keep it for good."""
+        if secret.target not in self._wanted.copied:
+            return False
+        create = self._run.create
+        mounted = ("/dev", *mount_sources(create["HostConfig"]), *create.get("Volumes", ()), *_ENGINE_FILES)
+        return not any(Path(secret.target).is_relative_to(path) for path in mounted)
+
+    def copy_secrets(self, container: str) -> None:
+        """Write the secrets of CopySecret= into a container that has not started."""
+        data = io.BytesIO()
+        with tarfile.open(fileobj=data, mode="w") as archive:
+            for secret, value in self._run.secrets:
+                if self.is_copied(secret):
+                    entry = tarfile.TarInfo(secret.target.lstrip("/"))
+                    entry.size = len(value)
+                    entry.mode = secret.mode
+                    entry.uid = secret.uid
+                    entry.gid = secret.gid
+                    entry.mtime = int(time.time())
+                    archive.addfile(entry, io.BytesIO(value))
+        self._engine.call(CHANGE_S_MAX, lambda client: client.put_archive(container, "/", data.getvalue()))
 
     def _is_empty(self, volume: str) -> bool:
         try:

@@ -136,6 +136,8 @@ class ContainerStart:
                 unit_folder = self._context.folder(self._unit)
                 sync = partial(self._preparer.sync, existing.id, unit_folder, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, sync)
+            if self._wanted.preparation.copied:
+                await self._call(partial(self._preparer.copy_secrets, existing.id))
             if self._namer is not None:
                 await self._context.calls.call_long(self._unit, self._namer.mark)
             await self._connector.join(existing.id)
@@ -254,7 +256,8 @@ class ContainerStart:
         env = [*create.get("Env", []), *(f"{name}={value}" for name, value in self._context.variables.items())]
         options = dict(create.get("HostConfig", {}))
         options["SecurityOpt"] = [_with_profile(option) for option in options.get("SecurityOpt", [])]
-        secret_mounts = self._context.secrets.write(self._unit, self._wanted.secrets)
+        mounted = [(secret, value) for secret, value in self._wanted.secrets if not self._preparer.is_copied(secret)]
+        secret_mounts = self._context.secrets.write(self._unit, mounted)
         volume_mounts = self._volumes.mounts(create, self._wanted.movable_volumes)
         with suppress(OSError, Missing, Refused):
             warning = self._volumes.warning(create)

@@ -120,3 +120,12 @@ def test_secrets_without_a_value_are_refused() -> None:
         "compose.yaml: secrets.b: the variable UNSET is not set\n"
         "compose.yaml: secrets.c: is empty: a secret must have 1 to 512000 bytes"
     )
+
+
+def test_an_inline_config_is_copied_unless_the_container_is_read_only_or_a_machine_too_old() -> None:
+    service = {"configs": [{"source": "inline", "target": "/etc/my app.conf"}]}
+    configs = {"inline": {"content": "a"}}
+    found = project({"web": service, "locked": service | {"read_only": True}}, configs=configs)
+    assert start(spec(found), **found.secrets).preparation.copied == ("/etc/my app.conf",)
+    assert not start(spec(found, "locked"), **found.secrets).preparation.copied
+    assert "CopySecret" not in project({"web": service}, is_upgraded=False, configs=configs).files["web.container"]

@@ -21,6 +21,8 @@ from ....waiting import Timeout, wait_until
 from ...network.machine import Machine
 from ...network.site import Site
 from ..project import Project
+from .reasons import REASONS, unexplained
+from .verdict import Difference
 from .views import Containers, compose_on
 
 pytestmark = pytest.mark.timeout(900)
@@ -48,9 +50,8 @@ class Probe(NamedTuple):
     service: str
     script: str
     under_compose: str
-    #: only if it differs, with the words that introduce the difference in the manual
+    #: only if it differs, for a reason in ``reasons.py``
     under_argosy: str = ""
-    documented_as: str = ""
 
 
 PROBES = {
@@ -74,32 +75,30 @@ PROBES = {
     "container's usual name": Probe("named", "get probes-web-1", "web"),
     "host name of a sibling": Probe("web", "get box", "named"),
     "full name of a sibling": Probe("web", "get box.corp.test", NO),
-    "generated host name of a sibling": Probe("named", "get $PEER", "web", NO, "generated host name"),
+    "generated host name of a sibling": Probe("named", "get $PEER", "web", NO),
     "service of another network": Probe("web", "address hidden", NO),
     "service behind a VPN by its own name": Probe("web", "address torrent", NO),
     "unknown name": Probe("web", "address nobody", NO),
     "external name": Probe("web", "address www.wild.test", WILDCARD),
     "Docker's resolver": Probe("web", "nslookup -type=a named 127.0.0.11 | has ^Name:", "yes"),
-    "name server": Probe("web", "has 127.0.0.11 < /etc/resolv.conf", "yes", NO, "`/etc/resolv.conf`"),
-    "writable resolv.conf": Probe("web", "(echo >> /etc/resolv.conf) 2>&1 | has .", NO, "yes", "`/etc/resolv.conf`"),
+    "name server": Probe("web", "has 127.0.0.11 < /etc/resolv.conf", "yes", NO),
+    "writable resolv.conf": Probe("web", "(echo >> /etc/resolv.conf) 2>&1 | has .", NO),
     "dns_opt": Probe("glibc", "has attempts:3 < /etc/resolv.conf", "yes"),
     "wildcard dns_search, glibc": Probe("glibc", "same $(address named) " + WILDCARD + "; get named", "no named"),
     "wildcard dns_search, musl": Probe("musl", "same $(address named) " + WILDCARD + "; get named", "no named"),
     "service's name in the search domain": Probe("glibc", "address named.wild.test", WILDCARD),
     "dns_search, glibc": Probe("glibc", "address wiki", WILDCARD),
-    "dns_search, musl": Probe("musl", "address wiki", NO, WILDCARD, "`dns_search`"),
+    "dns_search, musl": Probe("musl", "address wiki", NO, WILDCARD),
     # reverse look-ups
     "reverse of a service": Probe("web", "get $(reverse $(address named))", "named"),
     "reverse of a container": Probe("tunneled", "same $(address $(reverse $(own))) $(own)", "yes"),
-    "reverse name": Probe("tunneled", "reverse $(own) | has ^probes-tunneled-1", "yes", NO, "reverse look-up"),
+    "reverse name": Probe("tunneled", "reverse $(own) | has ^probes-tunneled-1", "yes", NO),
     # routes
     "client's address": Probe("tunneled", "same $(seen named) $(own)", "yes"),
     "address of a service": Probe("web", "same $(address named) $(address box)", "yes"),
-    "own address, as siblings resolve it": Probe(
-        "tunneled", "nslookup -type=a tunneled | has $(own)$", "yes", NO, "virtual address"
-    ),
-    "interfaces": Probe("named", "ls /sys/class/net | grep -c ^eth", "2", "1", "one interface"),
-    "MTU": Probe("web", "cat /sys/class/net/eth0/mtu", "1500", "1420", "MTU"),
+    "own address, as siblings resolve it": Probe("tunneled", "nslookup -type=a tunneled | has $(own)$", "yes", NO),
+    "interfaces": Probe("named", "ls /sys/class/net | grep -c ^eth", "2", "1"),
+    "MTU": Probe("web", "cat /sys/class/net/eth0/mtu", "1500", "1420"),
     "into an internal network": Probe("named", "get hidden", "hidden"),
     "within an internal network": Probe("hidden", "get named", "named"),
     "out of an internal network": Probe("hidden", "get $MACHINE 8081", NO),
@@ -156,10 +155,11 @@ class Side:
         self._machine = machine
         containers = Containers(machine, "probes")
         self._ids = {name: containers.id_of(f"{name}@1") for name in {probe.service for probe in PROBES.values()}}
+        self._peer = machine.ok("docker", "exec", self._ids["web"], "hostname").strip()
 
     def answer(self, probe: Probe, expected: str) -> str:
         """The output of a probe, which is repeated for a while if it is not the expected one."""
-        variables = f"MACHINE={self._machine.address} PEER={self._ids['web'][:12]}"
+        variables = f"MACHINE={self._machine.address} PEER={self._peer}"
         words = ("docker", "exec", self._ids[probe.service], "sh", "-c", f"{variables}{_TOOLS}{probe.script}")
         answers = []
 
@@ -200,9 +200,14 @@ def test_each_probe_has_the_same_answer_or_a_documented_one(site: Site, projects
 
 
 def test_the_manual_has_each_difference() -> None:
-    section = MANUAL.read_text().partition("\n## Networking\n")[2].partition("\n## ")[0]
-    different = [probe for probe in PROBES.values() if probe.under_argosy]
-    assert [probe for probe in different if not probe.documented_as or probe.documented_as not in section] == []
+    different = (
+        Difference(probe.service, f"probe: {name}", probe.under_compose, probe.under_argosy)
+        for name, probe in PROBES.items()
+        if probe.under_argosy
+    )
+    assert not unexplained(different)
+    manual = MANUAL.read_text()
+    assert [reason for reason in REASONS if reason.documented_as not in manual] == []
 
 
 def _receives_datagrams(machine: Machine, sender: Machine) -> bool:

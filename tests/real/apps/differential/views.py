@@ -44,7 +44,6 @@ say hostname "$(hostname)"
 say domainname "$(cat /proc/sys/kernel/domainname)"
 say oom_score_adj "$(cat /proc/1/oom_score_adj)"
 say descriptors "$(for n in 0 1 2; do readlink /proc/1/fd/$n; done | tr -d 0-9)"
-say listeners "$(netstat -ltun | awk 'NR > 2 && !/127.0.0.11/ {print $1, $4}' | sort)"
 say loopback "$(ip -o address show lo | awk '{print $4}')"
 for file in hosts hostname resolv.conf; do say "/etc/$file" "$(grep -v '^#' /etc/$file)"; done
 {
@@ -52,6 +51,7 @@ for file in hosts hostname resolv.conf; do say "/etc/$file" "$(grep -v '^#' /etc
     grep -s . /proc/sys/net/core/somaxconn /proc/sys/net/ipv4/ip_* /proc/sys/net/ipv4/ping* | sed 's/:/=/'
     (cd /sys/fs/cgroup; grep -s . *.max *.low cpu.weight */*.max */*limit_in_bytes cpu/*.shares cpu/*quota_us) |
         sed 's/^/cgroup /; s/:/=/'
+    netstat -ltun | awk 'NR > 2 && !/127.0.0.11/ {print "listener " $1 " " $4 "=open"}'
     stat -c 'device %n=%F %a %u:%g' /dev/*
     while read -r _ path _ options _; do
         echo "mount $path=$(echo $options | tr , '\n' | grep -E '^(r[ow]$|no(exec|suid|dev)$|size=)' | xargs)"
@@ -85,7 +85,8 @@ class Containers:
 
         def look(instance: str) -> dict[str, str]:
             container, start = running[instance]
-            records = self._run(container, _LOOK, *names).replace(container[:12], "ID").split("\0")[:-1]
+            output = self._run(container, _LOOK, *names)
+            records = re.sub(r"(?<=HOSTNAME=)[0-9a-f]{12}\b", "GENERATED", output).split("\0")[:-1]
             process = "kept" if self._starts.get(instance) == start else "new"
             return dict(record.split("=", 1) for record in records) | {"process": process}
 
