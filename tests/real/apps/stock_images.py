@@ -110,7 +110,6 @@ RABBITMQ = Image(
         "Cmd": ["rabbitmq-server"],
         "Env": [
             "PATH=/usr/lib/rabbitmq/bin:/usr/sbin:/usr/bin",
-            "HOME=/var/lib/rabbitmq",
             "LANG=C.UTF-8",
             "RABBITMQ_LOGS=-",
             "ERL_FLAGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none +Q 1024",  # Idle schedulers would spin.
@@ -120,7 +119,7 @@ RABBITMQ = Image(
     },
     "rabbitmq",
     ("var/lib/rabbitmq", "var/lib/rabbitmq/mnesia", "var/log/rabbitmq", "etc/rabbitmq"),
-    'exec gosu rabbitmq "$@"',
+    'exec gosu rabbitmq env HOME=/var/lib/rabbitmq "$@"',
 )
 #: The base of ``examples/shop/app``, with the packages that its Dockerfile would install.
 DJANGO = Image("debian:12-slim", "gunicorn python3-django python3-psycopg2 python3-redis python3-rq")
