@@ -19,7 +19,8 @@ from kernel.actor import Ref
 from transport.handshake import GUEST, Hello
 from transport.identities import HostNet, identify
 
-from .config import HostConfig
+from .agent_name import save_name
+from .config import HostConfig, host_name
 from .membership import HostError, Membership
 
 logger = logging.getLogger("argosy.host")
@@ -171,7 +172,10 @@ async def check_agent(raft: Ref, machine: str, config: HostConfig) -> None:
     admitted = await _stored(raft, key_of(AGENTS, machine))
     registered = await _stored(raft, key_of(MACHINES, machine))
     joined_as = AgentRecord.load(admitted).name if admitted is not None else config.name
+    is_news = admitted is not None and save_name(Path(config.data_dir), joined_as)
     if joined_as != config.name:
+        if is_news and config.name == host_name():  # It was renamed under a version that did not save the name.
+            raise HostError(f"the host name has changed; from its next start on, this agent is {joined_as} again")
         raise HostError(
             f"--name {config.name}: this machine joined as {joined_as}, and an agent keeps its name; start it with "
             f"--name {joined_as}, or let it join again (argosy machine remove {joined_as}, an empty --data-dir and "

@@ -9,6 +9,7 @@ import socket
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Any
 
 from fleet import unit_identity
@@ -19,6 +20,8 @@ from kernel.documents import load_toml
 from kernel.host_port import join_host_port, split_host_port
 from kernel.text_file import read_text
 from runners.processes.supervisor import AUTO, SUPERVISORS
+
+from .agent_name import saved_name
 
 ROLES = ("voter", "agent")
 SEAL_KEYS = ("auto", "no")
@@ -45,7 +48,7 @@ def _option(help_: str, default: str | bool = "") -> Any:
 class HostConfig:
     """The settings of a host: each is a key of the file, a variable, and a flag of ``argosy start``."""
 
-    name: str = _option("This host's name in the cluster; default: the machine's host name.")
+    name: str = _option("This host's name in the cluster; default: the host name, or the name an agent joined with.")
     data_dir: str = _option("Where this host keeps its state.")
     transport: str = _option("HOST:PORT or INTERFACE:PORT for cluster traffic between hosts.", "127.0.0.1:7001")
     client: list[str] = field(
@@ -291,15 +294,20 @@ def load(path: str | None, flags: dict[str, Any], warn: Callable[[str], None] | 
     config = HostConfig()
     for key, value in values.items():
         setattr(config, key.replace("-", "_"), list(value) if isinstance(value, tuple) else value)
-    config.name = config.name or socket.gethostname().partition(".")[0]
     if config.join:  # the command that 'argosy cluster add' prints has only --join and --token
         config.data_dir = config.data_dir or JOINED_DATA_DIR
         if "transport" not in values:
             config.transport = join_host_port(_address_towards(config.join[0]), 7001)
+    config.name = config.name or saved_name(Path(config.data_dir)) or host_name()
     _check(config, problems)
     if problems:
         raise ConfigError(problems)
     return config
+
+
+def host_name() -> str:
+    """Return this machine's host name without its domain."""
+    return socket.gethostname().partition(".")[0]
 
 
 def _check_store(config: HostConfig, problems: list[str]) -> None:

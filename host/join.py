@@ -14,6 +14,7 @@ from transport.client import Client, ClientTimeout, Credentials, UnreachableErro
 from transport.errors import RemoteError
 from transport.handshake import AGENT
 
+from .agent_name import save_name
 from .config import HostConfig
 from .membership import HostError, Membership
 
@@ -96,6 +97,7 @@ def _join_at(address: str, config: HostConfig, folder: Path, token: _Token, requ
         admission["machine"], admission["cluster"], True, role == "voter", admission["members"], role
     )
     membership.save(folder)
+    save_name(folder, name if role == AGENT else "")
     (identity_dir / "host.csr").unlink()
     return membership
 

@@ -60,8 +60,8 @@ def keyring_path(folder: Path) -> Path:
     return folder / "identity" / "keyring"
 
 
-def lock_directory(folder: Path) -> int:
-    """Make this process the only one that uses a data directory; raises :class:`HostError`."""
+def lock_directory(folder: Path, remedy: str = "each host needs a directory of its own") -> int:
+    """Make this process the only one that uses a data directory, or raise :class:`HostError` with the remedy."""
     try:
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         handle = os.open(folder / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -75,7 +75,8 @@ def lock_directory(folder: Path) -> int:
             time.sleep(0.05)
     else:
         owner = os.pread(handle, 32, 0).decode() or "unknown"
-        raise HostError(f"{folder} is in use by process {owner.strip()}; each host needs a directory of its own")
+        os.close(handle)
+        raise HostError(f"{folder} is in use by process {owner.strip()}; {remedy}")
     try:
         os.ftruncate(handle, 0)
         os.pwrite(handle, f"{os.getpid()}\n".encode(), 0)

@@ -19,6 +19,7 @@ from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, USAGE, die, warn
 
+_DAY_S = 86_400
 _FROM_BACKUPS = "restore the backups on new machines, with 'argosy cluster rebuild' or 'argosy app restore'"
 _STAY_OFF = (
     "the lost machines must stay off the network for good: if a majority of them returns, it has a quorum, and runs a "
@@ -33,6 +34,8 @@ def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool) -> Ans
     if copy is not None or is_confirmed:
         for machine in survivor.require_silence():
             warn(show.cell(f"a machine is on at {machine.address}; make sure that it is not the old {machine.name}"))
+    if survivor.pending_recovery is not None and survivor.lost_volumes:
+        warn(show.cell(f"the lost machines have the only copy of {', '.join(survivor.lost_volumes)}"))
     if copy is not None:
         _examine(survivor, copy)
         _confirm(is_confirmed)
@@ -40,6 +43,7 @@ def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool) -> Ans
         is_confirmed = True
     else:
         _warn_of_consequences(survivor, is_confirmed)
+        _warn_of_age(survivor, is_confirmed)
     recovered = survivor.recover(is_confirmed)
     lines = ["The store needs no further recovery.  Start the host."]
     if recovered.aside:
@@ -69,12 +73,33 @@ def _warn_of_consequences(survivor: Survivor, is_confirmed: bool) -> None:
         )
 
 
+def _warn_of_age(survivor: Survivor, is_confirmed: bool) -> None:
+    """Say how old the survivor's store is. A person at a terminal can still choose another survivor."""
+    recovery = survivor.pending_recovery
+    if recovery is None:
+        return
+    contact = recovery.last_contact
+    _show_contact(survivor.name, contact)
+    days = int((time.time() - contact) / _DAY_S) if contact else 0
+    if days < 1:
+        return
+    warn(
+        f"{survivor.name} has been out of contact for {days} {'day' if days == 1 else 'days'}, and lacks every "
+        "deployment, secret and key since then. If the cluster ran for longer, use another survivor or a backup"
+    )
+    if not is_confirmed and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
+        die("nothing was changed", FAILED)
+
+
+def _show_contact(name: str, contact: float) -> None:
+    warn(f"last contact of {name} with the others: {_moment(contact) if contact else 'unknown'}")
+
+
 def _examine(survivor: Survivor, copy: LastCopy) -> None:
     """Show the findings, and exit if the copy cannot be used."""
-    contact = survivor.last_contact
     warn(f"lost members of the storage: {', '.join(member.name for member in survivor.other_members)}")
     warn(f"replicated volumes: {some(survivor.volumes) or 'none'}")
-    warn(f"last contact of {survivor.name} with the others: {_moment(contact) if contact else 'unknown'}")
+    _show_contact(survivor.name, survivor.last_contact)
     _show_backups(survivor)
     try:
         problem = LEFT_BEHIND if survivor.was_left_behind else copy.examine(_show_progress)
@@ -96,11 +121,13 @@ def _show_backups(survivor: Survivor) -> None:
     warn("looking for backups")
     backups = survivor.backups()
     for backup in backups.latest:
-        line = (
-            f"latest backup of {backup.subject}: {backup.snapshot[:8]} in {backup.repository}, {_moment(backup.time)}"
-        )
-        is_newer = 0 < survivor.last_contact < backup.time
-        warn(show.cell(f"{line}; it is NEWER than the last contact" if is_newer else line))
+        line = f"latest backup of {backup.subject}: {backup.snapshot[:8]} in {backup.repository}"
+        line += f", with data of {_moment(backup.data_time)}"
+        if 0 < survivor.last_contact < backup.data_time:
+            line += "; it is NEWER than the last contact"
+        elif 0 < survivor.last_contact < backup.time:
+            line += "; it ended after the last contact, so the others went on without this machine"
+        warn(show.cell(line))
     for repository, reason in backups.unreadable.items():
         warn(show.cell(f"{repository} may have newer backups, but cannot be read: {reason}"))
     if not backups.latest and not backups.unreadable:

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from brain.store import Store, prefix_end
-from fleet.apps.backups.catalog import MANIFEST, application_of
+from fleet.apps.backups.catalog import MANIFEST, application_of, backups_of
+from fleet.apps.backups.parts import oldest_data
 from fleet.cluster.keyring import Keyring, SecretError
 from fleet.rebuild.catalog import CLUSTER_STATE
 from fleet.records import SECRETS, UNITS, UnitRecord, key_of, name_in
@@ -31,7 +32,8 @@ class LatestBackup:
     subject: str
     repository: str  # without credentials
     snapshot: str
-    time: float
+    time: float  # when it ended
+    data_time: float = 0.0  # when its oldest data was read
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +55,18 @@ def find_backups(folder: Path, store: Store, clusters: Collection[str]) -> Backu
             found.unreadable[shown] = str(error)
             continue
         latest = {_subject(one): one for one in snapshots if one.is_complete and one.cluster in (*clusters, "")}
-        found.latest.extend(LatestBackup(name, shown, one.id, one.time) for name, one in sorted(latest.items()) if name)
+        found.latest.extend(
+            LatestBackup(subject, shown, snapshot.id, snapshot.time, _data_time(snapshot, snapshots))
+            for subject, snapshot in sorted(latest.items())
+            if subject
+        )
     return found
+
+
+def _data_time(snapshot: Snapshot, snapshots: list[Snapshot]) -> float:
+    """Return the time of a backup's data. An application's manifest is written only after all its volumes."""
+    of_application = backups_of(snapshots, application_of(snapshot.series))
+    return next((oldest_data(backup) for backup in of_application if backup.id == snapshot.id), snapshot.time)
 
 
 def _repositories(store: Store) -> Iterator[str]:

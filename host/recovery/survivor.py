@@ -18,7 +18,7 @@ from actors.storage.access import cluster_of, status_of
 from brain import commands
 from brain.store import prefix_end
 from fleet.cluster.lineage import LINEAGE, MACHINES_MAX, Lineage, LostMachine, Recovery
-from fleet.records import MACHINES, MachineRecord, name_in
+from fleet.records import MACHINES, VOLUMES, MachineRecord, name_in
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.storage.status import STATUS
 from fleet.storage.volumes import CLIENTS, REPLICATED, Clients, ReplicatedVolume
@@ -35,7 +35,7 @@ from .store import Recovered, read_state, recovery_refusal, start_over
 @contextmanager
 def surviving_host(folder: Path, name: str) -> Iterator[Survivor]:
     """Lock and read a data directory, whose host must have this name; raises :class:`HostError`."""
-    lock = lock_directory(folder)
+    lock = lock_directory(folder, "if the quorum is lost for good, run 'systemctl stop argosy' first")
     try:
         yield Survivor(folder, name)
     except OSError as error:
@@ -105,6 +105,17 @@ class Survivor:
     def volumes(self) -> list[str]:
         """The names of the replicated volumes."""
         return [name for name, value in self._scan(REPLICATED) if ReplicatedVolume.load(value).is_active]
+
+    @property
+    def lost_volumes(self) -> list[str]:
+        """The local volumes that only the other machines have."""
+        copies = [key.partition("/") for key, _ in self._scan(VOLUMES)]
+        return sorted({volume for machine, _, volume in copies if machine in self._others}.difference(self.volumes))
+
+    @property
+    def pending_recovery(self) -> Recovery | None:
+        """The recovery of the store that :meth:`recover` would make, or None if the store needs none."""
+        return None if self._refusal else self._lineage.recoveries[-1]
 
     @property
     def last_contact(self) -> float:

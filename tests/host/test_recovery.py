@@ -18,14 +18,17 @@ from brain.protocol import Config
 from brain.restore import founding_meta
 from brain.store import Store
 from cli.commands.recovery import cluster_recover
+from cli.output import show
+from fleet.apps.backups import catalog
 from fleet.rebuild.records import CONFIRMATION
-from fleet.records import UNITS, key_of
+from fleet.records import UNITS, VOLUMES, VolumeCopy, key_of
 from fleet.storage.cluster import CLUSTER, Member, Phase, StorageCluster
 from fleet.storage.staleness import LEFT_BEHIND
 from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
-from host.membership import Membership
+from host.membership import Membership, lock_directory
 from host.recovery import probes
 from host.recovery.store import read_state
+from kernel.backups import Snapshot
 from runners.ceph.servers.last_copy import LastCopy
 from runners.storage.lineage import read_lineage
 
@@ -165,3 +168,31 @@ def test_a_cluster_with_a_quorum_is_told_how_to_give_up_the_other_copies(folder:
     monkeypatch.setattr(LastCopy, "recover", Mock(return_value=folder))
     assert "only one copy" in recover(folder, "--last-copy", CONFIRMATION)
     assert Membership.load(folder).cluster == "old"
+
+
+def test_the_age_of_the_survivor_and_the_volumes_of_the_lost_machines_are_named_first(folder: Path) -> None:
+    (folder / "lease").touch()
+    three_weeks_ago = time.time() - 21 * 86400
+    os.utime(folder / "lease", (three_weeks_ago, three_weeks_ago))
+    write(folder, key_of(VOLUMES, "m1", "shop.uploads"), VolumeCopy("m1", ()).dump())
+    write(folder, key_of(VOLUMES, "m2", "shop.db"), VolumeCopy("m2", ()).dump())
+    warnings = recover(folder).partition("keys at revision")[0]
+    assert "last contact of m1 with the others" in warnings and "out of contact for 21 days" in warnings
+    assert "only copy of shop.db" in warnings and "shop.uploads" not in warnings
+
+
+def test_beside_a_running_host_it_says_how_to_stop_that(folder: Path) -> None:
+    lock = lock_directory(folder)
+    try:
+        assert "systemctl stop argosy" in refused(folder)
+    finally:
+        os.close(lock)
+
+
+def test_a_backup_is_dated_by_its_data(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    series = catalog.series_of("shop")
+    data = Snapshot(id="a", time=1000.0, volume="shop.db", is_complete=True, series=series)
+    tags = tuple(catalog.manifest_tags(1, [data], omits_data=False))
+    manifest = Snapshot(id="b", time=1139.0, volume=catalog.MANIFEST, is_complete=True, series=series, tags=tags)
+    monkeypatch.setattr("host.recovery.backups._list", Mock(return_value=[data, manifest]))
+    assert f"b in /backups, with data of {show.stamp(1000.0)}" in refused(folder, "--last-copy")

@@ -85,6 +85,19 @@ def test_an_agent_keeps_the_name_and_metadata_it_joined_with(hosts: Hosts) -> No
     assert hosts.argosy("machine", "metadata", "h2", "zone=database").returncode == 0
     assert agent() == ("ready", "database")
 
+    # Without a name of its own, it would take this machine's host name, which is not h2.
+    _end(hosts, 2)
+    (hosts.folder / "h2" / "agent-name").unlink()  # Earlier versions did not keep it.
+    hosts.start(2, "--name", "")
+    assert hosts.running[2].wait(PATIENCE_S) == 1
+    assert "from its next start on" in log.read_text()
+    starts = log.read_text().count("host h2 is up")
+    hosts.start(2, "--name", "")
+    wait_until("its start", lambda: log.read_text().count("host h2 is up") > starts)
+    unit = hosts.folder / "sleep.service"
+    unit.write_text("[Service]\nExecStart=/bin/sleep 1000\n[X-Fleet]\nMachineMetadata=zone=database\n")
+    assert "h2" in hosts.ok("unit", "start", str(unit))
+
 
 def _end(hosts: Hosts, number: int) -> None:
     hosts.running[number].terminate()
