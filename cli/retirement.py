@@ -9,18 +9,20 @@ from contextlib import contextmanager
 import click
 import msgspec
 
+from actors.operator.first_versions import why_off
 from actors.operator.verb import Query
 from actors.operator.verbs import retirement as verbs
 from actors.operator.verbs.retirement import Lookup, Progress, RetireArguments
 from fleet.retirement.records import Blocker, Phase, Plan
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
+from fleet.version import RETIRES_MACHINES
 from kernel.host_port import host_of, is_loopback
 
 from .apps import sites
 from .following import Advice, Follower, Pulse, deadline_of
 from .output.show import Answer
-from .session import FAILED, ClientSession, die
+from .session import FAILED, USAGE, ClientSession, die
 
 #: Seconds between two questions about the progress.
 POLL_S = 0.5
@@ -104,6 +106,22 @@ def follow(session: ClientSession, progress: Progress) -> Progress:
         follower = _RetirementFollower(session, progress, display)
         follower.follow(Lookup(progress))
     return follower.progress
+
+
+def remove_drained(session: ClientSession, machine: str, yes: bool) -> None:
+    """Retire a running machine for ``machine remove``, which moves no data. Exit unless it is seen to be removed."""
+    if reason := why_off([RETIRES_MACHINES], session.machines()):
+        die(f"the machine is alive, and {reason}", USAGE)
+    arguments = RetireArguments(machine)
+    plan = fetch_plan(session, arguments)
+    if plan.blockers or plan.moves or plan.storage_members:
+        retire = argosy("machine", "retire", plan.name)
+        die(f"{plan.name} is alive, and still needed, so keep it running; '{retire}' moves everything off it", USAGE)
+    progress = follow(session, begin(session, arguments, plan, yes))
+    if progress.phase is not Phase.DONE:
+        answer = outcome(progress)
+        answer.print(as_json=False)
+        raise SystemExit(answer.status)
 
 
 def outcome(progress: Progress) -> Answer:

@@ -100,7 +100,7 @@ class VolumeWork:
                     raise VolumeError(f"{volume} has become a replicated volume; repeat the command")
                 shared.append(volume)  # only its home changes
                 continue
-            if operation.is_automatic:  # its unit may never have started
+            if operation.is_automatic or volume in operation.pins:  # the volume may never have been created
                 await self._step(operation.source, volume, "create")
             operation, found = await self._find(operation, volume)
             room = Room(total + found.size, found.identity, operation.replaces, volume in operation.private)

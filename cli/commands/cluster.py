@@ -104,7 +104,7 @@ def cluster_authority(session: ClientSession) -> None:
 @click.argument("name", shell_complete=complete.machines)
 @click.pass_context
 def cluster_remove(context: click.Context, name: str) -> None:
-    """Remove a lost machine permanently, like `machine remove`."""
+    """Remove a lost or drained machine permanently, like `machine remove`."""
     context.invoke(machine_remove, name=name)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 import click
@@ -124,16 +125,46 @@ def machine_retire(
 @machine.command("remove")
 @click.argument("name", shell_complete=complete.machines)
 @click.option("--force", is_flag=True, help="Remove the machine even if it is running; it loses access immediately.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @pass_session
-def machine_remove(session: ClientSession, name: str, force: bool) -> None:
-    """Remove a lost machine from the cluster permanently.
+def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = False) -> None:
+    """Remove a lost or drained machine from the cluster permanently.
 
-    The machine stops its units when it learns of its removal, and keeps their data.
+    The command first names the volumes of which the machine has the only copy. The machine stops its units when it
+    learns of its removal, and keeps their data.
+
+    A drained machine that is running hands over its vote first. If it still has volumes, use `machine retire`.
     """
     found = session.call(machine_verbs.SHOW(machine=name))  # the name may be a prefix of an id
+    removed = f"{found['name']} ({found['id']}): removed"
+    if found["state"] == "drained" and not force:
+        from .. import retirement
+
+        retirement.remove_drained(session, found["id"], yes)
+        click.echo(removed)
+        return
+    _confirm_loss_of_volumes(session, found["name"], force, yes)
     session.call(machine_verbs.REMOVE(machine=found["id"], force=force))
-    click.echo(f"{found['name']} ({found['id']}): removed")
+    click.echo(removed)
     warn(_what_may_run(found))
+
+
+def _confirm_loss_of_volumes(session: ClientSession, name: str, force: bool, yes: bool) -> None:
+    """Name the local volumes that a removal gives up. Only a person at a terminal is asked, so scripts go on."""
+    from actors.operator.verbs import volume as volume_verbs
+
+    rows = [row for row in session.call(volume_verbs.LIST()) if row["machine"] == name]
+    volumes = [
+        row["volume"] for row in rows if row.get("kind", "local") == "local" and (force or row["state"] == "lost")
+    ]
+    if not volumes:
+        return
+    warn(
+        f"{name} has the only copy of {show.cell(', '.join(volumes))}. A removed machine cannot return, and services "
+        "wait until you run 'argosy volume restore VOLUME --machine OTHER' or 'argosy volume forget VOLUME'"
+    )
+    if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
+        die("nothing was changed", FAILED)
 
 
 def _what_may_run(details: dict[str, Any]) -> str:

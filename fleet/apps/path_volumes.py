@@ -28,6 +28,11 @@ def pin_of(application: str, path: str) -> str:
     return scoped(application, f"{PATH_VOLUME}{slug(path)}")
 
 
+def may_be_pin(volume: str) -> bool:
+    """Return whether a volume's name has the form that :func:`pin_of` gives it."""
+    return not volume.startswith("/") and volume.partition(".")[2].startswith(PATH_VOLUME)
+
+
 def paths_of(application: str, volumes: Iterable[str]) -> set[str]:
     """The paths that some of these volumes stand for in an application."""
     own = (volume for volume in volumes if volume.startswith(scoped(application, "")))

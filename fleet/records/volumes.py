@@ -133,3 +133,4 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     release: int = 0  # of ``application``: the rollback that it is a part of
     rate: int = 0  # bytes per second, lately
     advanced: float = 0.0  # when its machine last did some work, even if ``done_bytes`` did not grow
+    pins: tuple[str, ...] = ()  # volumes that only stand for host paths, and move without the paths' data

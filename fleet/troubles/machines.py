@@ -65,8 +65,8 @@ _REPAIRS: dict[str, tuple[str, str]] = {
     ),
     ProblemCode.STORE_DAMAGED: (
         (
-            "Resynchronize the store from the other voters. When the machine is a voter again, press Ctrl-C and "
-            "start the argosy service"
+            "Resynchronize the store from the other voters, but only if they are a majority without this one; "
+            "otherwise add a voter first. When the machine is a voter again, press Ctrl-C and start the argosy service"
         ),
         "systemctl stop argosy && argosy start --config /etc/argosy/host.toml --resync",
     ),

@@ -15,6 +15,7 @@ from ...waiting import wait_until
 from ..apps import stock_images
 from ..cluster import run_argosy
 from ..network.site import ENGINE, Site
+from ..standalone_ceph import install
 from .site import load_images, missing, remove_disks
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
@@ -57,6 +58,7 @@ class ChangingSite(Site):
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[ChangingSite]:
+    install("postgresql-client")
     site = ChangingSite(tmp_path, 4, ENGINE)
     try:
         site.open()
@@ -117,17 +119,15 @@ def test_a_database_grows_to_four_machines_and_shrinks_to_one_without_losing_a_r
 
     expected = (["storage enable --machine h4"], ["volume localize shop.data", "storage disable"], [])
     for advice in expected:
-        # The new machine is to remain. Of the others, the one with the database goes first.
+        # The database's own machine retires each time: once with a replicated volume, and twice with a local one.
         [volume] = site.json("volume", "list")
-        old = [number for number in (1, 2, 3) if site[number].is_on]
-        number = next((number for number in old if site[number].name == volume["machine"]), old[0])
-        assert retire(site, number) == advice
+        assert retire(site, int(volume["machine"].removeprefix("h"))) == advice
         await_more_rows(rows)
 
     acknowledged = set(rows.read_text().split())
     stored = set(site.client.ok(*site.psql(), "-c", "select id from rows").split())
     print(f"{len(acknowledged)} rows were acknowledged, and {len(stored)} are stored")
     assert acknowledged <= stored
-    assert [(row["name"], row["voter"]) for row in site.json("machine", "list")] == [("h4", True)]
+    assert [(row["state"], row["voter"]) for row in site.json("machine", "list")] == [("ready", True)]
     assert not site.json("secret", "rotate")["unreadable"]
     site.ok("access", "grant", "auditor", "--role", "reader")  # This needs the key of the certificate authority.

@@ -32,6 +32,7 @@ from transport.codec import encode
 from transport.errors import RemoteError
 
 from ...image_archives import MIB, noise, write_archive
+from ..retiring import operating, retire
 from .yard import Yard
 
 Open = Callable[..., Yard]
@@ -423,3 +424,12 @@ def test_a_layer_is_compressed_once_for_all_machines_that_pull_it(open_yard: Ope
     for agent in ("a1", "a2", "a3"):
         assert yard.download(agent, digest_of(layer)).data == layer
     assert len(layer) <= sum(sizes) < 1.1 * len(layer)
+
+
+def test_a_machine_retires_only_when_two_others_keep_its_images(open_yard: Open) -> None:
+    yard = open_yard(3)
+    yard.push("shop:1", b"layer")
+    holder = yard.having()[-1]
+    with operating(yard.fleet) as shell:
+        assert "copying images" in retire(shell, holder)
+    assert len(set(yard.having()) - {holder}) == 2

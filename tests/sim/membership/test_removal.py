@@ -109,6 +109,7 @@ def test_a_machine_that_is_cut_off_stops_its_units_only_when_it_hears_of_its_rem
 )
 def test_the_command_says_what_may_still_run(details: dict[str, str], warning: str) -> None:
     shown = {"id": "2", "name": "m2", "state": "ready", "argosy": "0.6.0", "running": ["web.service"]} | details
-    result = CliRunner().invoke(machine_remove, ["m2"], obj=Mock(ClientSession, call=lambda _: shown))
+    session = Mock(ClientSession, call=lambda command: [] if command.verb == "volume.list" else shown)
+    result = CliRunner().invoke(machine_remove, ["m2"], obj=session)
     assert result.stdout == "m2 (2): removed\n"
     assert warning in result.stderr and "apt remove argosy" in result.stderr

@@ -29,6 +29,7 @@ from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments
 from ..retirement import stored as stored_retirement
 from ..volume.storage_guards import await_copies, drain_warnings
 from .machines import change_orders
+from .quorum import stop_warnings
 
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400
@@ -66,7 +67,8 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
             await _wait_until_empty(call, machine, revision, deadline)
         if blocker := await await_copies(call, machine, deadline):
             raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
-    return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)), await drain_warnings(call, machine))
+    warnings = await drain_warnings(call, machine) + stop_warnings(fleet, await call.status(), machine)
+    return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)), warnings)
 
 
 async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: float) -> None:

@@ -36,3 +36,15 @@ def _is_quorum(fleet: FleetMirror, status: ReplicaStatus, machine: str, size: in
         return True
     needed = 1 if status.external else size // 2 + 1
     return len(other_voters(fleet, status, machine)) >= needed
+
+
+def stop_warnings(fleet: FleetMirror, status: ReplicaStatus, machine: str) -> list[str]:
+    """Warn an operator who may take a drained machine for one that can be switched off."""
+    if len(fleet.items(MACHINES)) == 1 or may_stop(fleet, status, machine):
+        return []
+    name = fleet.machine_name(machine)
+    warning = (
+        f"the quorum needs {name}, so the cluster can change nothing while it is off; "
+        f"to give it up for good, keep it running and use 'argosy machine retire {name}'"
+    )
+    return [warning]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 import msgspec
 
 from fleet.apps.backups.tasks import WHOLE_CLUSTER, BackupTask
+from fleet.apps.path_volumes import may_be_pin
+from fleet.records import VOLUMES, key_of, names_in
 from fleet.retirement.records import Blocker, Plan
 from fleet.scheduling.placement import Placements
 from fleet.storage.cluster import CLUSTER
@@ -15,11 +17,12 @@ from fleet.troubles.obstacles import data_paths
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
 from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import backups, host_paths, usage
+from fleet.volumes import backups, host_paths, presence, usage
 from kernel.errors import ArgosyError
 from kernel.findings import Findings, Question
 
 from ....pace import Pace
+from ....replica.window import scan
 from ...call import Call
 from ...fleet_view import view_of
 from ...troubles import image_obstacles
@@ -49,6 +52,7 @@ async def add_to_plan(call: Call, plan: Plan, left: Collection[str]) -> None:
     """Add a blocker for everything that would stay behind, except for the directories that are ``left`` on purpose."""
     ties = await _read_ties(call, plan)
     movable = [spec for spec in ties.specs if not spec.is_global]
+    plan.blockers += _of_volumes(call, plan, ties.specs)
     if ties.pinned:
         remedy = "Remove the node.hostname constraint or MachineID=, and deploy again"
         plan.blockers.append(Blocker(f"units are pinned to {plan.name}: {some(ties.pinned)}", remedy))
@@ -111,12 +115,30 @@ async def _paths_with_data(call: Call, machine: str, paths: set[str]) -> list[st
 
 def _written_path(call: Call, name: str, path: str, spec: UnitSpec) -> Blocker:
     reason = f"{spec.name.full} keeps data in the host path {path} of {name}"
-    remedy = f"If the other machines share it, or you do not need it, add '--leave {path}'. Otherwise make it a volume"
-    if not spec.application or host_paths.refusal(spec.application, path):
-        return Blocker(reason, remedy)
-    if CLUSTER in call.fleet.items(CLUSTER):
-        return Blocker(reason, remedy, (argosy("volume", "replicate", path),))
-    return Blocker(reason, remedy, (argosy("app", "deploy", "PATH", "--name", spec.application, "--adopt-path", path),))
+    remedy = f"If the other machines share it, or you do not need it, add '--leave {path}'. Otherwise"
+    if CLUSTER in call.fleet.items(CLUSTER) and spec.application and not host_paths.refusal(spec.application, path):
+        return Blocker(reason, f"{remedy} turn it into a volume", (argosy("volume", "replicate", path),))
+    return Blocker(
+        reason,
+        f"{remedy} stop the service, copy the directory to the same path on another machine, and start the service "
+        "again after this",
+        (argosy("machine", "retire", name, "--to", "MACHINE", "--leave", path),),
+    )
+
+
+def _of_volumes(call: Call, plan: Plan, specs: list[UnitSpec]) -> Iterator[Blocker]:
+    """Yield a blocker for each volume that the cluster records on the machine, but that has no data to copy."""
+    fleet = call.fleet
+    used = {volume for spec in specs for volume in spec.volumes}
+    missing = presence.missing_in(fleet.machines()[plan.machine].problems)
+    for key in scan(fleet.items(VOLUMES), key_of(VOLUMES, plan.machine, "")):
+        _, volume = names_in(VOLUMES, key)
+        forget = f"give it up with '{argosy('volume', 'forget', volume, plan.name)}'"
+        if volume in missing:
+            yield Blocker(f"the volume {volume} has disappeared from {plan.name}", f"Restore it, or {forget}")
+        elif may_be_pin(volume) and volume not in used:
+            reason = f"{volume} stands for a host path of {plan.name} that no service mounts any more"
+            yield Blocker(reason, f"Copy what you need of that directory, and then {forget}")
 
 
 async def _read_path(call: Call, path: str, spec: UnitSpec, others: Placements) -> list[Blocker]:

@@ -10,15 +10,15 @@ from fleet.records import name_in
 from fleet.retirement import storage
 from fleet.retirement.records import Blocker, Phase, Plan, Retirement
 from fleet.storage import judgement, membership
-from fleet.storage.cluster import CLUSTER, COPIES, StorageCluster
+from fleet.storage.cluster import CLUSTER, COPIES, Member, StorageCluster
 from fleet.storage.cluster import Phase as MemberPhase
-from fleet.storage.status import STATUS
+from fleet.storage.server_port import Survey
 from fleet.storage.volumes import REPLICATED
 from fleet.troubles.report import some
 from transport.handshake import AGENT
 
 from ....pace import Pace
-from ....storage.access import cluster_of, status_of
+from ....storage.access import cluster_of
 from ....storage.server_requests import Members
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -64,8 +64,7 @@ async def move_storage(call: Call, retirement: Retirement) -> Pending | None:
         return None
     member = cluster.member(machine)
     if member is None:
-        is_complete = status_of(call.fleet.items(STATUS).get(STATUS)).is_complete
-        if retirement.phase is Phase.STORAGE and not is_complete:
+        if retirement.phase is Phase.STORAGE and not await _is_complete(call, cluster):
             return Pending("waiting for the storage to become healthy")
         return None
     leaving = Pending("leaving the storage")
@@ -82,7 +81,7 @@ async def move_storage(call: Call, retirement: Retirement) -> Pending | None:
             await call.transaction([unchanged, is_still_current], [commands.put(CLUSTER, marked.dump())])
         return _copying(0)
     remaining = storage.remaining_members(cluster, machine)
-    survey = await Members(call.actor, call.host.router, call.host.ports.clock, call.host.machine).tend(remaining)
+    survey = await _survey(call, remaining)
     percent = storage.copied_percent(survey, remaining)
     if percent < 100:
         return _copying(percent)
@@ -91,6 +90,15 @@ async def move_storage(call: Call, retirement: Retirement) -> Pending | None:
     removing = membership.with_phase(cluster, [machine], MemberPhase.REMOVING)
     await call.transaction([unchanged], [commands.put(CLUSTER, removing.dump())])
     return leaving
+
+
+async def _survey(call: Call, members: list[Member]) -> Survey:
+    return await Members(call.actor, call.host.router, call.host.ports.clock, call.host.machine).tend(members)
+
+
+async def _is_complete(call: Call, cluster: StorageCluster) -> bool:
+    """Return whether all servers run. The stored status may be from before another member was made a monitor."""
+    return judgement.status_of(cluster, await _survey(call, list(cluster.members)), {}).is_complete
 
 
 def _copying(percent: int) -> Pending:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from msgspec.structs import replace
+
+from fleet.apps.path_volumes import may_be_pin
 from fleet.records import VOLUME_OPERATIONS, VOLUMES, Desired, VolumeOperation, VolumePhase, key_of
 from fleet.retirement.evacuation import Evacuation
 from fleet.retirement.records import Blocker, Phase, Plan, Retirement, VolumeMove
@@ -20,7 +23,6 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs import deploy as deploy_verbs
-from ...verbs.volume import StartMoveArguments
 from ..volume import volume_operations
 from .pending import Pending, blocked
 
@@ -128,5 +130,7 @@ async def _fetch_images(call: Call, volume_move: VolumeMove) -> Pending | None:
 
 async def _begin(call: Call, machine: str, volume_move: VolumeMove) -> Pending:
     volume = volume_move.volumes[0]
-    row = await volume_operations.move(call, StartMoveArguments(volume, volume_move.target, source=machine))
+    draft = volume_operations.draft_operation(call, "move", volume, machine, volume_move.target)
+    pins = tuple(filter(may_be_pin, volume_move.volumes))  # The plan has made sure that their paths may stay.
+    row = await volume_operations.begin_operation(call, replace(draft, pins=pins))
     return Pending(f"{volume}: moving to {volume_move.target_name}", operation=row.id)

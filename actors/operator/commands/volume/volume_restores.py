@@ -79,7 +79,8 @@ async def draft_restore(call: Call, args: RestoreArguments) -> VolumeOperation:
     else:
         draft = _draft_return(call, args, ledger)
     keeps = not draft.stored and not args.no_keep and not call.fleet.lacking(UNDOES_RESTORES)
-    draft = replace(draft, keeps=keeps and bool(draft.source or draft.replaces))
+    has_source = draft.source in call.fleet.machines()  # Nothing comes back from a machine that was removed.
+    draft = replace(draft, keeps=keeps and (has_source or draft.replaces))
     return replace(draft, application=args.application, is_held=bool(args.application))
 
 
