@@ -21,7 +21,7 @@ from kernel.host_port import host_of, is_loopback
 
 from .apps import sites
 from .following import Advice, Follower, Pulse, deadline_of
-from .output.show import Answer
+from .output.show import Answer, amount
 from .session import FAILED, USAGE, ClientSession, die
 
 #: Seconds between two questions about the progress.
@@ -80,7 +80,8 @@ def _steps(plan: Plan) -> Iterator[str]:
     for move in plan.moves:
         stopped = f"; stopped during the copy: {', '.join(move.stopped)}" if move.stopped else ""
         target = "another machine" if move.is_automatic else move.target_name
-        yield f"move {', '.join(move.volumes)} to {target}{stopped}"
+        size = f" ({amount(move.size)})" if move.size else ""
+        yield f"move {', '.join(move.volumes)}{size} to {target}{stopped}"
     if plan.floating:
         yield f"leave the floating address {', '.join(plan.floating)} to the other machines"
     if plan.storage_members:

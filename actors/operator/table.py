@@ -66,6 +66,7 @@ from .commands.monitoring import (
 )
 from .commands.retirement import api as retirement
 from .commands.retirement import planning as retirement_planning
+from .commands.retirement import room as retirement_room
 from .commands.retirement import steps as retirement_steps
 from .commands.retirement import vote as retirement_vote
 from .commands.security import access, identity, permissions, secrets
@@ -299,6 +300,7 @@ _ROWS = (
     _define(retirement_verbs.RETIRE, ADMINISTER, retirement.retire),
     _define(retirement_verbs.SHOW, LOOK, retirement.show),
     _define(retirement_verbs.ADVANCE_HERE, ADMINISTER, retirement_steps.advance, is_logged=False),
+    _define(retirement_verbs.MEASURE_HERE, ADMINISTER, retirement_room.measure_here, is_logged=False),
     _define(retirement_verbs.CAN_SIGN_HERE, ADMINISTER, retirement_vote.can_sign_here, is_logged=False),
     _define(cluster_verbs.EVENTS, LOOK, events.show),
     _define(cluster_verbs.EVENTS_HERE, ADMINISTER, events.copy, is_logged=False),

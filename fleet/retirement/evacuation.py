@@ -11,6 +11,7 @@ from kernel.errors import BadRequest, Failed
 
 from ..scheduling import placement
 from ..scheduling.placement import Candidate, Placements
+from ..sizes import format_size
 from ..storage import homes
 from ..troubles.trouble import argosy
 from ..unitfile.spec import UnitSpec
@@ -22,13 +23,33 @@ _TRIES_MAX = 20
 _REFUSALS_SHOWN = 3
 
 
+@dataclasses.dataclass(slots=True)
+class DiskRoom:
+    """The bytes in each volume, and the free bytes of each machine. What is not known refuses nothing."""
+
+    sizes: dict[str, int] = dataclasses.field(default_factory=dict)
+    free: dict[str, int] = dataclasses.field(default_factory=dict)
+
+    def reserve(self, volumes: Collection[str], machine: str) -> int:
+        """Take the room for some volumes from a machine and return their size, or raise :class:`Failed`."""
+        size = sum(self.sizes.get(volume, 0) for volume in volumes)
+        if machine in self.free:
+            if size > self.free[machine]:
+                raise Failed(f"{format_size(size)} are needed, and its disk has {format_size(self.free[machine])} left")
+            self.free[machine] -= size
+        return size
+
+
 class Evacuation:
     """Empties a machine in a picture of the cluster, which it leaves changed."""
 
-    def __init__(self, machine: str, state: Placements, wanted: Container[str], with_volumes: Collection[str]) -> None:
+    def __init__(
+        self, machine: str, state: Placements, wanted: Container[str], with_volumes: Collection[str], room: DiskRoom
+    ) -> None:
         """``wanted`` has the units that should be placed, and ``with_volumes`` all units that have volumes."""
         self._machine = machine
         self._state = state
+        self._room = room
         self._wanted = wanted
         self._with_volumes = with_volumes
         state.set_machine(dataclasses.replace(state.machines[machine], draining=True, drain_deadline=0.0))
@@ -96,7 +117,7 @@ class Evacuation:
                 break
         return Blocker(
             f"no other machine can take the volume {volume} ({self._quote(refusals)})",
-            "Add a machine that can, or change the constraints of its services. If you no longer need its data, "
+            "Make room, add a machine, or change the constraints of its services. If you no longer need its data, "
             f"'{argosy('volume', 'forget', volume, copy.machine)}' gives that up",
         )
 
@@ -115,6 +136,7 @@ class Evacuation:
         on_target = set(state.on.get(target, ()))
         try:
             plan = plans.move(state, self._wanted, volume, self._machine, target, self._with_volumes)
+            size = self._room.reserve(plan.copied, target)
         except (BadRequest, Failed):
             for unit in set(state.on.get(target, ())) - on_target:
                 state.remove(unit, target)
@@ -130,6 +152,7 @@ class Evacuation:
             target=target,
             target_name=state.machines[target].name,
             stopped=plan.placed,
+            size=size,
             is_automatic=movable.issuperset(plan.volumes) and not any(map(state.volumes.fixed, running)),
         )
 

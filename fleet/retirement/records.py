@@ -78,6 +78,8 @@ class VolumeMove(Struct, frozen=True):
     target_name: str
     #: The running units that are stopped during the copy.
     stopped: tuple[str, ...]
+    #: The bytes to copy, or 0 if they were not measured.
+    size: int = 0
     #: Whether the scheduler begins the move by itself, because the volumes are movable.
     is_automatic: bool = False
 

@@ -89,7 +89,8 @@ KINDS = {
     Kind.MACHINE_PROBLEM: Row(
         Check.MACHINES,
         ("problem on", "problems on machines"),
-        "A machine reports [another problem](hosts.md#problems-of-machines).",
+        "A machine reports [another problem](hosts.md#problems-of-machines), or its retirement fails or makes no "
+        "progress for 30 minutes.",
         delay_s=SETTLE_S,
     ),
     Kind.STORAGE: Row(

@@ -98,6 +98,7 @@ app update box --every weekly
 app update box
 app rehearsals box
 app remove box
+machine retire m3 --dry-run
 machine drain m3
 machine undrain m3
 cluster rebalance

@@ -17,6 +17,12 @@ class RetireArguments(MachineArguments, frozen=True):
     leave: list[str] = []
 
 
+class MeasureArguments(Arguments, frozen=True):
+    """The local volumes to measure."""
+
+    volumes: list[str]
+
+
 class Progress(Struct, kw_only=True):
     """The state of a retirement, as clients see it."""
 
@@ -43,3 +49,4 @@ RETIRE = Verb("machine.retire", RetireArguments).answering(Progress)
 SHOW = Verb("machine.retirement", MachineArguments).answering(Lookup)
 ADVANCE_HERE = Verb("host.advance-retirement", Arguments)
 CAN_SIGN_HERE = Verb("host.can-sign", Arguments).answering(bool)
+MEASURE_HERE = Verb("host.measure-volumes", MeasureArguments).answering(dict[str, int])

@@ -9,6 +9,9 @@ from unittest import mock
 import pytest
 
 from actors.replica.messages import TransferLeadership
+from cli.output.show import amount
+from fleet.figures.board import Board
+from fleet.figures.values import Disk, MachineFigures
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from kernel.ports import VolumeError
 from kernel.sim import Faults, World
@@ -59,7 +62,7 @@ def test_three_machines_become_one_with_their_data_and_secrets() -> None:
         start_database(stage, "m2")
         assert shell.run("secret", "set", "password", stdin=b"sesame").exit_code == 0
         plan = shell.ok("machine", "retire", "m2", "--to", "m3", "--dry-run")
-        assert f"move {DATA} to m3; stopped during the copy: db.service" in plan
+        assert f"move {DATA} ({amount(4)}) to m3; stopped during the copy: db.service" in plan
         assert "restart on other machines: web.service" in plan and "In context files" in plan
         assert stage.state("m2") == "ready"
 
@@ -194,3 +197,16 @@ def test_names_must_point_elsewhere_and_the_floating_address_moves(monkeypatch: 
             assert site.cloud.holder == "a1"
             assert "from any load balancer" in retire(shell, "a1")
             assert site.cloud.holder == "m1"
+
+
+def test_volumes_go_only_where_the_disk_has_room_for_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    def figures(_: Board, machine: str) -> MachineFigures:
+        return MachineFigures(disks=(Disk("/", ("root",), size_bytes=10, free_bytes=6, used=0.4),))
+
+    monkeypatch.setattr(Board, "machine", figures)
+    with cluster(1, agents=2) as (stage, shell):
+        start_on(stage, "a1", db="StateDirectory=db", mail="StateDirectory=mail")
+        stage.fleet.data["a1"].update({DATA: b"rows", "/var/lib/mail": b"mail"})
+        assert "no other machine can take the volume /var/lib/mail" in refusal(shell, "a1", "--to", "m1")
+        retire(shell, "a1")
+        assert set(stage.homes().values()) == {"m1", "a2"}

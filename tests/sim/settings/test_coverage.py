@@ -137,7 +137,7 @@ VERBS = {
     """,
     "the same setting, by another verb": "ingress.enable",
     "removes a feature or a machine, which a file never does": """
-        app.remove ingress.disable machine.remove notify.remove heartbeat.remove storage.disable
+        app.remove ingress.disable machine.remove machine.retire notify.remove heartbeat.remove storage.disable
     """,
     "credentials and certificates, and who has them": """
         access.grant access.revoke authority.keys certificate.add certificate.authority certificate.reissue
@@ -172,6 +172,7 @@ VERBS = {
         app.plan-data-rollback app.plan-restore app.plan-takeover app.plan-update app.rehearsal-obstacles
         app.rehearsal-subjects cluster.backups cluster.plan-settings cluster.plan-takeover cluster.settings
         cluster.snapshot file.compare file.written image.resolve image.show image.unused image.volumes
+        machine.plan-retirement
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
         secret.users
         volume.backups volume.open-dump volume.path volume.plan-restore volume.read-dump

@@ -13,7 +13,7 @@ from ....leader import inventory
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.retirement import RetireArguments
-from . import belongings, copies, stored, traffic, vote, workloads
+from . import belongings, copies, room, stored, traffic, vote, workloads
 
 
 async def plan(call: Call, args: RetireArguments) -> Plan:
@@ -36,7 +36,7 @@ async def plan(call: Call, args: RetireArguments) -> Plan:
     await copies.add_to_plan(call, planned)
     await traffic.add_to_plan(call, planned)
     await belongings.add_to_plan(call, planned, [host_paths.normalized(path) for path in args.leave])
-    await workloads.add_to_plan(call, planned, destination, preferred={})
+    await workloads.add_to_plan(call, planned, destination, preferred={}, room=await room.measure(call, planned))
     planned.warnings += _data_from_before_restores(fleet, planned)
     return planned
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleet.apps.path_volumes import may_be_pin
 from fleet.records import VOLUME_OPERATIONS, VOLUMES, Desired, VolumeOperation, VolumePhase, key_of
-from fleet.retirement.evacuation import Evacuation
+from fleet.retirement.evacuation import DiskRoom, Evacuation
 from fleet.retirement.records import Blocker, Phase, Plan, Retirement, VolumeMove
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles.report import some
@@ -24,7 +24,7 @@ from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs import deploy as deploy_verbs
 from ..volume import volume_operations
-from .pending import Pending, blocked
+from .pending import BLOCKED_S, Pending, blocked
 
 #: Seconds that the services have to become healthy on their new machines.
 _START_S = 900.0
@@ -33,13 +33,14 @@ _PULL_S = 5.0
 _ANSWER_S = 30.0
 
 
-async def add_to_plan(call: Call, plan: Plan, destination: str, preferred: Mapping[str, str]) -> None:
+async def add_to_plan(call: Call, plan: Plan, destination: str, preferred: Mapping[str, str], room: DiskRoom) -> None:
     """Add the moves of volumes and units to a plan, and what prevents any of them."""
     pace = Pace(call.actor)
     async with view_of(call) as view:
         if plan.machine not in view.state.machines:
             raise Failed(f"{plan.name} is lost")
-        evacuation = Evacuation(plan.machine, view.state, volume_operations.Wanted(call.fleet), view.with_volumes)
+        wanted = volume_operations.Wanted(call.fleet)
+        evacuation = Evacuation(plan.machine, view.state, wanted, view.with_volumes, room)
         for outcomes in (evacuation.move_volumes(destination, preferred), evacuation.move_units()):
             for outcome in outcomes:
                 if isinstance(outcome, Blocker):
@@ -99,12 +100,21 @@ async def move(call: Call, retirement: Retirement) -> Pending | None:
     if starting and last is not None and not set(last.units).isdisjoint(down):
         return starting
     plan = Plan(machine=machine, name=retirement.name)
-    await add_to_plan(call, plan, retirement.destination, retirement.targets)
+    await add_to_plan(call, plan, retirement.destination, retirement.targets, DiskRoom())
     for volume_move in plan.moves:
         if not volume_move.is_automatic:
             return await _fetch_images(call, volume_move) or await _begin(call, machine, volume_move)
     if plan.blockers:
         return blocked(plan.blockers[0])
+    return _awaiting_drain(fleet, machine)
+
+
+def _awaiting_drain(fleet: FleetMirror, machine: str) -> Pending:
+    drain = fleet.orders(machine).drain
+    if drain is not None and drain.images is not None and drain.images.summary:
+        if drain.images.failed:
+            return Pending(drain.images.summary, BLOCKED_S)
+        return Pending(drain.images.summary)
     left = some(fleet.units_on(machine) - STORAGE_UNITS.keys()) or "its replicated volumes"
     return Pending(f"waiting for {left} to leave")
 
