@@ -65,14 +65,19 @@ def test_replicated_and_local_volumes_leave_together(site: Site) -> None:
 
 
 def test_the_only_copy_of_a_volume_is_named_by_the_removal_and_by_the_next_deployment(site: Site) -> None:
-    site.write(web=f"{PATH}:/data")
+    web = {"depends_on": ["db"]}
+    changed = {"environment": {"NEW": "1"}}
+    site.write(db=f"{PATH}:/data", web=web)
     site.deploy("--adopt-path", PATH)
     site.stage.machine("m2").crash()
     site.stage.wait(lambda: site.stage.state("m2") == "lost")
     removed = site.shell.run("machine", "remove", "m2")
     assert removed.exit_code == 0 and f"only copy of {VOLUME}" in removed.output.partition("removed")[0]
-    site.write(web={"volumes": [f"{PATH}:/data"], "environment": {"NEW": "1"}})
-    assert f"{VOLUME} was on m2, which is no longer in the cluster" in site.deploy("--no-block")
+    cause = f"{VOLUME} was on m2, which is no longer in the cluster"
+    site.write(db=f"{PATH}:/data", web=web | changed)
+    assert cause in site.run(1, "deploy", "--no-block")
+    site.write(db=f"{PATH}:/data", web=web, unrelated=changed)
+    assert cause in site.deploy("--no-block")
     site.shell.run("secret", "set", "restic-password", stdin=b"sesame")
     restore = site.shell.ask("volume.restore", {"volume": VOLUME, "repository": "/backups", "machine": "m3"})
     assert restore["kept_as"] == ""

@@ -50,6 +50,7 @@ KEYS = {
     "deployed from files, by commands of their own": "units versions files file-pieces images image-tags releases",
     "temporary": """
         app-candidates app-clones app-restores rebalance reboot-round rebuild release-rollouts restarts rollouts
+        retirement
         app-remembered volume-operations
     """,
     "state that the cluster keeps by itself": """

@@ -17,14 +17,13 @@ from fleet.apps.records import Contents
 from fleet.apps.replication import Replicator, share_excess
 from fleet.container.devices import engine_problem
 from fleet.container.host_names import generate
-from fleet.records import MACHINES, VOLUMES, VolumeCopy, key_of
+from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import yielding_volume
 from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import GUARDS_DATA, NESTS_PATHS, is_older
 from fleet.volumes import host_paths
-from fleet.volumes.usage import Volumes
 from kernel.errors import BadRequest, Failed
 from kernel.findings import Finding, Findings, Question
 
@@ -37,6 +36,7 @@ from ...verbs import volume as volume_verbs
 from ...verbs.volume import SearchArguments
 from ..unit.edits import MESSAGES_MAX, is_timer
 from ..volume.volumes import with_volumes
+from . import removed_volumes
 from .path_volumes import existing_volumes, refuse_other_units
 
 #: Seconds for which a search waits for a machine.
@@ -101,7 +101,11 @@ async def plan_data(
         result.replication = replication = Replicator(specs, ledger, known, found).decide(unique)
         result.live_notes = Replicator(live, ledger, known, found).decide(unique).notes
         existing = {volume for spec in live for volume in spec.volumes if known.copies(volume)}
-        about_storage = [*_about_removed_machines(call, specs, known), *storage.warnings(specs, live, known)]
+        about_storage = storage.warnings(specs, live, known)
+        stranded = removed_volumes.stranded_services(fleet, specs, known)
+    if search is not None:  # A restore does not search, and brings such volumes back.
+        result.warnings += stranded.values()
+        result.refusals += removed_volumes.refusals(stranded, specs, live)
     for volume in sorted(replication.records.keys() - ledger.volumes.keys()) if is_clone else ():
         replication.records[volume] = yielding_volume(volume, unique, replication.records[volume])
     if call.keeps_rights and (excess := share_excess(name, replication, ledger)):
@@ -119,18 +123,6 @@ async def plan_data(
         raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
     result.warnings = limits.shortened(about_storage + result.warnings, MESSAGES_MAX)
     return result
-
-
-def _about_removed_machines(call: Call, specs: list[UnitSpec], known: Volumes) -> list[str]:
-    """Return a warning for each volume that a release would wait for in vain."""
-    homes = {(volume, known.home(volume, spec.name.full)) for spec in specs for volume in known.fixed(spec)}
-    return [
-        f"the volume {volume} was on {known.copies(volume)[home].machine}, which is no longer in the cluster; its "
-        f"services cannot start until you run 'argosy volume restore {volume} --machine MACHINE', or give its data up "
-        f"with 'argosy volume forget {volume}'"
-        for volume, home in sorted(homes)
-        if home and key_of(MACHINES, home) not in call.fleet.items(MACHINES)
-    ]
 
 
 def _about_paths(name: str, specs: list[UnitSpec]) -> list[str]:
