@@ -498,6 +498,7 @@ class Scheduler(LeaderActor):
         The order matters, because each phase sees the earlier phases' decisions in the view. ``silent_leases`` are the
         IDs of the leases whose renewal is overdue.
         """
+        self._take_measurements()
         view = self._current_view()
         units = self._next_units(view)
         self._losses.note(view, self.now())

@@ -65,10 +65,15 @@ class Trial(ExitStack):
             yield
 
     def _enqueue(self, specs: Iterable[UnitSpec]) -> None:
-        for spec in sorted(specs, key=lambda spec: (bool(spec.machine_of), -spec.priority, spec.name.full)):
+        for spec in sorted(specs, key=self._turn):
             self._queue.append(spec)
             for volume in spec.volumes:
                 self._users.setdefault(volume, set()).add(spec.name.full)
+
+    def _turn(self, spec: UnitSpec) -> tuple[bool, float, bool, int, str]:
+        """Sort units as the scheduler gets to them. It frees volumes only after it has placed the other units."""
+        has_volumes = bool(spec.movable_volumes or homes.block_volumes(spec, self.state))
+        return bool(spec.machine_of), spec.lost_after, has_volumes, -spec.priority, spec.name.full
 
     def _remove(self, unit: str, machine: str) -> None:
         self.state.remove(unit, machine)

@@ -6,9 +6,12 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
+from pathlib import Path
+from subprocess import PIPE, Popen
 
 import pytest
 
+from runners.figures.groups import group_of
 from runners.shim.groups import Group
 
 from ...waiting import wait_until
@@ -77,3 +80,39 @@ def test_a_kill_for_memory_is_recognized_without_a_control_group(cluster: Cluste
     )
     os.kill(wait_until("its process", lambda: cluster.row("work")["pid_or_container"]), signal.SIGKILL)
     wait_until("another cause", lambda: "memory" not in cluster.ok("unit", "why", "work"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root makes control groups")
+def test_a_file_that_is_read_again_and_again_counts_as_cache(tmp_path: Path) -> None:
+    group = Group(f"argosy-test-{os.getpid()}")
+    script = "read go; dd if=/dev/zero of=data bs=1M count=64 conv=fsync; cat data data data >/dev/null; echo; read end"
+    try:
+        group.make({"memory_max": 512 * 2**20})
+        with Popen(["sh", "-c", script], cwd=tmp_path, stdin=PIPE, stdout=PIPE, bufsize=0) as reader:
+            for folder in group.folders.values():
+                group.write_setting(folder, "cgroup.procs", str(reader.pid))
+            reader.stdin.write(b"\n")
+            reader.stdout.readline()
+            memberships = Path(f"/proc/{reader.pid}/cgroup").read_text()
+            counters = group_of(memberships, lambda name: name.startswith("argosy-test-"))
+            wait_until("the cache's deduction", lambda: counters.memory_bytes() - counters.active_cache_bytes() < 2**24)
+    finally:
+        group.remove()
+
+
+def test_measured_memory_reaches_the_ranking_and_the_verdict(tmp_path: Path) -> None:
+    """By their numbers of units the machines are equal, and the first would get the fourth unit."""
+    holds = f'{sys.executable} -c "import time; held = 400_000_000 * str(1); time.sleep(1000)"'
+    (folder := tmp_path / "shop").mkdir()
+    for name, command in {"big": holds, "small": "/bin/sleep 1000", "tiny": "/bin/sleep 1000"}.items():
+        text = f"[Service]\nExecStart={command}\n[X-Argosy]\nUpdate=monitor 0s\n{STAYS}\n"
+        (folder / f"{name}.service").write_text(text)
+    with running(tmp_path, 3) as cluster:
+        cluster.ok("app", "deploy", str(folder))
+        wait_until("its growth", lambda: (cluster.row("shop-big")["memory_bytes"] or 0) > 400_000_000)
+        wait_until("the check", lambda: cluster.ask("app.status", name="shop")["survival"]["is_memory_checked"])
+        assert "yes (the other machines have enough capacity)" in cluster.ok("app", "status", "shop")
+        cluster.submit("next", "[Service]\nExecStart=/bin/sleep 1000\n[X-Argosy]\nMemory=64M\n")
+        cluster.start("next")
+        assert cluster.row("next")["machine"] != cluster.row("shop-big")["machine"]
+        assert "was chosen because" in cluster.ok("unit", "why", "next")

@@ -154,13 +154,17 @@ def test_constraints_are_judged_by_the_rules_of_the_scheduler(pool_of):
 
 
 def test_production_takes_the_room_of_staging_which_was_told_so(pool_of):
-    pool = pool_of(12, 8, 2)
+    pool = pool_of(14, 8, 2)
     pool.deploy("shop", search={"mem_reservation": "7g", "x-argosy": {"priority": 80}})
     pool.deploy("staging", api={"mem_reservation": "5g"})
     pool.measure()
     assert pool.verdict("shop").startswith("yes")
     assert "which shop-search.service would evict" in pool.verdict("staging")
-    blog = pool.write("blog", web={"mem_reservation": "7g", "x-argosy": {"priority": 60}})
+    blog = pool.write("blog", web={"mem_reservation": "8g", "x-argosy": {"priority": 60}})
+    assert "staging-api.service will move to another machine" in pool.run("app", "plan", blog).output
+    pool.ok("machine", "metadata", "m2", "tier=test")
+    pinned = {"placement": {"constraints": ["node.labels.tier == test"]}}
+    pool.deploy("staging", api={"mem_reservation": "5g", "deploy": pinned})
     assert "staging-api.service cannot run elsewhere, and will be stopped" in pool.run("app", "plan", blog).output
 
     pool.machines["m1"].crash(power=True)
