@@ -117,6 +117,8 @@ RETRY_MIN = 50
 RETRY_MAX = 2_000
 #: The maximum number of machines and services whose measured memory is copied into the view at a time.
 _MEASUREMENTS_MAX = 200
+#: The most machines with failed pulls that count as urgent at once. The others wait for the sweep of standby images.
+_FAILING_PULLS_MAX = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,15 +279,19 @@ class Scheduler(LeaderActor):
         view = self._view
         if view is None or self._is_reading:
             return []
-        return sorted(self._failing_pulls.union(machine for machine in view.draining if holds_drain(view, machine)))
+        drained = sorted(machine for machine in view.draining if holds_drain(view, machine))
+        return drained + sorted(self._failing_pulls)[:_FAILING_PULLS_MAX]
 
     @handles(Successors)
     def _on_successors(self, message: Successors) -> Forecast:
-        """Reply with the machines to which the containers of one would move."""
+        """Reply with the machines to which the containers of one would move, and queue those that lack an image."""
         if self._view is None or self._is_reading:
             return Forecast([])
         found = forecast(self._view, message.machine)
-        if any(need.failure for need in found.needs):
+        stuck = [need.unit for need in found.needs if need.failure]
+        if stuck:
+            self._due.add(stuck)
+            self._schedule_pass()
             self._failing_pulls.add(message.machine)
         else:
             self._failing_pulls.discard(message.machine)
@@ -327,8 +333,8 @@ class Scheduler(LeaderActor):
         if key.startswith(APPS):
             # The view needs only an application's platforms, which apply to units that its release stores later.
             return
-        if key.startswith(HOLDERS) and not touched:
-            return
+        if key.startswith(HOLDERS):
+            return  # The next forecast queues the units that have waited for the image.
         self._recent.extend(touched)
         if item is not None and key.startswith(ALIVE):
             self._note_return(name_in(ALIVE, key), item, before)
@@ -521,7 +527,7 @@ class Scheduler(LeaderActor):
         leave_engineless(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
-        leave_without_image(turn)
+        leave_without_image(turn, self._failing_pulls)
 
         # Update the remaining placements, and find machines for the units and volumes that need one.
         update_places(turn)

@@ -9,7 +9,7 @@ from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
 
-from fleet.images.standby import Need, Purpose
+from fleet.images.standby import RETRY_S, Need, Purpose
 from fleet.images.usage import images_in
 from fleet.records import Desired
 from fleet.scheduling import trial
@@ -76,6 +76,8 @@ def forecast(view: View, machine: str) -> Forecast:
         for spec in specs:
             unit = spec.name.full
             target = targets.get(unit, "")
+            if not target and purposes[unit] is Purpose.RESCUE and _needs_new_start(view, spec, machine):
+                target = machine
             need = Need(
                 purpose=purposes[unit],
                 unit=unit,
@@ -130,6 +132,15 @@ def _pull_failure(view: View, unit: str, machine: str) -> str:
     return state.pull_failure
 
 
+def _needs_new_start(view: View, spec: UnitSpec, machine: str) -> bool:
+    """Return whether an application's service has given up after a failed pull, and could start with the image."""
+    container = spec.container
+    state = view.states(spec.name.full)[machine]
+    if container is None or (container.pull == "always" and "@" not in container.image):
+        return False
+    return bool(spec.application) and state.active == "failed" and view.now >= state.since + RETRY_S
+
+
 def _destinations(view: View, machine: str, leaving: Collection[UnitSpec]) -> dict[str, str]:
     """Units that are ``leaving`` a live machine take their movable volumes along."""
     state = view.placements
@@ -138,25 +149,29 @@ def _destinations(view: View, machine: str, leaving: Collection[UnitSpec]) -> di
         return trial.destinations(machine, state)
 
 
-def leave_without_image(turn: Pass) -> None:
+def leave_without_image(turn: Pass, failing: Collection[str]) -> None:
     """A service whose pull has failed leaves as soon as its next machine has the image.
 
+    ``failing`` are the machines that have reported such a failure.
     It is ``StandbyImages`` that tries the other machines, so a unit with a wrong tag fails where it is.
     """
     view = turn.view
     images = view.placements.images
     forecasts: dict[str, dict[str, Need]] = {}
-    for machine, unit, _ in view.places_of(turn.units) if images.has_failures else ():
-        spec = view.specs.get(unit)
-        if spec is None or machine not in images.record(movable_image(spec)).refused or machine not in view.alive:
+    for machine, unit, _ in view.places_of(turn.units) if failing else ():
+        spec = view.specs.get(unit) if machine in failing and machine in view.alive else None
+        if spec is None or not _pull_failure(view, unit, machine) or has_unnamed_volumes(view, spec, machine):
             continue
-        turn.waiting.add(unit)
-        if not _pull_failure(view, unit, machine) or view.alive.keys().isdisjoint(images.holders(spec)):
+        holders = images.record(movable_image(spec))
+        if machine in holders.machines and _needs_new_start(view, spec, machine):
+            turn.leave(unit, machine, "it starts again, because its image has arrived", "constraint")
+            continue
+        if machine not in holders.refused or view.alive.keys().isdisjoint(holders.machines):
             continue
         if machine not in forecasts:
             forecasts[machine] = {need.unit: need for need in forecast(view, machine).needs}
         need = forecasts[machine].get(unit)
-        if need is None or need.target not in images.holders(spec) or has_unnamed_volumes(view, spec, machine):
+        if need is None or need.target not in holders.machines:
             continue
         if volumes := homes.block_volumes(spec, view.placements):
             if _move_with_volumes(turn, volumes[0], need, forecasts[machine]):

@@ -266,8 +266,9 @@ class ViewIndex:
         if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
         if key.startswith(HOLDERS):
-            return self._update_image(name_in(HOLDERS, key), self._items(HOLDERS).get(key))
-        if key.startswith(APPS):
+            holders = self._items(HOLDERS).get(key)
+            self.placements.images.update(name_in(HOLDERS, key), holders.value if holders is not None else None)
+        elif key.startswith(APPS):
             note_platforms(self.placements, key, self._items(APPS).get(key))
         elif key.startswith(MOVES):
             self._setbacks.update(key, self._items(MOVES).get(key))
@@ -441,12 +442,6 @@ class ViewIndex:
     def _update_replicated(self, volume: str, item: Item | None) -> set[str]:
         self.placements.volumes.set_replicated(volume, ReplicatedVolume.load(item.value) if item is not None else None)
         return set(self.volume_users.get(volume, ()))
-
-    def _update_image(self, image: str, item: Item | None) -> set[str]:
-        """Returns the units on machines that cannot pull the image: another machine may have it now."""
-        images = self.placements.images
-        images.update(image, item.value if item is not None else None)
-        return {unit for machine in images.record(image).refused for unit in self.by_machine.get(machine, ())}
 
     def candidate(self, machine: str) -> Candidate:
         """What the rules of placement need to know about a machine of the cluster, alive or not."""

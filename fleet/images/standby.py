@@ -181,7 +181,7 @@ class Standby:
         if need.purpose is Purpose.NONE or not need.target or need.target in self.record.machines:
             return False
         if need.purpose is Purpose.RESCUE and need.source in self.record.machines:
-            return False  # With Pull=always, a copy helps no machine.
+            return False  # It starts there, unless it has Pull=always, in which case no copy helps.
         return not need.is_urgent or need.target not in self._excused
 
     def next_machine(self, need: Need, may_take_units: Callable[[str], bool]) -> str:

@@ -26,26 +26,18 @@ class ImageFacts:
 
     def __init__(self) -> None:
         self._records: dict[str, ImageHolders] = {}
-        self._refused: set[str] = set()
         self._chooses_spares = False
 
     def update(self, image: str, value: bytes | None) -> None:
         """Apply an image's stored record; None means that it was deleted."""
-        self._records.pop(image, None)
-        self._refused.discard(image)
-        if value is not None:
+        if value is None:
+            self._records.pop(image, None)
+        else:
             self._records[image] = ImageHolders.load(value)
-            if self._records[image].refused:
-                self._refused.add(image)
 
     def record(self, image: str) -> ImageHolders:
         """Return what is known about an image."""
         return self._records.get(image, _UNKNOWN)
-
-    @property
-    def has_failures(self) -> bool:
-        """Whether any pull has failed lately."""
-        return bool(self._refused)
 
     def holders(self, spec: UnitSpec) -> AbstractSet[str]:
         """Return the ids of the machines that can start a unit without a download. They need not be alive."""

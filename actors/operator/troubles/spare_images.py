@@ -38,7 +38,7 @@ class _Failover(NamedTuple):
 async def missing(call: Call, specs: Iterable[UnitSpec]) -> list[Obstacle]:
     """Return an obstacle for each service that runs on a single machine, if its next machine lacks the image."""
     async with view_of(call) as view:
-        failovers = await _failovers(specs, view.state, Pace(call.actor))
+        failovers = await _failovers(call, specs, view.state)
     stocks = await _stocks(call, failovers)
 
     def has_image(machine: str, failover: _Failover) -> bool:
@@ -48,23 +48,33 @@ async def missing(call: Call, specs: Iterable[UnitSpec]) -> list[Obstacle]:
 
     def is_ready(failover: _Failover) -> bool:
         """A unit that runs although its own machine lacks the image names another one on each machine."""
-        state = call.fleet.states_of(failover.spec.name.full).get(failover.source)
-        is_running = state is not None and bool(state.pid)
+        is_running = _runs(call, failover.spec, failover.source)
         return has_image(failover.target, failover) or (is_running and not has_image(failover.source, failover))
 
     return [_obstacle(call, failover) for failover in failovers if not is_ready(failover)]
 
 
-async def _failovers(specs: Iterable[UnitSpec], state: Placements, pace: Pace) -> list[_Failover]:
-    """A service with a replica on another machine is not down during a download."""
-    homes: dict[str, dict[str, UnitSpec]] = defaultdict(dict)
+def _runs(call: Call, spec: UnitSpec, machine: str) -> bool:
+    state = call.fleet.states_of(spec.name.full).get(machine)
+    return state is not None and bool(state.pid)
+
+
+async def _failovers(call: Call, specs: Iterable[UnitSpec], state: Placements) -> list[_Failover]:
+    """A service with a running replica on another machine is not down during a download."""
+    pace = Pace(call.actor)
+    running: dict[str, dict[str, UnitSpec]] = defaultdict(dict)
+    first: dict[str, tuple[str, UnitSpec]] = {}
     for spec in filter(movable_image, specs):
-        for machine in state.where.get(spec.name.full, ()):
-            homes[service_of(spec)].setdefault(machine, spec)
+        service = service_of(spec)
+        for machine in state.where.get(spec.name.full, ()) if len(running[service]) < 2 else ():
+            first.setdefault(service, (machine, spec))
+            if _runs(call, spec, machine):
+                running[service].setdefault(machine, spec)
+        await pace.count()
     alone: dict[str, list[UnitSpec]] = defaultdict(list)
-    for machines in homes.values():
-        if len(machines) == 1:
-            machine, spec = machines.popitem()
+    for service, placed in first.items():
+        if len(running[service]) < 2:
+            machine, spec = next(iter(running[service].items()), placed)
             alone[machine].append(spec)
     failovers = []
     for machine, services in sorted(alone.items()):

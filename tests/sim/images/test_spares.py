@@ -222,6 +222,18 @@ def test_a_service_whose_pull_fails_moves_to_a_machine_that_can_pull(open_shop, 
     shop.wait(lambda: shop.home() == last, seconds=20)
 
 
+def test_a_service_that_has_given_up_and_cannot_move_starts_when_the_registry_relents(open_shop):
+    shop = open_shop(agents=0)
+    shop.deploy("[Service]\nRestart=no\n")
+    shop.registry.refusal = RATE_LIMITED
+    shop.engines["m1"].store.names.clear()
+    assert shop.run("unit", "restart", UNIT).exit_code == 1
+    shop.world.run(40)
+    shop.registry.refusal = ""
+    shop.wait(shop.home, seconds=90)
+    assert len(shop.registry.requests) == 4  # the deployment, the restart, and two attempts
+
+
 def test_status_why_and_troubles_name_the_registrys_answer_and_then_the_progress(open_shop, monkeypatch):
     def is_said_everywhere(text):
         outputs = shop.run("app", "status", "shop").output, shop.ok("unit", "why", UNIT)
