@@ -81,3 +81,25 @@ def test_the_only_copy_of_a_volume_is_named_by_the_removal_and_by_the_next_deplo
     site.shell.run("secret", "set", "restic-password", stdin=b"sesame")
     restore = site.shell.ask("volume.restore", {"volume": VOLUME, "repository": "/backups", "machine": "m3"})
     assert restore["kept_as"] == ""
+
+
+@pytest.mark.thorough
+def test_pods_and_replicas_leave_with_their_volumes(site: Site) -> None:
+    site.write(
+        vpn={"network_mode": "bridge"},
+        db={"network_mode": "service:vpn", "volumes": ["rows:/data"]},
+        cache={"deploy": {"replicas": 2}, "volumes": ["/cache"]},
+        agent={"deploy": {"mode": "global"}, "volumes": ["spool:/spool"]},
+        proxy={"volumes": ["/var/run/docker.sock:/var/run/docker.sock"]},
+    )
+    site.shell.fleet.books.everywhere.add("shop-agent.service")
+    for machine in ("m1", "m3"):
+        site.shell.ok("machine", "drain", machine)
+    site.deploy()
+    services = set(site.machines())
+    data = {volume: volume.encode() for volume in site.volumes() if ".path-" not in volume}
+    site.data["m2"].update(data)
+    site.shell.ok("machine", "undrain", "m3")
+    assert "shop-agent.service is global, so its data stays on m2" in retire(site.shell, "m2")
+    assert site.machines() == dict.fromkeys(services, "m3")
+    assert len(data) == 3 and data.items() <= site.data["m3"].items()
