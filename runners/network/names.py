@@ -26,6 +26,7 @@ from ..machine.interfaces import address_of_interface
 from ..resolver import protocol
 from ..resolver.protocol import OUTCOMES, TABLE_FILE, Address, Listener, Report, Settings
 from . import connections
+from .engine_dns import engine_servers
 from .packet_log import PacketLog
 from .programs import missing_programs
 from .resolver_keeper import ROOT, ResolverKeeper, make_folder
@@ -132,7 +133,9 @@ class HostNames(Names):
         return self._network.state if self._network is not None else NetworkState(is_known=True)
 
     def _listeners(self) -> tuple[Listener, ...]:
-        bridge = [Listener((self._state.bridge_address, 53), self._forwarders)] if self._state.is_ready else []
+        bridge = []
+        if self._state.is_ready:
+            bridge.append(Listener((self._state.bridge_address, 53), self._forwarders, engine_servers()))
         return (*bridge, *([Listener(self._address, self._forwarders or ())] if self._address else []))
 
     def _listen(self) -> None:

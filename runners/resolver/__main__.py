@@ -16,7 +16,7 @@ import time
 import dns.rdata
 import uvloop
 
-from ..machine import priority
+from ..machine import descriptors, priority
 from ..shim.child import PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG
 from .protocol import SOCKET_FILE, Settings
 from .server import Server
@@ -26,6 +26,9 @@ from .server import Server
 OWN_ID = 65529
 #: The least time between two starts of the child, in seconds.
 RESTART_S = 0.2
+#: The buffer for unread queries.  The kernel doubles it, and counts about 1 KiB for each query.
+RECEIVE_BYTES = 4 * 1024 * 1024
+_SO_RCVBUFFORCE = 33
 
 
 def main() -> None:
@@ -34,6 +37,9 @@ def main() -> None:
     sockets = [socket.socket(fileno=int(number)) for number in sys.argv[3:]]
     directory = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     control = _listen(directory)
+    descriptors.raise_limit()
+    for udp in sockets[::2]:
+        _enlarge_buffer(udp)
     # without privileges, these modules may be out of reach
     dns.rdata.load_all_types()  # type: ignore[no-untyped-call]
     priority.reset()  # that of the host process: any container can keep the resolver busy
@@ -56,6 +62,14 @@ def main() -> None:
         if os.waitpid(child, 0)[1] == 0:
             return
         time.sleep(max(began + RESTART_S - time.monotonic(), 0.0))
+
+
+def _enlarge_buffer(udp: socket.socket) -> None:
+    """The default buffer drops all but about 250 queries of a burst.  Only root may exceed ``net.core.rmem_max``."""
+    try:
+        udp.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, RECEIVE_BYTES)
+    except PermissionError:
+        udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
 
 
 def _listen(directory: int) -> socket.socket:

@@ -16,6 +16,7 @@ from .forwarding import Forwarder
 from .host_link import HostLink
 from .messages import Query, code_of
 from .protocol import OUTCOMES, Address, Listener, Settings
+from .quota import Asker
 
 #: Seconds that a query waits for the host process, and one from an unknown container for its networks.
 HOST_S, CLIENT_S = 2.0, 1.0
@@ -40,6 +41,10 @@ class Answering:
         for service in change.services:
             self.cache.drop(service)
 
+    def asker(self, source: str) -> Asker:
+        """Whose share of the resolver a client uses."""
+        return Asker(source, self._table.scope.clients.get(source, _ANYBODY).application or source)
+
     def at_once(self, source: str, query: Query) -> bytes:
         """The answer, if the table has it; otherwise nothing."""
         found = None if self._is_stranger(source) else self._meaning(source, query)
@@ -63,17 +68,19 @@ class Answering:
         if isinstance(meaning, Found):
             return self._counted("answered", query.answer(meaning))
         servers = self._servers(listener, source)
+        application = self.asker(source).application
         if isinstance(meaning, Foreign):
             if not servers and self._is_stranger(source):  # it should ask again
                 return self._counted("failed", query.error(Rcode.SERVFAIL))
             if not servers:
                 return self._counted("refused", query.error(Rcode.REFUSED))
-            reply = await self._forwarder.ask(source, servers, query, FORWARD_S)
+            reply = await self._forwarder.ask(source, servers, query, FORWARD_S, application)
             return self._counted("forwarded", reply) if reply else self._counted("failed", query.error(Rcode.SERVFAIL))
         is_absent = isinstance(meaning, Absent) or self._is_absent(meaning)
         if isinstance(meaning, Unknown) and meaning.may_be_foreign:  # companies and clouds use .internal too
             is_qualified = "." in query.name
-            reply = await self._forwarder.ask(source, servers, query, FORWARD_S if is_qualified else FORWARD_LOCAL_S)
+            seconds = FORWARD_S if is_qualified else FORWARD_LOCAL_S
+            reply = await self._forwarder.ask(source, servers, query, seconds, application)
             if reply and code_of(reply) == Rcode.NOERROR:
                 return self._counted("forwarded", reply)
             if is_qualified and servers and not (reply and code_of(reply) == Rcode.NXDOMAIN):
@@ -107,4 +114,8 @@ class Answering:
             return ()
         if client.servers:  # a loopback address would be the machine's here, not the container's
             return [(server, 53) for server in client.servers if not ip_address(server).is_loopback]
-        return self._forwarder.machine_servers() if listener.forwarders is None else listener.forwarders
+        if listener.forwarders is not None:
+            return listener.forwarders
+        if listener.engine_servers and source != listener.address[0]:  # The machine's processes have that address.
+            return listener.engine_servers
+        return self._forwarder.machine_servers()

@@ -5,20 +5,25 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
-from collections import Counter
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 
 from dns.rcode import Rcode
 
 from .messages import HEADER_BYTES, TCP_BYTES_MAX, Query, code_of
 from .protocol import Address, machine_conf
+from .quota import Asker, Quota
 
 #: Seconds after which the next server is asked as well.
 NEXT_SERVER_S = 0.4
 #: Seconds for which the machine's resolv.conf is not read again.
 REREAD_S = 1.0
-#: Queries that are forwarded at once; each has a socket for every server.
-FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX = 300, 150
+#: Seconds after which a query over UDP is sent again: a server drops a part of a large burst.
+RESEND_S = 1.0
+#: Queries that are forwarded at once, for the machine and for one application; each has a socket for every server.
+FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX = 2_048, 512
+#: Queries that each container may have under way, whatever the others do.
+GUARANTEED_QUERIES = 16
 
 
 async def read_message(reader: asyncio.StreamReader) -> bytes:
@@ -46,10 +51,21 @@ async def _over_udp(server: Address, query: bytes) -> bytes:
     )[0]
     with socket.socket(family, kind | socket.SOCK_NONBLOCK) as link:
         link.connect(address)
+        loop = asyncio.get_running_loop()
         link.send(query)
-        while (reply := await asyncio.get_running_loop().sock_recv(link, TCP_BYTES_MAX))[:2] != query[:2]:
-            pass  # a stray or forged packet
+        resends = [loop.call_later(RESEND_S * number, _resend, link, query) for number in (1, 2)]
+        try:
+            while (reply := await loop.sock_recv(link, TCP_BYTES_MAX))[:2] != query[:2]:
+                pass  # a stray or forged packet
+        finally:
+            for timer in resends:
+                timer.cancel()
         return reply
+
+
+def _resend(link: socket.socket, query: bytes) -> None:
+    with suppress(OSError):
+        link.send(query)
 
 
 async def _over_tcp(server: Address, query: bytes) -> bytes:
@@ -66,7 +82,7 @@ class Forwarder:
 
     def __init__(self, own: Collection[Address]) -> None:
         self._own = own
-        self._open: Counter[str] = Counter()  # by client
+        self._open = Quota(FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX, GUARANTEED_QUERIES)
         self._machine: tuple[Address, ...] = ()
         self._read_at = -REREAD_S
 
@@ -77,12 +93,17 @@ class Forwarder:
             self._machine = tuple((server, 53) for server in machine_conf().servers or ("127.0.0.1",))
         return self._machine
 
-    async def ask(self, client: str, servers: Sequence[Address], query: Query, seconds: float) -> bytes:
-        """The first useful answer, or else the last error; empty if no server answers in time."""
-        if self._open[client] >= FORWARDS_PER_CLIENT_MAX or self._open.total() >= FORWARDS_MAX:
-            return b""
-        self._open[client] += 1
+    async def ask(
+        self, client: str, servers: Sequence[Address], query: Query, seconds: float, application: str = ""
+    ) -> bytes:
+        """The first useful answer, or else the last error; empty if no server answers in time.
+
+        A query beyond the limits first waits for its turn, also for up to ``seconds``.
+        """
+        asker = Asker(client, application or client)
         waiting = [server for server in servers if server not in self._own]
+        if not waiting or not await self._open.take(asker, seconds):
+            return b""
         asked: set[asyncio.Task[bytes]] = set()
         reply, deadline = b"", time.monotonic() + seconds
         try:
@@ -97,6 +118,6 @@ class Forwarder:
                         return reply
             return reply
         finally:
-            self._open -= Counter([client])
+            self._open.give_back(asker)
             for task in asked:
                 task.cancel()

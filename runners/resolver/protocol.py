@@ -33,6 +33,8 @@ class Listener(Record, frozen=True):
     address: Address
     #: the servers for other names; None: those of the machine's resolv.conf
     forwarders: tuple[Address, ...] | None = None
+    #: those of Docker's own settings, which replace the machine's for containers
+    engine_servers: tuple[Address, ...] = ()
 
 
 class Settings(Record, frozen=True):

@@ -6,20 +6,23 @@ import asyncio
 import contextlib
 import os
 import socket
-from collections import Counter
 from functools import partial
 
 from .answering import Answering
 from .clients import LocalSources
-from .forwarding import framed, read_message
+from .forwarding import GUARANTEED_QUERIES, framed, read_message
 from .messages import BadQuery, Query
 from .protocol import CHANGE_BYTES_MAX, TABLE_FILE, Address, Listener, Report, Settings, load_table
+from .quota import Asker, Quota
 
 #: Bytes of a query, and the queries that are read before other sockets get their turn.
 QUERY_BYTES_MAX, BURST_MAX = 1_232, 64
-#: Queries over UDP that wait for an answer, and TCP connections; further ones are dropped.
-WAITING_MAX, WAITING_PER_CLIENT_MAX = 1_024, 256
-CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX = 96, 32
+#: Queries over UDP that wait for an answer, and TCP connections, for the machine and for one application.  Further
+#: ones are dropped.
+WAITING_MAX, WAITING_PER_CLIENT_MAX = 12_288, 4_096
+CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX = 512, 128
+#: The TCP connections that each container may have, whatever the others do.
+GUARANTEED_CONNECTIONS = 4
 #: Seconds that a TCP connection may take for one query, including the wait for it.
 CONNECTION_S = 10.0
 #: Seconds between two reports of the number of queries.
@@ -34,9 +37,9 @@ class Server:
         self._directory = directory
         self._answering = Answering(settings, load_table(TABLE_FILE, directory))
         self._local = LocalSources()
-        self._waiting: dict[asyncio.Task[None], str] = {}  # the client of each
-        self._waiting_of: Counter[str] = Counter()
-        self._connections: Counter[str] = Counter()
+        self._waiting: dict[asyncio.Task[None], Asker] = {}
+        self._queries = Quota(WAITING_MAX, WAITING_PER_CLIENT_MAX, GUARANTEED_QUERIES)
+        self._connections = Quota(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX, GUARANTEED_CONNECTIONS)
 
     async def run(self, control: socket.socket, sockets: list[socket.socket]) -> None:
         """Serve until the host process says to exit, or its directory is removed."""
@@ -84,12 +87,12 @@ class Server:
             if error.reply:
                 udp.sendto(error.reply, sender)
             return
+        asker = self._answering.asker(source)
         if reply := self._answering.at_once(source, query):
             udp.sendto(reply, sender)
-        elif len(self._waiting) < WAITING_MAX and self._waiting_of[source] < WAITING_PER_CLIENT_MAX:
+        elif self._queries.try_take(asker):
             task = asyncio.create_task(self._answer_later(listener, udp, query, sender))
-            self._waiting[task] = source
-            self._waiting_of[source] += 1
+            self._waiting[task] = asker
             task.add_done_callback(self._on_answered)
         else:
             self._answering.queries["failed"] += 1
@@ -100,17 +103,14 @@ class Server:
             udp.sendto(reply, sender)
 
     def _on_answered(self, task: asyncio.Task[None]) -> None:
-        self._waiting_of -= Counter([self._waiting.pop(task)])
+        self._queries.give_back(self._waiting.pop(task))
 
     async def _converse(self, listener: Listener, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         source = (writer.get_extra_info("peername") or [""])[0]
-        is_full = (
-            self._connections.total() >= CONNECTIONS_MAX or self._connections[source] >= CONNECTIONS_PER_CLIENT_MAX
-        )
-        if not source or is_full or not self._may_ask(source):
+        asker = self._answering.asker(source)
+        if not source or not self._may_ask(source) or not self._connections.try_take(asker):
             writer.close()
             return
-        self._connections[source] += 1
         try:
             while True:
                 async with asyncio.timeout(CONNECTION_S):
@@ -122,5 +122,5 @@ class Server:
         except (OSError, EOFError):
             writer.transport.abort()
         finally:
-            self._connections -= Counter([source])
+            self._connections.give_back(asker)
             writer.close()

@@ -9,7 +9,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import dns.flags
@@ -27,6 +27,7 @@ from runners.network import check, resolver_keeper
 from runners.network.names import HostNames
 from runners.resolver import protocol
 from runners.resolver.clients import LocalSources
+from runners.resolver.messages import code_of
 from runners.units.labels import kill_marked
 
 from ...waiting import PATIENCE_S, wait_until
@@ -300,3 +301,43 @@ def test_a_damaged_table_or_one_of_another_boot_is_ignored(tmp_path: Path) -> No
     for content, names in ((current, ["db"]), (current[:-9], []), (protocol.Saved("earlier", table).dump(), [])):
         path.write_bytes(content)
         assert list(protocol.load_table(str(path)).services) == names
+
+
+class SlowUpstream(asyncio.DatagramProtocol):
+    """Answers each query after 0.3 s, without records, unless its name is in a dead domain."""
+
+    def connection_made(self, transport: asyncio.DatagramTransport) -> None:
+        self._transport = transport
+
+    def datagram_received(self, data: bytes, sender: tuple[str, int]) -> None:
+        if b"dead" not in data:
+            asyncio.get_running_loop().call_later(
+                0.3, self._transport.sendto, data[:2] + b"\x81\x80" + data[4:], sender
+            )
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can enlarge the buffers of sockets")
+def test_a_thousand_lookups_succeed_while_another_application_waits_for_a_dead_domain(tmp_path: Path) -> None:
+    upstream = ("127.0.0.1", unused_port())
+    clients = {f"127.0.0.{number}": Client(application="feeds") for number in (2, 3)}
+    with running(tmp_path, (upstream,)) as host, ExitStack() as stack:
+        serving = host.loop.create_datagram_endpoint(SlowUpstream, upstream)
+        transport, _ = asyncio.run_coroutine_threadsafe(serving, host.loop).result(PATIENCE_S)
+        stack.callback(host.call, transport.close)
+        host.update(Change(Scope(clients=clients)))
+
+        def send(source: str, name: str) -> socket.socket:
+            """Send the queries of 50 lookups, whose answers fit into the buffer of one socket."""
+            link = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+            link.bind((source, 0))
+            link.settimeout(PATIENCE_S)
+            query = dns.message.make_query(name, "A").to_wire()
+            for number in range(100):
+                link.sendto(number.to_bytes(2) + query[2:], ("127.0.0.1", host.port))
+            return link
+
+        for source in [*clients] * 4:
+            send(source, "host.dead.test")
+        links = [send("127.0.0.1", f"host{number}.example.test") for number in range(20)]
+        assert {code_of(link.recv(512)) for link in links for _ in range(100)} == {Rcode.NOERROR}
