@@ -115,7 +115,7 @@ class HostImages(Images):
             space = await self._loop.run_in_executor(self._threads, self._pulled.space)
         except Failed:  # the pull reports what is wrong with the engine
             return 0
-        if space is not None and space.shortage > 0 and self._loop.time() >= self._clean_at:
+        if space is not None and (space.shortage > 0 or space.lacks_inodes) and self._loop.time() >= self._clean_at:
             self._clean_at = self._loop.time() + CLEAN_S
             self._clean()
         return space.free if space is not None else 0

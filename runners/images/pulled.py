@@ -104,7 +104,7 @@ class PulledImages(EngineImages):
 
     def is_short_of_space(self, needed: int = 0) -> bool:
         space = self.space()
-        return space is not None and space.shortage + needed > 0
+        return space is not None and (space.shortage + needed > 0 or space.lacks_inodes)
 
     def space(self) -> Space | None:
         """The space on the engine's disk, if this host can see it."""

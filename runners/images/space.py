@@ -8,6 +8,8 @@ from typing import NamedTuple
 
 #: Images leave a tenth of the file system free, within these limits.
 RESERVE_BYTES_MIN, RESERVE_BYTES_MAX = 256 * 1024**2, 2 * 1024**3
+#: Unused images are removed to keep a fifth of the inodes free, within these limits, but never more than half of all.
+FREE_INODES_MIN, FREE_INODES_MAX = 100_000, 500_000
 #: A pull is aborted when less than this is free, and it has taken half of what was.
 PULL_FREE_BYTES_MIN = 128 * 1024**2
 
@@ -17,6 +19,8 @@ class Space(NamedTuple):
 
     free: int
     reserve: int
+    #: This matters only where images are unpacked.  The cluster's own copy of a layer is a single file.
+    lacks_inodes: bool = False
 
     @property
     def room(self) -> int:
@@ -33,4 +37,5 @@ def space_of(path: Path) -> Space:
     """The space where a path is, or would be created; raises ``OSError``."""
     usage = os.statvfs(next(folder for folder in (path, *path.parents) if folder.exists()))
     reserve = min(max(usage.f_blocks * usage.f_frsize // 10, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX)
-    return Space(usage.f_bavail * usage.f_frsize, reserve)
+    inodes = min(max(usage.f_files // 5, FREE_INODES_MIN), FREE_INODES_MAX, usage.f_files // 2)  # Btrfs counts none.
+    return Space(usage.f_bavail * usage.f_frsize, reserve, lacks_inodes=usage.f_favail < inodes)
