@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator
 from dataclasses import asdict
@@ -23,6 +24,8 @@ from ..usage.durations import Duration
 from ..usage.help import Group
 from .options import answers, pass_session
 
+#: A line with what looks like a comment after its value, unless all of that is in quotes.
+_COMMENT_IN_VALUE = re.compile(r"""(?!#|[^=]*=\s*("[^"]*"|'[^']*')$).*\s#""")
 #: The most bytes of a file with credentials.
 _CREDENTIALS_BYTES_MAX = 16_384
 _TOUR_COLUMNS: Columns = [
@@ -37,12 +40,15 @@ def read_credentials(file: BinaryIO) -> str:
     """The text of a file with credentials, without the space around it."""
     data = file.read(_CREDENTIALS_BYTES_MAX + 1)
     try:
-        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig").strip()
+        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
     except UnicodeDecodeError:
         text = ""
-    if not text or len(data) > _CREDENTIALS_BYTES_MAX:
+    if not text.strip() or len(data) > _CREDENTIALS_BYTES_MAX:
         die(f"{file.name}: expected a text file of at most {_CREDENTIALS_BYTES_MAX} bytes with the credentials", USAGE)
-    return text
+    for number, line in enumerate(text.splitlines(), 1):
+        if _COMMENT_IN_VALUE.match(line.strip()):
+            warn(f"{file.name}: line {number} has a # that is a part of the value: a comment needs a line of its own")
+    return text.strip()
 
 
 def _ask_to_continue(yes: bool) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from kernel.text import encoding_of
+
 from ..unitfile.secrets import secret_of
 
 USERS_MAX = 1000
@@ -22,7 +24,8 @@ _FORM = "USER:HASH with bcrypt up to cost 10 or SHA-crypt, as 'htpasswd -nB USER
 def users_in(value: bytes) -> Users:
     """Read a secret; raises a ``ValueError`` that repeats nothing of it."""
     users: dict[str, str] = {}
-    for number, line in enumerate(map(str.strip, value.decode("ascii", "replace").splitlines()), 1):
+    text = value.decode(encoding_of(value), "replace").replace("\ufeff", "")  # Comments may be in any encoding.
+    for number, line in enumerate(map(str.strip, re.split(r"\r\n?|\n", text)), 1):
         if line and not line.startswith("#"):
             user, _, hashed = line.partition(":")
             if not _USER.fullmatch(user) or not _HASH.fullmatch(hashed):

@@ -63,6 +63,12 @@ def test_a_bad_option_is_refused_with_its_line(value: str, message: str) -> None
         spec(f"Route={value}")
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "latin-1"])
+def test_passwords_are_read_however_an_editor_has_saved_them(encoding: str) -> None:
+    hashed = f"$2y$05${'a' * 53}"
+    assert users_in(f"ann:{hashed}\r\n# Büro\r\n".encode(encoding)) == (("ann", hashed),)
+
+
 @pytest.mark.parametrize("text", ["", "ann:hunter2", "ann:$apr1$hunter2$x", f"ann:$2y$15${'a' * 53}", "hunter2 x:y"])
 def test_unusable_passwords_are_refused_without_repeating_them(text: str) -> None:
     with pytest.raises(ValueError, match="htpasswd -nB") as caught:
