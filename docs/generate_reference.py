@@ -27,6 +27,7 @@ from fleet.cluster.limits import WARNING_PERCENT, Limit
 from fleet.conflicts import TABLE, Decision, Kind, Rule
 from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
+from fleet.container.private_keys import PRIVATE_KEYS_MAX
 from fleet.programs import PROGRAMS
 from fleet.storage.membership import MEMBERS_MAX
 from fleet.troubles.kinds import KINDS
@@ -34,6 +35,8 @@ from fleet.unitfile import keys, native, timer
 from fleet.version import FEATURES
 from host import config
 from metrics.catalogue import CATALOGUE
+from runners.resolver.forwarding import FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX
+from runners.resolver.server import WAITING_MAX, WAITING_PER_CLIENT_MAX
 
 DOCS = Path(__file__).resolve().parent
 REFERENCE = DOCS / "reference"
@@ -409,6 +412,13 @@ def limits() -> Iterator[str]:
         Limit("listed_max", "units that `unit list` shows", LISTED_MAX, "use the console, or name a unit"),
         Limit("members_max", "members of the replicated storage", MEMBERS_MAX, refused),
         Limit("followed_max", "services that one machine uses", FOLLOWED_MAX, "further names do not resolve there"),
+        Limit(
+            "forwards_max", "DNS queries that a machine forwards at once", FORWARDS_MAX, "further ones wait up to 4 s"
+        ),
+        Limit("forwards_per_client_max", "those of one application", FORWARDS_PER_CLIENT_MAX, "the same"),
+        Limit("waiting_max", "unanswered DNS queries on a machine", WAITING_MAX, "further ones are dropped"),
+        Limit("waiting_per_client_max", "those of one application", WAITING_PER_CLIENT_MAX, "the same"),
+        Limit("private_keys_max", "private keys of one service", PRIVATE_KEYS_MAX, "the plan warns of further ones"),
     ]
     yield table(header, rows(others))
 

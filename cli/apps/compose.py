@@ -188,6 +188,7 @@ def read_translator(
         {key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None},
         {(key, mount.target): mount.extension for key, mount in mounts if mount.extension is not None},
         adopts_routes=bool(adopt_routes),
+        author=(os.getuid(), os.getgid()),
         written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,
     )
     own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]

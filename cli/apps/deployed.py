@@ -11,7 +11,7 @@ from actors.operator.verbs.app_choice import WAITING, Waiting
 from fleet.apps import project_networks
 from fleet.apps.choices import Choice
 from fleet.apps.deployed import SECOND_TRANSLATION, Deployed
-from fleet.apps.project import Project
+from fleet.apps.project import Note, Project
 from kernel.errors import BadRequest, Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -56,6 +56,22 @@ def networks_to_join(session: ClientSession, project: Project) -> list[Choice]:
             if owner != project.name and project_networks.is_used(choice.value, _texts_of(session, owner)):
                 found.append(choice)
                 break
+    return found
+
+
+def lost_isolation(session: ClientSession, project: Project) -> list[Note]:
+    """A warning for each joined network that is internal for its owner.  Under Compose, that restricts all members."""
+    found = []
+    own = project.files.values()
+    for name in project.shared_networks:
+        for owner, choice in project_networks.candidates(name):
+            is_open = project_networks.is_used(choice.value, own) and not project_networks.is_internal(
+                choice.value, own
+            )
+            if is_open and project_networks.is_internal(choice.value, _texts_of(session, owner)):
+                problem = f"the network {name} is internal only for {owner}, so these services can reach the outside"
+                remedy = f"declare it with 'name: {name}' and 'internal: true' instead of 'external'"
+                found.append(Note("", f"{problem}; {remedy}", is_warning=True))
     return found
 
 

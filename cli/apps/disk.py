@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+from contextlib import suppress
 
 from fleet.compose.source import Access, Kind
 from fleet.files.archive import ARCHIVE_BYTES_MAX, ENTRIES_MAX
@@ -44,3 +45,14 @@ class LocalDisk:
             paths = [os.path.join(folder, name) for name in files]
             size += sum(os.lstat(one).st_size + len(one) - len(top) for one in paths)
         return size <= ARCHIVE_BYTES_MAX
+
+    def below(self, path: str) -> list[str]:
+        """The files and folders at any depth in a folder, sorted, without symbolic links.  A file has none."""
+        found = []
+        for folder, folders, files in os.walk(path.encode()):
+            for name in (*folders, *files):
+                entry = os.path.join(folder, name)
+                with suppress(UnicodeDecodeError):  # No unit file could name it.
+                    if not os.path.islink(entry):
+                        found.append(entry.decode())
+        return sorted(found)

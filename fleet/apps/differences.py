@@ -57,6 +57,7 @@ _TRANSLATIONS = {
     "ports": "PublishPort",
     "post_start": "PostStart",
     "pre_stop": "PreStop",
+    "private keys": "PrivateKey",
     "privileged": "Privileged",
     "pull_policy": "Pull",
     "read_only": "ReadOnly ReadOnlyTmpfs",

@@ -27,3 +27,15 @@ def candidates(name: str) -> Iterator[tuple[str, Choice]]:
 def is_used(network: str, texts: Iterable[str]) -> bool:
     """Whether one of the unit files of a release joins a network."""
     return any(f"NetworkName={network}" in text.splitlines() for text in texts)
+
+
+def is_internal(network: str, texts: Iterable[str]) -> bool:
+    """Whether one of these unit files or ``.network`` files declares a network as internal."""
+    for text in texts:
+        sections: dict[str, set[str]] = {}  # A deployment adds the network's name in a second section of one title.
+        for section in text.split("\n["):
+            title, *lines = section.split("\n")
+            sections.setdefault(title, set()).update(lines)
+        if any({f"NetworkName={network}", "Internal=yes"} <= lines for lines in sections.values()):
+            return True
+    return False

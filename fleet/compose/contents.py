@@ -9,7 +9,8 @@ from ..apps.project import scoped
 from ..files.archive import ARCHIVE_BYTES_MAX
 from ..sizes import format_size
 from ..unitfile import secrets
-from ..unitfile.files import SYNCED
+from ..unitfile.files import SYNCED, WRITABLE
+from . import private_keys
 from .context import Context, Unit, is_within
 from .model import Content, Grant
 from .report import Place
@@ -89,6 +90,9 @@ def translate(context: Context, unit: Unit, names: dict[tuple[str, str], str]) -
                 if section == "configs" and not context.model.configs[grant.source].external:
                     _copy_in(context, unit, target)
                 _explain_access(context, options)
+                file = getattr(context.model, section)[grant.source].file
+                if file and not any(options.values()):
+                    private_keys.protect(context, unit, section, file, target)
             elif content := getattr(context.model, section).get(grant.source):
                 ship(context, unit, section, content.file, target, **options)
             else:
@@ -110,7 +114,12 @@ def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **op
         limit, remedy = format_size(ARCHIVE_BYTES_MAX), "mount a folder that contains it, which becomes a volume"
         unit.text.refuse(origin, f"{context.shown(path)} is larger than the {limit} that can be shipped; {remedy}")
     else:
-        options = options if any(options.values()) else _protection(context, unit, origin, path)
+        if not any(options.values()):
+            options = _protection(context, unit, origin, path)
+            if options:
+                private_keys.keep_readable(context, unit, origin, target)
+            else:
+                private_keys.protect(context, unit, origin, path, target, is_writable=mount == WRITABLE)
         given = _options({"target": target, **options, "mount": mount})
         unit.text.add(origin, "X-Argosy.File", ",".join((source, *given)))
         _explain_access(context, options)
@@ -140,7 +149,7 @@ def _warn_of_secrets(context: Context, unit: Unit, origin: str, folder: str) -> 
 
 
 def _protection(context: Context, unit: Unit, origin: str, path: str) -> dict[str, str]:
-    """The options with which a private key keeps its owner and mode; other shipped files are readable by all."""
+    """The options with which a single key keeps its owner and mode, also on machines that lack ``PrivateKey=``."""
     place = (*unit.text.place, origin)
     if context.kind(path, place) is not Kind.FILE:
         return {}

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from ..apps.choices import Choice, ChoiceKey
 from ..apps.project import Import
+from ..container.private_keys import PrivateKey
 from .model import Model, Service
 from .report import Place, Report
 from .source import Kind, Source
@@ -60,6 +61,8 @@ class Unit:
     replicas: int | None  # None: it is no template
     pod: UnitText | None = None  # if it shares its network with other services
     has_adopted_routes: bool = False  # from Traefik's labels, or from --route
+    #: each with the key of the Compose file that it comes from
+    private_keys: dict[PrivateKey, str] = field(default_factory=dict)
 
     @property
     def network_text(self) -> UnitText:

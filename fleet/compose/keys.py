@@ -38,7 +38,7 @@ SILENT: dict[type, tuple[str, ...]] = {
     model.Mount: ("consistency",),
     model.Network: ("attachable",),
 }
-#: Keys that have no effect, each with the reason.  They get a note.
+#: Keys that have no effect, each with the reason.  They get a note, unless ``WARNINGS`` has them.
 IGNORED: _Table = {
     model.Service: {
         "develop": "it is for 'docker compose watch'",
@@ -60,15 +60,27 @@ IGNORED: _Table = {
         "delay": "the next instance is updated once the previous one has been healthy for the 'monitor' period",
         "max_failure_ratio": "one failed instance fails the update",
     },
-    model.Attachment: _all("interface_name driver_opts priority gw_priority", _ONE_INTERFACE),
+    model.Attachment: _all("interface_name driver_opts priority", _ONE_INTERFACE),
     model.VolumeOptions: {"labels": "set labels in the top-level 'volumes' section"},
     model.Network: {
         "ipam": "containers get their addresses from the cluster's private network",
-        "driver_opts": "the cluster's private network has the same options for all networks",
         "enable_ipv6": "the private network has only IPv4",
         "labels": "Argosy does not create a Docker network for it",
     },
     model.Content: {"labels": "secrets and files have no labels"},
+}
+#: The ignored keys that may restrict a service, or that it may need, each with the consequence and the remedy.
+WARNINGS: _Table = {
+    model.Service: {
+        "blkio_config": "the service can use all of a disk's bandwidth, so choose its machine with deploy.placement",
+        "cgroup_parent": "the limits of that group do not apply, so set mem_limit, cpus and pids_limit",
+        "storage_opt": "the container can fill the engine's disk, unless you set read_only",
+    },
+    model.Attachment: {"driver_opts": "if they restrict the interface, set them under 'sysctls'"},
+    model.Network: {
+        "ipam": "firewall rules and access lists for that subnet do not match them, so adapt those",
+        "enable_ipv6": "a service reaches IPv6-only servers only through a proxy, or with 'network_mode: host'",
+    },
 }
 #: Keys that cannot work, each with the reason and the remedy.
 REFUSED: _Table = {
@@ -102,7 +114,9 @@ def check(document: object, report: Report) -> None:
             if is_set:
                 report.refuse((*path, key), f"is not supported: {REFUSED[owner][key]}")
         elif key in IGNORED.get(owner, ()):
-            if is_set:
+            if is_set and key in WARNINGS.get(owner, ()):
+                report.warn((*path, key), f"has no effect: {IGNORED[owner][key]}; {WARNINGS[owner][key]}")
+            elif is_set:
                 report.note((*path, key), f"has no effect: {IGNORED[owner][key]}")
         elif key not in SILENT.get(owner, ()) and (
             not key.startswith("x-") or owner in (model.Extension, model.VolumeExtension)

@@ -181,6 +181,7 @@ class Attachment(Struct):
     """A network, as a service is in it."""
 
     aliases: list[str] = []
+    gw_priority: int = 0
 
 
 class Port(Struct):
@@ -333,6 +334,7 @@ class Network(Struct):
     external: bool = False
     internal: bool = False
     enable_ipv4: bool = True
+    driver_opts: dict[str, str | float | bool] = {}
 
 
 class Volume(Struct):

@@ -165,7 +165,10 @@ def _rules(unit: Unit) -> Iterator[tuple[str, str]]:
             yield "MachineMetadata", f"{name.removeprefix('node.labels.')}{sign}{value}"
         elif name == "node.platform.arch":
             yield "MachineMetadata", f"architecture{sign}{_ARCHITECTURES.get(value, value)}"
-        elif name == "node.role" or (name, operator, value) == ("node.platform.os", "==", "linux"):
+        elif name == "node.role":
+            remedy = "to keep it off some, use node.labels.KEY"
+            unit.text.warn(_ORIGIN, f"{constraint} has no effect: every machine may run the service; {remedy}")
+        elif (name, operator, value) == ("node.platform.os", "==", "linux"):
             unit.text.note(_ORIGIN, f"{constraint} has no effect: every machine may run the service")
         else:
             accepted = "node.hostname == NAME, node.labels.KEY or node.platform.arch"

@@ -15,7 +15,7 @@ from ..ingress import routes
 from ..ingress.route_options import PROXY
 from ..network.resolv_conf import DNS_PORT
 from ..scheduling.host_ports import is_unbound
-from . import closing, pods
+from . import closing, network_options, pods
 from .context import Context, Unit
 from .model import EXTENSION, Port
 from .omissions import service_named
@@ -53,6 +53,8 @@ def translate(context: Context) -> None:
         _warn_about_bypass(unit, written.get(unit.name, []))
         _unpublish(unit, replaced.get(unit.name, []))
         _close(unit, closed.get(unit.name, []), written.get(unit.name, []))
+    network_options.translate(context)  # A route also replaces a port that gets its address from a network.
+    for unit in context.units.values():
         _offer(unit)
 
 

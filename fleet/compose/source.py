@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 import msgspec
 
@@ -13,6 +13,7 @@ from ..apps.choices import Choice
 from ..apps.deployed import Deployed
 from ..apps.project import ProjectError
 from ..apps.records import PARTS_MAX
+from ..container.private_keys import Access as Access  # noqa: PLC0414 - it is a part of Disk's interface
 from ..version import VERSION, is_older
 from . import keys
 from .model import EXTENSION, Model, VolumeExtension
@@ -33,14 +34,6 @@ class Kind(Enum):
     SPECIAL = auto()
 
 
-class Access(NamedTuple):
-    """The owner and the permissions of a file or folder."""
-
-    uid: int
-    gid: int
-    mode: int
-
-
 class Disk(Protocol):
     """The author's files, by absolute paths.  Its methods raise ``OSError``."""
 
@@ -55,6 +48,10 @@ class Disk(Protocol):
 
     def can_ship(self, path: str) -> bool:
         """Whether a file or folder is within the limits of ``File=``."""
+
+    def below(self, path: str) -> Sequence[str]:
+        """The files and folders at any depth in a folder, sorted, without symbolic links.  A file has none."""
+        return ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +91,8 @@ class Source:
     included_values: Mapping[tuple[str, str], str] = field(default_factory=dict)
     #: the services that no active profile enables, each with its profiles
     inactive_services: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    #: the user and the group that run the command
+    author: tuple[int, int] = (0, 0)
 
     def is_since(self, version: str) -> bool:
         """Whether the translation has the changes that this release has made to it."""

@@ -20,7 +20,7 @@ from ..files.sync import is_database_file
 from ..unitfile.files import WRITABLE
 from ..unitfile.volume_storage import KINDS
 from ..volumes import of_images
-from . import contents, folders
+from . import contents, folders, private_keys
 from .context import Context, Unit, is_within, slug
 from .model import EXTENSION, BindOptions, Mount, Volume, VolumeExtension
 from .passwords import Passwords
@@ -121,6 +121,7 @@ class Storage:
         source, mount = self._context.source, replace(mount, target=posixpath.normpath(mount.target))
         volume = self._context.model.volumes.get(mount.source) if mount.type == "volume" else None
         if volume is not None and {"bind", "rbind"} & {*volume.driver_opts.get("o", "").split(",")}:
+            self._warn_of_lost_options(name, mount, volume)
             mount = replace(mount, type="bind", source=volume.driver_opts.get("device", ""))
         if mount.type == "volume" and not mount.source and self._is_kept(name, mount):
             return replace(mount, source=f"{name}/{mount.target}")
@@ -132,6 +133,16 @@ class Storage:
         if spelling:
             self._spelling.setdefault(path, spelling)
         return replace(mount, type=_LOCAL if spelling else "bind", source=path)
+
+    def _warn_of_lost_options(self, name: str, mount: Mount, volume: Volume) -> None:
+        """A volume with ``o: bind`` becomes a mount of its path, which lacks the volume's other options."""
+        place = ("services", name, _ORIGIN)
+        for option in volume.driver_opts["o"].split(","):
+            problem = f"the option {option} of the volume {mount.source} has no effect"
+            if option == "ro" and not mount.read_only:
+                self._context.report.warn(place, f"{problem}, so the service can write to it; mount it with :ro")
+            elif option in ("noexec", "nosuid", "nodev"):
+                self._context.report.warn(place, f"{problem}; mount the machine's file system with it")
 
     def _is_kept(self, name: str, mount: Mount) -> bool:
         """Whether a volume without a name gets one: Compose hands it to the next container, and a unit does not."""
@@ -260,6 +271,8 @@ class Storage:
                     text.add(_ORIGIN, key, number)
         self._keep_in(unit, name, path)
         _add_mount(unit, f"{name}.volume", mount, [])
+        if kind is Kind.FOLDER and path not in self._databases:
+            private_keys.check_imported(context, unit, _ORIGIN, path)
         became = f"{context.shown(path)} becomes the volume {name}"
         wants_edits = path not in self._databases and self._extensions.get(path, VolumeExtension()).edits
         if self._leaves_edits_to_others(unit, path):

@@ -19,6 +19,7 @@ from . import (
     lifecycle,
     omissions,
     placement,
+    private_keys,
     process,
     routing,
     schedules,
@@ -77,6 +78,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         storage.translate(unit)
         dumps.translate(context, unit, passwords)
         contents.translate(context, unit, granted)
+        private_keys.write(context, unit)
         lifecycle.translate(context, unit, hider, awaited)
         hooks.translate(context, unit, hider, unit.name in awaited)
         schedules.translate(context, unit)

@@ -12,6 +12,7 @@ from ..images.names import local_name
 from ..unitfile import legacy, secrets, variables
 from . import devices, engine_keys, hooks, inline_secrets, mounts
 from .host_names import HostName
+from .private_keys import PrivateKey
 from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at
 
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
@@ -248,6 +249,9 @@ class Preparation:
     copied: tuple[str, ...] = ()
     #: the fields of the health check for which the image may have a higher value
     health_defaults: tuple[str, ...] = ()
+    #: the machine's copy of each other shipped file or folder, and its mount point
+    shipped: tuple[tuple[str, str], ...] = ()
+    private_keys: tuple[PrivateKey, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,6 +331,7 @@ def run_arguments(
         tuple(spec.chowned),
         copied=_copied_secrets(spec),
         health_defaults=_health_defaults(spec),
+        private_keys=tuple(spec.private_keys),
     )
     networking = Networking(is_pod=spec.is_pod, is_sealed=spec.is_sealed)
     return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files), preparation, networking)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kernel._aliases import keep_old_names
 
 from ..unitfile.since import since
-from . import devices, hooks, values
+from . import devices, hooks, private_keys, values
 from .section import ContainerSpec
 from .writer import Writer
 
@@ -61,6 +61,7 @@ KEYS: dict[str, Callable[[ContainerSpec, str], None]] = {
     since("0.6.0", "PostStart"): lambda spec, value: hooks.take(spec.post_start, value),
     since("0.6.0", "PreStop"): lambda spec, value: hooks.take(spec.pre_stop, value),
     since("0.8.0", "CopySecret"): lambda spec, value: spec.copied_secrets.append(value),
+    since("0.8.0", "PrivateKey"): lambda spec, value: private_keys.take(spec.private_keys, value),
 }
 
 

@@ -135,6 +135,7 @@ KEYS: dict[str, Power] = {
     "DeviceRequest": _guarded(lambda spec: not all(map(_is_for_gpu, spec.device_requests))),
     "PostStart": Power(Writer.OPERATOR, lambda spec: any(hook.privileged for hook in spec.post_start)),
     "PreStop": Power(Writer.OPERATOR, lambda spec: any(hook.privileged for hook in spec.pre_stop)),
+    "PrivateKey": Power(Writer.OPERATOR),
     "Unmask": _guarded(lambda spec: spec.unmasked),
     "SeccompProfile": _guarded(lambda spec: spec.seccomp_profile == "unconfined"),
     "Volume": Power(Writer.OPERATOR, _mounts_system),

@@ -9,6 +9,7 @@ from msgspec import Meta, Struct
 
 from ..unitfile import secrets
 from ..unitfile.secrets import Secret
+from .private_keys import PrivateKey
 
 #: The default of PidsLimit=, as in Podman.
 PIDS_DEFAULT = 2048
@@ -199,6 +200,7 @@ class ContainerSpec:
     copied_secrets: list[str] = field(default_factory=list)
     #: the attributes of the health check that its file sets, such as ``health_retries``
     health_settings: list[str] = field(default_factory=list, compare=False)
+    private_keys: list[PrivateKey] = field(default_factory=list)
 
     @property
     def has_health(self) -> bool:

@@ -36,7 +36,7 @@ _FORMS = {
         Form.TEXT_OR_EMPTY: "Entrypoint ReadOnlyTmpfs HttpProxy Copy",
         Form.COMMAND: "Exec ReloadCmd",
         Form.LINES: "AddHost ContainersConfModule DNS DNSOption DNSSearch ExposeHostPort GroupAdd Network NetworkAlias "
-        "ImageTag PublishPort Tmpfs Ulimit Volume DeviceRule DeviceRequest PostStart PreStop",
+        "ImageTag PublishPort Tmpfs Ulimit Volume DeviceRule DeviceRequest PostStart PreStop PrivateKey",
         Form.NAMES: "AddCapability AddDevice DropCapability GIDMap LogOpt RemapGid RemapUid Sysctl UIDMap "
         "HostNamespace",
         Form.ARGUMENTS: "Annotation BuildArg Environment EnvironmentFile GlobalArgs Label Mask Mount PodmanArgs "

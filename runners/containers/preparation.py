@@ -21,7 +21,7 @@ from fleet.files.layout import MERGED
 from fleet.files.sync import Report
 from fleet.unitfile.secrets import Secret
 
-from . import folders, owners, paths
+from . import folders, owners, paths, private_keys
 from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing
 from .engine_log import write_note
 from .kept_volumes import mount_sources
@@ -148,6 +148,16 @@ class Preparer:
             if not source:  # the driver of a volume may have no path before it mounts it
                 raise OSError(f"option U cannot be applied to {target}: the engine does not say where its files are")
             owners.chown_tree(source, uid, gid, check)
+
+    def protect_keys(self, container: str, log: Path) -> None:
+        """Set the owners and modes of the private keys of a container that has not started."""
+        security = self._engine.call(QUERY_S_MAX, lambda client: client.info()).get("SecurityOptions") or ()
+        if os.geteuid() != 0 or "name=userns" in security or "name=rootless" in security:
+            write_note(log, "PrivateKey= has no effect: it needs a host that is root, and an engine that maps no users")
+            return
+        user, mounted = self._engine.user_and_mounts(container)
+        for line in private_keys.protect(self._run, user, mounted, lambda path: self._text(container, path)):
+            write_note(log, line)
 
     def sync(self, container: str, log: Path, check: Callable[[], None]) -> None:
         """Bring the folders with ``mount=sync`` into the volumes of a container that has not started.

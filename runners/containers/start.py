@@ -132,6 +132,8 @@ class ContainerStart:
             if self._preparer.sets_owners:
                 set_owners = partial(self._preparer.set_owners, existing.id, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, set_owners)
+            if self._wanted.preparation.private_keys:
+                await self._call(partial(self._preparer.protect_keys, existing.id, self._context.folder(self._unit)))
             if self._wanted.preparation.synced:
                 unit_folder = self._context.folder(self._unit)
                 sync = partial(self._preparer.sync, existing.id, unit_folder, self._raise_if_cancelled)

@@ -106,9 +106,9 @@ class FilesHook(Hook):
         ]
         synced = tuple((path, file.mount_point) for path, file in files.items() if file.mount == SYNCED)
         options = options | {"Mounts": [*options.get("Mounts", ()), *mounts]}
-        return replace(
-            run, create=run.create | {"HostConfig": options}, preparation=replace(run.preparation, synced=synced)
-        )
+        shipped = tuple((path, file.mount_point) for path, file in files.items() if file.mount != SYNCED)
+        preparation = replace(run.preparation, synced=synced, shipped=shipped)
+        return replace(run, create=run.create | {"HostConfig": options}, preparation=preparation)
 
     def complete_process(self, process: Process) -> Process:
         """Make the unit's files visible to a command that systemd runs under another user or root directory."""

@@ -44,6 +44,9 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
             unit.text.note("labels", f"Traefik itself gets no route; '--omit {name}' leaves it out")
         elif unit.service.extension.route:
             unit.text.note("labels", f"Traefik labels are ignored because {EXTENSION}.route is set")
+            if any(key.endswith((".middlewares", ".tls.options")) for key in labels):
+                remedy = f"if they restrict access, add options such as allow= or password-secret= to {EXTENSION}.route"
+                unit.text.warn("labels", f"Traefik's middlewares and TLS options do not protect the route; {remedy}")
         else:
             try:
                 found[name] = routers.of_service(labels)

@@ -39,8 +39,13 @@ class MemoryDisk:
         return self._files[path][:bytes_max]
 
     def access(self, path: str) -> Access:
-        """What has ``private`` in its name belongs to another user."""
+        """What has ``private`` in its name belongs to another user, and ``own`` is only for the project's owner."""
+        if "/own" in path:
+            return Access(1000, 1000, 0o600)
         return Access(70, 71, 0o600) if "private" in path else Access(1000, 1000, 0o644)
+
+    def below(self, path: str) -> list[str]:
+        return sorted(other for other in self._files if other.startswith(f"{path}/") and not other.endswith("/"))
 
     def can_ship(self, path: str) -> bool:
         inside = (content for other, content in self._files.items() if f"{other}/".startswith(f"{path}/"))
