@@ -7,7 +7,7 @@ images, files and secrets, so that those files alone define the release, and upl
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import msgspec
@@ -35,7 +35,7 @@ from ..units.origins import commit_of
 from . import edits
 from .compose import Translator, compose_file, read_translator
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
-from .deployed import networks_to_join, read_deployed, read_waiting
+from .deployed import lost_isolation, networks_to_join, read_deployed, read_waiting
 from .folder import Units, read_folder, units_of
 
 #: Notes that every Compose project gets, about differences from Docker Compose.
@@ -89,6 +89,7 @@ def _read_project(
         project = translate()  # This first translation reports errors in the file without contacting the cluster.
         if session is not None:
             project = _for_cluster(session, translate, project, is_named=bool(name))
+            project = msgspec.structs.replace(project, notes=[*project.notes, *lost_isolation(session, project)])
         return msgspec.structs.replace(
             project, notes=[*project.notes, *_warn_of_unit_files(Path(project.directory)), _VARIABLES, _NEW_CONTAINERS]
         )
@@ -235,20 +236,22 @@ def prepare_release(
     commit = None if dry_run else commit_of(Path(project.directory))  # The tree may change during a build.
     shipment = Shipment(project.name)
     sources: dict[str, str] = {}
-    files = fix_images(
-        session,
-        shipment.read(units.files),
-        project.name,
-        dry_run and not pushes,
-        refresh=pull,
-        secrets=project.secrets,
-        sources=sources,
-        build_variables=project.build_variables,
-    )
-    is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
-    data_notes: list[Note] = []
-    if not is_first and not older_machines(session):
-        files, data_notes = keep_volumes(session, files, project.name, sources)
+    with ExitStack() as built_images:
+        files = fix_images(
+            session,
+            shipment.read(units.files),
+            project.name,
+            dry_run and not pushes,
+            refresh=pull,
+            secrets=project.secrets,
+            sources=sources,
+            build_variables=project.build_variables,
+            held=built_images,
+        )
+        is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
+        data_notes: list[Note] = []
+        if not is_first and not older_machines(session):
+            files, data_notes = keep_volumes(session, files, project.name, sources)
     data_notes += [Note("", text, is_warning=True) for text in shipment.exposures(session)]
     imports = imports_of(project, files)
     # The notes about edits are left out of this, because they are news even if they read as before.

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import re
+import secrets
 import shutil
 import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping
+from contextlib import ExitStack
 from pathlib import Path
 
 import msgspec
@@ -21,6 +23,8 @@ from fleet.images import names
 TAIL_LINES = 30
 #: Seconds to wait for an engine that the command can do without.
 LOOK_S = 30.0
+#: The repository in which each build gets a tag that no other command uses.
+_OWN_REPOSITORY = "localhost/argosy-build"
 
 
 class ImageError(Exception):
@@ -100,8 +104,27 @@ def save(image: str, path: Path) -> None:
         raise ImageError(f"{image} cannot be saved in {path.parent} (TMPDIR): {done.stdout.strip()}")
 
 
-def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
-    """Build the image of the file ``name`` in ``folder``, and return its id.  A terminal shows the build's output."""
+def add_tag(image: str, name: str) -> None:
+    """Give an image a name, which another image may have had."""
+    done = _run("image", "tag", "--", image, name)
+    if done.returncode:
+        raise ImageError(f"{image} cannot be tagged as {name}: {done.stdout.strip()}")
+
+
+def build(name: str, wanted: BuildFile, folder: Path, tags: list[str], held: ExitStack | None = None) -> str:
+    """Build the image of the file ``name`` in ``folder``, and return its id.  A terminal shows the build's output.
+
+    Another command may move ``tags`` at any time, and an engine may delete an image that has lost its last tag.  The
+    image therefore also has a tag of its own, until ``held`` is closed.
+    """
+    own_tag = f"{_OWN_REPOSITORY}:{secrets.token_hex(12)}"
+    with ExitStack() as stack:
+        _build(name, wanted, folder, [own_tag, *tags])
+        (held or stack).callback(_run, "image", "rm", "--no-prune", "--", own_tag)
+        return image_id(own_tag)  # with BuildKit and the containerd store, --iidfile has a digest that is no id
+
+
+def _build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> None:
     file = wanted.file if wanted.is_remote else _local_file(name, wanted, folder)
     context = wanted.context if wanted.is_remote else str(folder / wanted.context)
     options = [*wanted.options, *(f"--tag={tag}" for tag in tags), *([f"--file={file}"] if file else [])]
@@ -115,7 +138,6 @@ def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
             tail = "".join(f"\n  {line}" for line in (done.stdout or "").splitlines()[-TAIL_LINES:])
             failure = f"{folder / name}: the build failed"
             raise ImageError(f"{failure}:{tail}" if tail else failure)
-    return image_id(tags[0])  # with BuildKit and the containerd store, --iidfile has a digest that is no id
 
 
 def _load_options() -> list[str]:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import random
+import time
 from collections.abc import Mapping
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -29,12 +32,17 @@ if TYPE_CHECKING:
 
 #: Seconds that the cluster has to find the digest of one image.
 RESOLVE_S = 30.0
+#: How often an image is built while other commands replace its base image.
+BUILD_TRIES = 5
+#: The longest pause before the second try, in seconds.  It doubles with each further one.
+_PAUSE_S = 2.0
 
 
 def build_images(session: ClientSession, files: list[UnitFile], dry_run: bool = False) -> list[UnitFile]:
     """Build the images of ``.build`` files, push them with their ``ImageTag=``, and fix them; exits on an error."""
-    builder = _Builder(session, "", dry_run, {}, files)
-    return [builder.built(file) for file in files]
+    with ExitStack() as held:
+        builder = _Builder(session, "", dry_run, {}, files, held)
+        return [builder.built(file) for file in files]
 
 
 def fix_images(
@@ -46,16 +54,19 @@ def fix_images(
     secrets: Mapping[str, bytes] | None = None,
     sources: dict[str, str] | None = None,
     build_variables: Mapping[str, str] | None = None,
+    held: ExitStack | None = None,
 ) -> list[UnitFile]:
     """The files of an application with the digests of all images, as far as they can be found; exits on an error.
 
     Built images get tags of the application, and so do those that are in the client's engine and in no registry.  A
     stored unit keeps its digest for the tag of a registry, unless ``refresh`` or its ``Pull=`` asks for the newest.
     ``secrets``: the project's, for the arguments of builds.  ``sources`` receives, for each image that comes from the
-    client's engine, its name there.  ``build_variables``: those that the secrets of builds come from.
+    client's engine, its name there.  ``build_variables``: those that the secrets of builds come from.  The
+    engine keeps the built images until ``held`` is closed.
     """
-    builder = _Builder(session, application, dry_run, secrets or {}, files, build_variables)
-    files = [builder.built(file) for file in files]
+    with ExitStack() as stack:
+        builder = _Builder(session, application, dry_run, secrets or {}, files, held or stack, build_variables)
+        files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
     pins: dict[str, str] = {}
     wanted, must_be_new = [], set[str]()
@@ -188,8 +199,10 @@ class _Builder:
         dry_run: bool,
         secrets: Mapping[str, bytes],
         files: list[UnitFile],
+        held: ExitStack,
         variables: Mapping[str, str] | None = None,
     ) -> None:
+        self._held = held
         self._variables = variables or {}
         self._secrets = secrets
         self._session = session
@@ -241,19 +254,37 @@ class _Builder:
             default = build_file.default_tag(name)
             tag = image_prefix(self._application) + default.removeprefix("localhost/")
             local = [tag, *(one for one in wanted.tags if one != default)]
-        self._build_bases(folder, name, wanted)
-        source = docker.build(name, self._platform.applied(wanted), folder, local)
+        bases = self._build_bases(folder, name, wanted)
+        source = self._build_on(bases, folder, name, self._platform.applied(wanted), local)
         outcome = _push(self._session, name, source, tag, self._dry_run)
         self.sources[outcome.pinned] = source
         self.by_tag |= dict.fromkeys(map(names.canonical, local), outcome.pinned)
         return outcome.pinned
 
-    def _build_bases(self, folder: Path, name: str, wanted: build_file.BuildFile) -> None:
+    def _build_on(
+        self, bases: Mapping[str, str], folder: Path, name: str, wanted: build_file.BuildFile, tags: list[str]
+    ) -> str:
+        """Build an image on this command's base images, although its Dockerfile names them by tags that others move."""
+        for attempt in range(BUILD_TRIES):
+            if attempt:
+                warn(f"{name}: another command has replaced its base image meanwhile; building it again")
+                time.sleep(random.SystemRandom().uniform(0, _PAUSE_S * 2 ** (attempt - 1)))
+            for tag, base in bases.items():
+                docker.add_tag(base, tag)
+            image = docker.build(name, wanted, folder, tags, self._held)
+            if all(docker.image_id(tag) == base for tag, base in bases.items()):
+                return image
+        remedy = "repeat the command when they have ended"
+        raise docker.ImageError(f"{folder / name}: other builds keep replacing {', '.join(bases)}; {remedy}")
+
+    def _build_bases(self, folder: Path, name: str, wanted: build_file.BuildFile) -> dict[str, str]:
+        """Build the project's images that a build reads, and return their ids by tag."""
         if folder / name in self._begun:
             raise docker.ImageError(
                 f"{folder / name}: its base image is built from this image, which is a circular dependency"
             )
         self._begun.add(folder / name)
         others = self._makers.keys() - set(map(names.canonical, wanted.tags))
-        for image in sorted(others & docker.needed_images(name, wanted, folder)) if others else ():
-            self._image(*self._makers[image])
+        needed = sorted(others & docker.needed_images(name, wanted, folder)) if others else []
+        pins = {tag: self._image(*self._makers[tag]) for tag in needed}
+        return {tag: self.sources[pin] for tag, pin in pins.items() if pin}

@@ -8,11 +8,15 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from cli.apps.folder import read_folder, units_of
 from cli.images import docker
 from cli.images.archive import open_archive
+from cli.images.project import fix_images
+from cli.images.push import Outcome
 from fleet.container.arguments import ImageSource
 from fleet.container.build_file import BuildFile
 from fleet.images import names
@@ -134,6 +138,48 @@ def test_buildkit_builds_an_image_that_can_be_saved(
     assert len(pushed(tmp_path / "saved")[1]) == 3
     with closing(engine.client()) as client:
         client.remove_image("web:1")
+
+
+@pytest.mark.parametrize("stolen", ["localhost/ci/web", "localhost/base"])
+def test_a_command_ships_its_own_image_when_another_job_takes_a_tag(
+    engine: EngineHere, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stolen: str
+) -> None:
+    monkeypatch.setenv("DOCKER_HOST", engine.url)
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "config"))
+    for name, text in {
+        "base.build": "[Build]\nFile=base.txt\nImageTag=localhost/base:latest\n",
+        "base.txt": "FROM scratch\nCOPY base.txt /\nLABEL job=own\n",
+        "base.container": "[Container]\nImage=base.build\n",
+        "web.build": "[Build]\nFile=web.txt\n",
+        "web.txt": "FROM localhost/base\nLABEL service=web\n",
+        "web.container": "[Container]\nImage=web.build\n",
+    }.items():
+        (tmp_path / name).write_text(text)
+    other = BuildFile([], ".", "", [], inline="FROM scratch\nCOPY web.txt /\nLABEL job=other\n")
+    docker.build("other.build", other, tmp_path, ["localhost/other"])
+    run = docker._run
+    thefts = [stolen]
+    jobs = []
+
+    def run_beside_other_job(*words: str, **options: Any) -> Any:
+        if "--tag=localhost/ci/web" not in words or not thefts:
+            return run(*words, **options)
+        run("tag", "localhost/other", stolen)
+        done = run(*words, **options)
+        run("tag", "localhost/other", thefts.pop())
+        return done
+
+    def push(session: None, subject: str, source: str, tag: str, dry_run: bool) -> Outcome:
+        jobs.append(run("inspect", "--format={{.Config.Labels.job}}", source).stdout.strip())
+        return Outcome(tag, source, 0, 0, [])
+
+    monkeypatch.setattr(docker, "_run", run_beside_other_job)
+    monkeypatch.setattr("cli.images.project._push", push)
+    monkeypatch.setattr("cli.images.project.DefaultPlatform.applied", lambda _, wanted: wanted)
+    fix_images(None, units_of(read_folder(tmp_path, "ci")).files, "ci", dry_run=True)
+    tags = run("images", "--format={{.Repository}}").stdout
+    run("image", "prune", "--all", "--force", "--filter=label=job")
+    assert jobs == ["own", "own"] and not thefts and "argosy-build" not in tags
 
 
 def test_a_pull_ends_before_the_disk_is_full(
