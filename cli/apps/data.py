@@ -23,13 +23,14 @@ from ..units.origins import origin_of
 
 
 class AdoptOptions(NamedTuple):
-    """``--adopt-from``, ``--adopt-project``, ``--no-adopt``, ``--adopt-path`` and ``--adopt-again``."""
+    """The options about existing data: those with ``adopt`` in their names, and ``--allow-shared-data``."""
 
     machines: tuple[str, ...] = ()
     project: str = ""
     is_declined: bool = False
     paths: tuple[str, ...] = ()
     copies_again: bool = False
+    shares_data: bool = False
 
 
 class DataPlan(Struct, frozen=True):
@@ -50,6 +51,7 @@ def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptio
         machines=options.machines,
         paths=options.paths,
         copies_again=options.copies_again,
+        shares_data=options.shares_data,
         expects_project=bool(options.project),
         placeholders=tuple(volume for volume, folder in imports.items() if not any(folder.glob("[!.]*"))),
     )

@@ -86,6 +86,7 @@ class ReleaseOptions(ProjectOptions, frozen=True, kw_only=True):
     adopt_again: bool = False
     pull: bool = False
     as_json: bool = False
+    allow_shared_data: bool = False
 
     def adoption(self) -> AdoptOptions:
         """Return the options about existing data, or exit with an error if they contradict each other."""
@@ -93,7 +94,14 @@ class ReleaseOptions(ProjectOptions, frozen=True, kw_only=True):
 
         if self.adopt_project and self.no_adopt:
             die("--adopt-project and --no-adopt exclude each other", USAGE)
-        return AdoptOptions(self.adopt_from, self.adopt_project, self.no_adopt, self.adopt_path, self.adopt_again)
+        return AdoptOptions(
+            machines=self.adopt_from,
+            project=self.adopt_project,
+            is_declined=self.no_adopt,
+            paths=self.adopt_path,
+            copies_again=self.adopt_again,
+            shares_data=self.allow_shared_data,
+        )
 
 
 class PlanOptions(ReleaseOptions, frozen=True, kw_only=True):

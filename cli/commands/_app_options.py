@@ -106,6 +106,11 @@ def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
             is_flag=True,
             help="Copy existing data even if another volume has an earlier copy, with later writes.",
         ),
+        click.option(
+            "--allow-shared-data",
+            is_flag=True,
+            help="Deploy a database server even if another application runs one on the same data directory.",
+        ),
     ):
         command = option(command)
     return command

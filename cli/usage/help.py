@@ -28,7 +28,9 @@ _PROJECT_SECTIONS = {
     "Choices that later deployments keep": (
         "--route --no-route --omit --no-omit --heal --no-heal --close-port --no-close-port --adopt-routes"
     ),
-    "Precautions": "--rehearse --test --backup --maintenance --no-snapshot --allow-incompatible-data",
+    "Precautions": (
+        "--rehearse --test --backup --maintenance --no-snapshot --allow-incompatible-data --allow-shared-data"
+    ),
     "Data from Docker Compose": "--adopt-path --adopt-from --adopt-project --adopt-again --no-adopt",
 }
 #: The same for the commands with many options.

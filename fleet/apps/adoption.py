@@ -7,7 +7,7 @@ docs/decisions/volumes.md#composes-volumes-are-copied.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -129,10 +129,13 @@ def question(search: Search, wanted: Sequence[Use], untied: Sequence[Use] = ()) 
 
 
 class Adopter:
-    """Makes the :class:`Adoption` of one release.  ``search.machines`` holds ids."""
+    """Makes the :class:`Adoption` of one release.  ``search.machines`` holds ids, and ``existing`` all applications."""
 
-    def __init__(self, application: str, search: Search, survey: Survey, state: Placements) -> None:
+    def __init__(
+        self, application: str, search: Search, survey: Survey, state: Placements, existing: Container[str] = ()
+    ) -> None:
         self._application = application
+        self._existing = existing
         self._search = search
         self._survey = survey
         self._state = state
@@ -231,7 +234,7 @@ class Adopter:
             for earlier in earlier_copies.of_folder(stamp, self._state.volumes)[-1:]:
                 self._result.warnings.append(
                     f"the folder for {volume} was imported into {earlier} earlier, and lacks what was written to that; "
-                    f"to go on with that data, {earlier_copies.how_to_use(earlier, self._application)}"
+                    f"{earlier_copies.advice(earlier, self._application, self._state, self._existing)}"
                 )
 
     # -- the containers that it replaces ------------------------------------------------------------
@@ -498,7 +501,7 @@ class Adopter:
         else:
             return
         if copies:
-            override = f"to go on with that data, {earlier_copies.how_to_use(copies[0], self._application)}; {override}"
+            override = f"{earlier_copies.advice(copies[0], self._application, self._state, self._existing)}; {override}"
         self._result.refusals.append(
             f"{self._where(data)} was copied into {_listed(copies) or 'a volume'} earlier, and lacks what was written "
             f"to that; {override}"

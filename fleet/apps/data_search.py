@@ -35,6 +35,8 @@ class Search(Struct, frozen=True, omit_defaults=True):
     paths: Annotated[tuple[str, ...], Since(CONVERTS_PATHS)] = ()
     #: ``--adopt-again``: data is copied even if another volume has an earlier copy of it
     copies_again: bool = False
+    #: ``--allow-shared-data``: a database server may use the data directory of another application's
+    shares_data: bool = False
 
     @property
     def projects(self) -> tuple[str, ...]:

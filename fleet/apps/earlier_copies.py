@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from kernel.findings import Finding
 
 from ..records import VolumePhase
+from ..scheduling.placement import Placements
 from ..volumes.usage import Volumes
 from .project import scoped
+from .storage import users_of
 
 
 def of_source(source: str, machine: str, finding: Finding, project: str, volumes: Volumes) -> list[str]:
@@ -38,3 +42,12 @@ def how_to_use(volume: str, application: str) -> str:
     mount = f"mount a volume with 'name: {volume}'"
     owner, dot, _ = volume.partition(".")
     return f"deploy with '--name {owner}', or {mount}" if dot and owner != application else mount
+
+
+def advice(volume: str, application: str, state: Placements, existing: Container[str]) -> str:
+    """Say what to do about an earlier copy.  That of one of the ``existing`` applications must get no second writer."""
+    users = [state.units[unit].application for unit in users_of(volume, state.volumes) if unit in state.units]
+    for owner in (volume.partition(".")[0], *users):
+        if owner != application and owner in existing:
+            return f"that volume belongs to the application {owner}; for a copy of its data, restore one of its backups"
+    return f"to go on with that data, {how_to_use(volume, application)}"

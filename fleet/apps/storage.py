@@ -86,7 +86,7 @@ def warnings(specs: Sequence[UnitSpec], live: Sequence[UnitSpec], volumes: Volum
         text = f"{old.unit} leaves its data behind in {what}{_on(volumes, source)}, which is not deleted"
         if successor := successors.get((old.unit if old.unit in remaining else "", old.target)):
             text += f"; {successor.unit} gets {successor.source} at {old.target} instead"
-            if not old.is_path:
+            if not old.is_path and not _is_of_others(source, live[0].application, volumes):
                 text += f". To keep the data, mount a volume with 'name: {source}' there"
         elif old.unit in remaining and source in movable:
             text += f"; it may start with an empty {old.target}"
@@ -98,6 +98,19 @@ def warnings(specs: Sequence[UnitSpec], live: Sequence[UnitSpec], volumes: Volum
         if any(copy.units for copy in volumes.copies(source).values())
     ]
     return found + list(_unapplied(_settings(specs), _settings(live)))
+
+
+def users_of(volume: str, volumes: Volumes) -> list[str]:
+    """The units that keep their data in a volume, whether they still exist or not."""
+    local = (unit for copy in volumes.copies(volume).values() for unit in copy.units)
+    return sorted({*local, *volumes.markers.get(volume, ())})
+
+
+def _is_of_others(volume: str, application: str, volumes: Volumes) -> bool:
+    """Whether a volume has the data of units outside an application, so that no advice may lead there."""
+    if volume.startswith(f"{application}."):
+        return False
+    return any(not unit.startswith(f"{application}-") for unit in users_of(volume, volumes))
 
 
 def split_remedy(spec: UnitSpec, volumes: Volumes) -> str:

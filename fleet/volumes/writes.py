@@ -60,9 +60,17 @@ def _mounted(container: ContainerSpec) -> Iterator[str]:
         if mount.get("Source") and not mount.get("ReadOnly"):
             yield mount["Source"]
             driver = mount.get("VolumeOptions", {}).get("DriverConfig", {}).get("Options", {})
-            if "/" in (device := driver.get("device", "")):  # volumes of different names may lead there
-                server = re.search(r"\baddr=([^,]+)", driver.get("o", ""))
-                yield server[1] + device if server and device.startswith(":") else device
+            if device := device_of(driver):  # volumes of different names may lead there
+                yield device
+
+
+def device_of(options: Mapping[str, str]) -> str:
+    """Return the path or the export that a volume with these options of its driver leads to; empty if there is none."""
+    device = options.get("device", "")
+    if "/" not in device:
+        return ""
+    server = re.search(r"\baddr=([^,]+)", options.get("o", ""))
+    return server[1] + device if server and device.startswith(":") else device
 
 
 @lru_cache(CACHED_MAX)

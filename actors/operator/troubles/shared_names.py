@@ -8,13 +8,13 @@ from collections.abc import Collection, Mapping
 from fleet.apps.clones.isolation import runnable
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, release_key
 from fleet.records import name_in
-from fleet.scheduling.edges import Edges
 from fleet.troubles.report import PROBLEMS_MAX, Check, Problem, some
 from fleet.troubles.trouble import deploy_again
 
 from ...pace import Pace
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from .release_index import ReleaseIndex
 
 #: A release names each network of its containers in such a line, so most releases need not be parsed.
 _NETWORK_NAME = re.compile(rb"NetworkName=([\w.-]+)")
@@ -84,29 +84,14 @@ async def _live_releases(call: Call, applications: Collection[str]) -> dict[str,
     return found
 
 
-class _Members:
-    """The applications whose live releases name each network.  A change only marks its application."""
+class _Members(ReleaseIndex):
+    """The applications whose live releases name each network."""
 
-    def __init__(self, fleet: FleetMirror) -> None:
-        self._fleet = fleet
-        self.reset()
+    def stored(self, application: str) -> bytes:
+        return _live_release(self.fleet, application)
 
-    def reset(self) -> None:
-        self._networks = Edges()
-        self._changed = {name_in(APPS, key) for key in self._fleet.items(APPS)}
-
-    def changed(self, prefix: bytes, key: bytes) -> None:
-        if prefix in (APPS, RELEASES):
-            self._changed.add(name_in(prefix, key).partition("/")[0])
-
-    async def of(self, networks: Collection[str], pace: Pace) -> set[str]:
-        """Return the applications in any of these networks."""
-        while self._changed:
-            application = self._changed.pop()
-            release = _live_release(self._fleet, application)
-            self._networks.replace(application, _networks_in(release))
-            await pace.count(1 + len(release) // 1024)
-        return {application for network in networks for application in self._networks.sources(network)}
+    def words_in(self, stored: bytes) -> set[str]:
+        return _networks_in(stored)
 
 
 async def _claims(call: Call, releases: Mapping[str, bytes], only: Collection[str] | None) -> _Claims:

@@ -124,7 +124,7 @@ OPTIONS = {
         "name removed_routes omitted included healed unhealed closed_ports opened_ports adopt_path",
         """
         path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
-        maintenance tests allow_incompatible_data adopt_again verbose
+        maintenance tests allow_incompatible_data allow_shared_data adopt_again verbose
         """,
     ),
 }

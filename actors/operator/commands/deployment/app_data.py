@@ -13,11 +13,11 @@ from fleet.apps import adoption, host_names, path_volumes, precautions, storage
 from fleet.apps.adoption import Adopter, Adoption, Survey
 from fleet.apps.clones.records import CLONES
 from fleet.apps.data_search import Search
-from fleet.apps.records import Contents
+from fleet.apps.records import APPS, Contents
 from fleet.apps.replication import Replicator, share_excess
 from fleet.container.devices import engine_problem
 from fleet.container.host_names import generate
-from fleet.records import VOLUMES, VolumeCopy, key_of
+from fleet.records import VOLUMES, VolumeCopy, key_of, name_in
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import yielding_volume
 from fleet.unitfile import limits, parser
@@ -68,7 +68,8 @@ async def plan_data(
     result = Adoption()
     if search is not None:
         async with view_of(call) as view:
-            result = Adopter(name, search, survey, view.state).decide(specs, wanted, live)
+            applications = {name_in(APPS, key) for key in fleet.items(APPS)}
+            result = Adopter(name, search, survey, view.state, applications).decide(specs, wanted, live)
     for instance, unit in host_names.predecessors(specs, live).items():
         if (predecessor := fleet.unit(unit)) is not None:
             result.host_names[instance] = predecessor.host_name or generate(unit)

@@ -46,6 +46,7 @@ from ...troubles import (
     precautions,
     production,
     refusing_routes,
+    shared_data,
     shared_names,
     survival,
 )
@@ -257,6 +258,7 @@ async def _unused_programs(call: Call) -> list[Program]:
 async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
     findings.made(Check.UNITS, await shared_names.problems(call))
+    findings.made(Check.UNITS, await shared_data.problems(call))
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call, findings.application))
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))

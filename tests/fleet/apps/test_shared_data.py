@@ -1,0 +1,28 @@
+"""Which containers count as database servers, and on which directories."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleet.apps.shared_data import writer_of
+from fleet.unitfile import dialect, parser
+
+DATA = "Volume=rows:/var/lib/postgresql/data\n"
+
+
+@pytest.mark.parametrize(
+    ("lines", "directories"),
+    [
+        (DATA + "Volume=/srv/dumps:/backups\nVolume=/srv/wal:/var/lib/postgresql/archive", {"rows"}),
+        (DATA + "Exec=-c ssl=on", {"rows"}),
+        (DATA + "Exec=sh -c 'chmod 600 /key && exec docker-entrypoint.sh postgres'", {"rows"}),
+        (DATA + "Exec=sh -c 'while sleep 1d; do pg_dump -U postgres; done'", set()),
+        (DATA + "Environment=PGDATA=/var/lib/postgresql/data/staging", {"rows/staging"}),
+        ("Volume=/srv/pg:/pg\nEnvironment=PGDATA=/pg", {"/srv/pg"}),
+        ("Volume=rows:/var/lib/postgresql/data:subpath=staging", {"rows/staging"}),
+        ("Volume=rows:/var/lib/postgresql/data:ro", set()),
+    ],
+)
+def test_only_the_data_directory_of_a_server_counts(lines: str, directories: set[str]) -> None:
+    spec, _ = parser.load("db.service", dialect.marked(f"[Container]\nImage=postgres:15\n{lines}\n"))
+    assert writer_of("shop", spec).databases == directories
