@@ -148,7 +148,9 @@ class Yard(Shell):
         self.prepare()
         self.fleet.start()
         self.fleet.do("cluster.status")
-        self.wait(lambda: [row["state"] for row in self.ask("machine.list", {})] == ["ready"] * len(names))
+        self.wait(
+            lambda: [row["state"] for row in self.ask("machine.list", {})] == ["ready"] * len(self.fleet.machines)
+        )
 
     def prepare(self) -> None:
         """Add further ports, before the machines start."""

@@ -7,11 +7,12 @@ import gc
 import sys
 import time
 from collections import Counter
+from collections.abc import Callable
 from contextlib import nullcontext
 
 from ...conftest import GC_THRESHOLDS
-from .journey import shorten, travel
-from .mutants import MUTANTS, planted
+from .journey import Journey, shorten, travel, travel_in_pool
+from .mutants import MUTANTS, POOL_MUTANTS, planted
 
 #: Journeys in which more of the commands are refused test too little.
 REFUSED_SHARE_MAX = 0.2
@@ -25,22 +26,26 @@ def _seeds(text: str) -> range:
 def main() -> int:
     parser = argparse.ArgumentParser("python -m tests.sim.journeys", description=__doc__)
     parser.add_argument("--seeds", type=_seeds, nargs="+", required=True, metavar="N|FIRST:END")
+    parser.add_argument("--pool", action="store_true", help="run journeys of the fleet, on unequal machines")
     parser.add_argument("--no-shorten", action="store_true", help="print failing journeys as they are")
     parser.add_argument("--verbose", action="store_true", help="print every journey, with the output of its commands")
-    parser.add_argument("--mutant", choices=MUTANTS, metavar="NAME", help="plant one of the defects in mutants.py")
+    parser.add_argument(
+        "--mutant", choices=MUTANTS | POOL_MUTANTS, metavar="NAME", help="plant one of the defects in mutants.py"
+    )
     args = parser.parse_args()
     gc.set_threshold(*GC_THRESHOLDS)
     gc.freeze()
     with planted(args.mutant) if args.mutant else nullcontext():
-        return _run([seed for group in args.seeds for seed in group], not args.no_shorten, args.verbose)
+        seeds = [seed for group in args.seeds for seed in group]
+        return _run(travel_in_pool if args.pool else travel, seeds, not args.no_shorten, args.verbose)
 
 
-def _run(seeds: list[int], shortens: bool, is_verbose: bool) -> int:
+def _run(journey_of: Callable[[int], Journey], seeds: list[int], shortens: bool, is_verbose: bool) -> int:
     counts: Counter[str] = Counter()
     failed = []
     for seed in seeds:
         began = time.process_time()
-        journey = travel(seed)
+        journey = journey_of(seed)
         counts += journey.counts
         verdict = f"FAILED ({journey.violation.rule.name})" if journey.violation else "passed"
         print(f"seed {seed}: {verdict}, {len(journey.steps)} steps, {time.process_time() - began:.1f} s", flush=True)
@@ -55,6 +60,9 @@ def _run(seeds: list[int], shortens: bool, is_verbose: bool) -> int:
         f"{counts['steps']} steps, {counts['faults']} faults, {counts['commands']} commands: {counts['refused']} "
         f"refused ({refused:.1%}), {counts['failed']} failed releases, {counts['interrupted']} ended by a fault"
     )
+    if counts["verdicts"]:
+        shares = (f"{counts[answer] / counts['verdicts']:.1%} {answer}" for answer in ("yes", "no", "unknown"))
+        print(f"{counts['verdicts']} verdicts before a loss: {', '.join(shares)}")
     if failed:
         print("failed seeds:", *failed)
     return int(bool(failed) or refused >= REFUSED_SHARE_MAX)

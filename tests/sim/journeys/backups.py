@@ -187,8 +187,9 @@ class BackupServices(logging.Handler):
     def _capture(self, session: PatientSession, machine: str, command: Process) -> None:
         fleet = self._fleet
         moment = command.environment.get(backup_jobs.MOMENT_VARIABLE, "")
+        replica = fleet.leader() if machine in fleet.agents else fleet.world.machines[machine]
         for volume in (word for word in command.argv[1:] if not word.startswith("--")):
-            item = fleet.world.machines[machine].host.raft.view.store.live.get(key_of(REPLICATED, volume))
+            item = replica.host.raft.view.store.live.get(key_of(REPLICATED, volume))
             record = ReplicatedVolume.load(item.value) if item is not None else None
             if record is None or not record.is_active:
                 self._add(volume, command.argv, fleet.data[machine].get(volume, b""))

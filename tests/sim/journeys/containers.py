@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from fleet.container.arguments import ContainerRun
 from fleet.workloads import Event, Started
-from runners.sim.processes import SimHandle
+from runners.sim.processes import SimHandle, _Shim
 
 from ..apps.shop import exit_with
 from ..fleet import Fleet
@@ -21,7 +21,7 @@ from .project import APP, CRASHES, FILES, ROWS, TEARS, WEB_NAMES
 
 #: Virtual seconds until a migration ends, or a broken server crashes.
 _RUN_S = 0.3
-_REPLICATED = re.compile(r"/replicated/([^/]+)/")
+REPLICATED = re.compile(r"/replicated/([^/]+)/")
 #: The contents of mounts, by their paths in the containers.
 Data = dict[str, bytes]
 
@@ -37,6 +37,9 @@ class Container:
     image: str
     mounts: dict[str, str]  # the source of each target
     published: frozenset[int]
+    unit: str
+    number: int  # tells the runs apart
+    secrets: tuple[bytes, ...]
 
 
 class Containers:
@@ -58,6 +61,9 @@ class Containers:
             shim = handle._shim
             if shim is None or not isinstance(command, ContainerRun):
                 run(handle, step, command)
+                return
+            if shim.workloads.images is not None and not shim.workloads.images.has(command.source.image):
+                run(handle, step, command)  # This function is called again after the pull.
                 return
             container = self._create(shim.unit, shim.workloads.machine.name, command)
             run(handle, step, command)
@@ -83,16 +89,16 @@ class Containers:
             if machine in running.get(unit, ()) and application in ("", container.application)
         ]
 
+    def shim_of(self, container: Container) -> _Shim:
+        return self._fleet.world.machines[container.machine].place.shims[container.unit]
+
     def read(self, application: str) -> Data:
         """Return what the running services of an application see."""
-        seen = {}
-        for container in self.running(application):
-            for target, source in container.mounts.items():
-                if found := _REPLICATED.match(source):
-                    seen[target] = self._fleet.storage.volumes[found[1]].data
-                else:
-                    seen[target] = self._fleet.data[container.machine].get(source, b"")
-        return seen
+        return {
+            target: self._load(container.machine, source)
+            for container in self.running(application)
+            for target, source in container.mounts.items()
+        }
 
     def write(self, application: str, text: str, targets: tuple[str, ...] = (ROWS, FILES)) -> Data:
         """Have the running services write to their mounts, and return what was acknowledged."""
@@ -107,13 +113,18 @@ class Containers:
     def break_web(self) -> None:
         """Crash the shop's web server, now and at each start while ``is_web_broken`` is set."""
         self.is_web_broken = True
-        for (unit, machine), container in self._latest.items():
-            if container in self.running(APP) and container.service in WEB_NAMES:
-                self._fleet.world.machines[machine].place.shims[unit].end(0)
+        for container in self.running(APP):
+            if container.service in WEB_NAMES:
+                self.shim_of(container).end(0)
+
+    def _load(self, machine: str, source: str) -> bytes:
+        if found := REPLICATED.match(source):
+            return self._fleet.storage.volumes[found[1]].data
+        return self._fleet.data[machine].get(source, b"")
 
     def _store(self, machine: str, source: str, value: bytes) -> bool:
         storage = self._fleet.storage
-        if found := _REPLICATED.match(source):
+        if found := REPLICATED.match(source):
             attached = (volume for volume in storage.clients[machine] if volume.label == found[1])
             return any(storage.write(machine, volume, value) for volume in attached)
         self._fleet.data[machine][source] = value
@@ -122,16 +133,29 @@ class Containers:
     def _create(self, unit: str, machine: str, command: ContainerRun) -> Container:
         application, _, service = re.split(r"[@.]", unit)[0].rpartition("-")
         self.starts[application] += 1
-        address = "10.210.{}.{}".format(*divmod(self.starts.total(), 256))
         host = command.create["HostConfig"]
         bindings = (host.get("PortBindings") or {}).values()
         published = frozenset(int(binding["HostPort"]) for group in bindings for binding in group)
-        container = Container(application, service, machine, address, command.source.image, _mounts(host), published)
+        container = Container(
+            application=application,
+            service=service,
+            machine=machine,
+            address=self._address(command),
+            image=command.source.image,
+            mounts=_mounts(host),
+            published=published,
+            unit=unit,
+            number=self.starts.total(),
+            secrets=tuple(value for _, value in command.secrets),
+        )
         for source in container.mounts.values():
-            if not _REPLICATED.match(source):
+            if not REPLICATED.match(source):
                 self._fleet.data[machine].setdefault(source, b"")  # Docker creates what is missing.
         self._latest[unit, machine] = container
         return container
+
+    def _address(self, command: ContainerRun) -> str:
+        return "10.210.{}.{}".format(*divmod(self.starts.total(), 256))
 
     def _execute(self, container: Container) -> int | None:
         """Do what a container does at its start, and return its exit status unless it keeps running."""
@@ -148,6 +172,6 @@ class Containers:
 def _mounts(host: dict[str, Any]) -> dict[str, str]:
     sources = {bind.split(":")[1]: bind.split(":")[0] for bind in host.get("Binds") or ()}
     for mount in host.get("Mounts") or ():
-        device = _REPLICATED.search(json.dumps(mount))
+        device = REPLICATED.search(json.dumps(mount))
         sources[mount["Target"]] = device[0] if device else mount.get("Source", "")
     return {target: source for target, source in sources.items() if target in (ROWS, FILES)}

@@ -16,6 +16,9 @@ from msgspec.structs import fields, replace
 from ..indexes import build_indexes, lasting_differences
 from . import rules
 from .model import Model
+from .pool import steps as pool_steps
+from .pool.admin import Admin
+from .pool.model import Pool, PoolModel, draw_pool
 from .project import APP, NEIGHBOUR
 from .rules import Rule, Violation, require
 from .site import Setting
@@ -24,6 +27,8 @@ from .user import CtrlC, PowerCut, User
 
 #: The steps of a random journey.
 LENGTH = 16
+#: The steps of a journey of the fleet, each of which takes far more virtual time.
+POOL_LENGTH = 5
 #: The share of steps that get a fault.
 _FAULT_SHARE = 0.2
 #: One of so many journeys has three machines, which cost three times as much as one.
@@ -36,7 +41,7 @@ _PLAIN_SEEDS = range(17, 6000)
 class Journey:
     """A journey that has ended."""
 
-    setting: Setting
+    setting: Setting | Pool
     steps: list[Step]
     transcript: list[tuple[str, str]]
     counts: Counter[str]
@@ -60,10 +65,16 @@ def travel(seed: int) -> Journey:
         has_storage=bool(seed % 2),
         has_awkward_files=seed not in _PLAIN_SEEDS,
     )
-    return _run(setting, lambda model: _draw_steps(Random(seed), model))
+    return _run(setting, lambda model: _draw_steps(Random(seed), model, STEPS, LENGTH))
 
 
-def replay(setting: Setting, steps: Sequence[Step]) -> Journey:
+def travel_in_pool(seed: int) -> Journey:
+    """Run the random journey of a seed on unequal machines."""
+    random = Random(seed)
+    return _run(draw_pool(seed, random), lambda model: _draw_steps(random, model, pool_steps.STEPS, POOL_LENGTH))
+
+
+def replay(setting: Setting | Pool, steps: Sequence[Step]) -> Journey:
     """Take the given steps, except those that make no sense when their turn comes."""
     return _run(setting, lambda model: (step for step in steps if step.weight(model)))
 
@@ -89,11 +100,11 @@ def shorten(journey: Journey) -> Journey:
     return journey
 
 
-def _draw_steps(random: Random, model: Model) -> Iterator[Step]:
+def _draw_steps(random: Random, model: Model | PoolModel, kinds: Sequence[type[Step]], length: int) -> Iterator[Step]:
     # Each user has habits, so that some journeys repeat a few kinds of steps often.
-    habits = {kind: random.choice([0.5, 1, 1, 2]) for kind in STEPS}
-    for _ in range(LENGTH):
-        (kind,) = random.choices(STEPS, [kind.weight(model) * habits[kind] for kind in STEPS])
+    habits = {kind: random.choice([0.5, 1, 1, 2]) for kind in kinds}
+    for _ in range(length):
+        (kind,) = random.choices(kinds, [kind.weight(model) * habits[kind] for kind in kinds])
         step = kind.draw(random, model)
         if kind.REQUESTS and random.random() < _FAULT_SHARE:
             request = random.randint(1, kind.REQUESTS)
@@ -102,16 +113,18 @@ def _draw_steps(random: Random, model: Model) -> Iterator[Step]:
         yield step
 
 
-def _run(setting: Setting, steps_for: Callable[[Model], Iterable[Step]]) -> Journey:
+def _run(setting: Setting | Pool, steps_for: Callable[[Model | PoolModel], Iterable[Step]]) -> Journey:
     taken = []
     violation = None
-    with tempfile.TemporaryDirectory() as folder, User(Path(folder), setting) as user:
+    person, take = _KINDS[type(setting)]
+    with tempfile.TemporaryDirectory() as folder, person(Path(folder), setting) as user:
         try:
             user.set_up()
             build_indexes(user.site.fleet)
             for step in steps_for(user.model):
                 taken.append(step)
-                _take(user, step)
+                take(user, step)
+            user.finish()
             differences = lasting_differences(user.site.fleet, with_mirrors=False)
             require(not differences, Rule.INDEXES, "\n".join(differences))
         except Violation as error:
@@ -151,3 +164,7 @@ def _take(user: User, step: Step) -> None:
         written = containers.write(APP, f"after step {user.counts['steps']}")
         require(written.keys() == model.data.keys(), Rule.DATA, f"only {sorted(written)} can be written")
         model.data = written
+
+
+#: Who travels in each kind of setting, and the function that takes and judges a step.
+_KINDS = {Setting: (User, _take), Pool: (Admin, Admin.take)}

@@ -18,6 +18,7 @@ from kernel.errors import Failed
 from .rules import Rule
 
 _COMMANDS = "actors.operator.commands"
+_TROUBLES = "actors.operator.troubles"
 _EXPOSURE = "fleet.apps.exposure"
 
 
@@ -159,9 +160,35 @@ MUTANTS = {
 }
 
 
+def _by_load(real, ranking):
+    return iter(list(ranking._state.by_load()))
+
+
+async def _absent(*_: object) -> None:
+    return None
+
+
+def _without_lease(real, healer):
+    healer._timer = None
+    healer._on_due()
+
+
+#: Their seeds are those of journeys of the fleet.
+POOL_MUTANTS = {
+    "ranking_counts_units": Mutant("fleet.scheduling.ranking.Ranking.best_first", _by_load, Rule.PLACEMENT, 0),
+    "verdict_ignores_memory": Mutant(f"{_TROUBLES}.capacity.CapacityCheck._overloads", lambda *_: (), Rule.SURVIVAL, 0),
+    "verdict_ignores_images": Mutant(f"{_TROUBLES}.spare_images.missing", _empty, Rule.SURVIVAL, 0),
+    "cold_start_piles_up": Mutant("actors.leader.losses.Losses.is_awaited", lambda *_: False, Rule.REST, 0),
+    "host_name_changes": Mutant("fleet.apps.host_names.keeps_name", lambda *_: False, Rule.DATA, 0),
+    "window_stops_no_writers": Mutant("fleet.apps.maintenance._dependents", lambda *_: set(), Rule.WINDOW, 0),
+    "restore_overwrites_secret": Mutant(f"{_COMMANDS}.backup.app_restores.read_secret", _absent, Rule.SECRETS, 0),
+    "healing_ignores_lease": Mutant("actors.unit.healer.Healer._replace", _without_lease, Rule.SERVICES, 0),
+}
+
+
 @contextmanager
 def planted(name: str) -> Iterator[None]:
-    mutant = MUTANTS[name]
+    mutant = (MUTANTS | POOL_MUTANTS)[name]
     real = resolve_name(mutant.function)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(mutant.function, lambda *args: mutant.defect(real, *args))

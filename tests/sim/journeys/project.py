@@ -44,8 +44,8 @@ DATABASE = "r.test/db:1"
 TEARS = "tears"
 CRASHES = "crashes"
 
-_SERVER = {"restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
-_CHECK = {"test": ["CMD", "true"], "interval": "10s", "start_period": "10s", "start_interval": "1s"}
+SERVER = {"restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
+CHECK = {"test": ["CMD", "true"], "interval": "10s", "start_period": "10s", "start_interval": "1s"}
 _IMAGE = re.compile(r"r\.test/app:[\w-]+")
 _outputs: dict[tuple[object, ...], tuple[bytes, list[str]]] = {}
 _find_compose = cache(compose.find_program)
@@ -60,15 +60,15 @@ def write_shop(
 ) -> None:
     """Write the shop's Compose file. It publishes the web server's port unless it has ``routes``."""
     services = {
-        "db": {"image": DATABASE, "volumes": [f"rows:{ROWS}"], "healthcheck": _CHECK, **_SERVER},
+        "db": {"image": DATABASE, "volumes": [f"rows:{ROWS}"], "healthcheck": CHECK, **SERVER},
         "migrate": {"image": image, "depends_on": ["db"]},
-        "extra": {"image": image_of(0), **_SERVER},
+        "extra": {"image": image_of(0), **SERVER},
         web: {
             "image": image,
             "volumes": [f"{HOST_PATH}:{FILES}"],
             "depends_on": {"migrate": {"condition": "service_completed_successfully"}},
             **({"x-argosy": {"route": routes}} if routes else {"ports": [f"{PORT}:80"]}),
-            **_SERVER,
+            **SERVER,
         },
     }
     if is_awkward:
@@ -80,7 +80,7 @@ def write_shop(
 
 def write_neighbour(folder: Path, is_awkward: bool = False) -> None:
     network = {"network_mode": "bridge"} if is_awkward else {}
-    _write(folder / NEIGHBOUR, {"web": {"image": image_of(0), "volumes": [f"rows:{ROWS}"], **network, **_SERVER}})
+    _write(folder / NEIGHBOUR, {"web": {"image": image_of(0), "volumes": [f"rows:{ROWS}"], **network, **SERVER}})
 
 
 def _write(directory: Path, services: dict[str, Any]) -> None:

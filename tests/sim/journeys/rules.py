@@ -32,6 +32,12 @@ class Rule(Enum):
     UPDATES = "updates wait while a migration has failed"
     BACKUPS = "backups go on, and those of damaged data push out no others"
     ALARMS = "an outage of over two minutes is notified or stops the heartbeat, and no alarm comes without a problem"
+    SURVIVAL = "if the status says that an application survives a loss, it does"
+    TIMIDITY = "a settled cluster with room and without obstacles gets the verdict yes"
+    PLACEMENT = "no service stays down while a machine could run it"
+    QUORUM = "no command and no advice costs the quorum"
+    REST = "once the faults end, no unit, vote or leader keeps moving"
+    SECRETS = "a service gets the secret of its release, and a secret keeps the value that was last set"
     INDEXES = "every index equals its recomputation from the store"
     CRASH = "nothing raises an unexpected exception"
 

@@ -63,10 +63,13 @@ class Setting:
     has_storage: bool = False
     #: The shop's file publishes its database, and the neighbour's asks for Docker's default bridge.
     has_awkward_files: bool = False
+    agents: int = 0
 
 
 class Site(Yard):
     """A cluster. If it replaces a ``lost`` one, it has the same registry and the same repository."""
+
+    containers_class = Containers
 
     def __init__(self, world: World, folder: Path, setting: Setting, patch: pytest.MonkeyPatch, lost: Site | None):
         self.name = f"{world.random.getrandbits(128):032x}"
@@ -86,7 +89,7 @@ class Site(Yard):
         )  # Simulated machines report no figures.
         patch.setattr(syntax, "_lines", _cached_lines)
         project.cache_compose(patch)
-        super().__init__(world, folder / self.name, setting.machines)
+        super().__init__(world, folder / self.name, setting.machines, setting.agents)
         self.ok("network", "enable")
         self.ok("ingress", "enable")
         if setting.has_storage:
@@ -103,7 +106,7 @@ class Site(Yard):
         SimCeph(fleet)
         self.proxies = add_proxies(fleet, self._patch)
         self.targets = add_senders(fleet)
-        self.containers = Containers(fleet, self._patch)
+        self.containers = self.containers_class(fleet, self._patch)
         self.backups = BackupServices(fleet, self.name, lost.backups.saved if lost else [], self.clock, self._patch)
         if lost is not None:
             self.engines = lost.engines
@@ -114,12 +117,16 @@ class Site(Yard):
         for key, value in ((key_of(SECRETS, CLIENT_KEY), b"key"), (CLUSTER, storage.dump())):
             self.fleet.leader().host.raft.ask(Propose(commands.put(key, value), 5.0), block=False)
 
+    def reachable(self) -> list[simulated.FleetMachine]:
+        """Return the machines that clients can reach."""
+        return [machine for machine in self.fleet.machines if machine.alive]
+
     def _request(self, session: ClientSession, verb: str, timeout: float | None = None, /, **args: Any) -> Any:
         """Send a command to the machine of a service, or from the command line to the first machine that is on."""
         machine = self.machines.get(session.endpoint)
         if machine is None:
             self.before_request(verb)
-            machine = next((machine for machine in self.fleet.machines if machine.alive), None)
+            machine = next(iter(self.reachable()), None)
         if machine is None:
             raise UnreachableError("no machine answers")
         command = Command(verb, args)
@@ -178,7 +185,7 @@ class Site(Yard):
 
     def skip(self, seconds: float) -> None:
         """Advance the wall clocks, and end the sleep of the control loops. Simulating a night would take minutes."""
-        for machine in self.fleet.machines:
+        for machine in self.machines.values():
             machine.offset += seconds
             for mailbox in machine.host.system.mailboxes() if machine.alive else ():
                 if isinstance(mailbox.actor, VolumeUpkeep):

@@ -8,37 +8,67 @@ import click
 
 from cli.main import cli
 
+from .pool.steps import STEPS as POOL_STEPS
 from .steps import STEPS
 
-#: By the reason, commands and whole groups that have no step.
+#: By the reason, the commands that have no step. Each is named, so that a new command of a group is not excused.
 EXEMPTIONS = {
     "It only reads.": (
-        "app backups, app convert, app forward, app list, app logs, app plan, app routes, app status, check-config, "
-        "cluster backups, cluster export, cluster operations, cluster status, cluster user-data, doctor, events, "
-        "examples, secret list, secret recovery-key, service list, top, version, volume backups, volume dump, "
-        "volume list, volume show, volume snapshots"
+        "access list, access log, actor list, app backups, app convert, app forward, app list, app logs, app plan, "
+        "app routes, app status, certificate authority, certificate list, check-config, cluster authority, "
+        "cluster backups, cluster export, cluster operations, cluster snapshot save, cluster status, doctor, events, "
+        "examples, image list, ingress list, ingress logs, kv get, kv ls, kv render, kv watch, kv watch-exec, "
+        "lock history, lock queue, lock status, lock wait, machine list, machine show, network check, network status, "
+        "notify list, registry list, release list, release status, secret list, secret recovery-key, service list, "
+        "storage status, top, unit cat, unit files, unit history, unit list, unit logs, unit plan, unit status, "
+        "unit verify, unit versions, unit why, version, volume backups, volume dump, volume list, volume show, "
+        "volume snapshots"
     ),
-    "It changes machines or the cluster's own services, and no application's releases, routes or data.": (
-        "access, actor, certificate, cluster add, cluster authority, cluster format, cluster history, cluster metrics, "
-        "cluster move-store, cluster rebalance, cluster remove, cluster stall-grace, cluster token, cluster upgrade, "
-        "cluster voters, image, ingress, kv, lock, machine, network, notify, os, registry, release, secret recover, "
-        "secret rotate, storage"
+    "It decides who may join or connect, or who is told, and stops no unit.": (
+        "access grant, access revoke, cluster add, cluster metrics, cluster token, cluster user-data, notify add, "
+        "notify heartbeat, notify remove, notify test"
+    ),
+    "It changes the store, which services without a client for it do not notice.": (
+        "cluster format, cluster history, cluster move-store, kv del, kv put"
     ),
     "It starts real processes, or works on the files of a host.": (
-        "cluster recover, cluster snapshot, console, demo, demo-update, down, local, start, up"
+        "cluster recover, cluster snapshot restore, cluster upgrade, console, demo, demo-update, down, local boot, "
+        "local kill, local pause, local resume, os build, os install, release build, release keygen, release sign, "
+        "start, up"
     ),
-    "It needs the processes or the files of a real container.": "app cp, app exec, app run, volume repair",
+    "It steers a round of updates, and these machines have nothing to install; see updates/.": (
+        "lock acquire, lock set-max, machine updates, release forget, release halt, release pause, release policy, "
+        "release publish, release resume, release rollout, release trust"
+    ),
+    "It concerns TLS, DNS or the floating address, which these visitors do not use; see ingress/ and steering/.": (
+        "certificate add, certificate remove, certificate renew, ingress confirm, ingress dns disable, "
+        "ingress dns enable, ingress test"
+    ),
+    "It concerns pushed or private images, and these are public; see images/.": (
+        "image prune, image push, registry login, registry logout"
+    ),
+    "It concerns stalled hosts, and these only lose power or links; see scheduling/test_grace.py.": (
+        "cluster stall-grace, machine end-grace"
+    ),
+    "It is a tool for debugging; the runs of fleet.py kill random actors.": "actor ask, actor kill, actor tell",
+    "Every journey begins with it, and no packets are simulated that its settings could affect.": "network enable",
+    "It affects only volumes that are created later.": "storage configure, storage connect",
+    "It is needed only when no voter has the key of the secrets.": "secret recover",
+    "It needs the processes or the files of a real container.": "app cp, app exec, app run, unit exec, volume repair",
     "It changes a size, a limit or a page, of which the model knows nothing.": (
         "app maintenance set, app releases, volume resize"
     ),
     "It cancels a running operation, and journeys run one at a time; see apps/test_conflicts.py.": (
         "app rehearsals, volume cancel"
     ),
-    "It overrides a release by hand, until the next one; see apps/test_by_hand.py.": "app scale, unit",
+    "It overrides a release by hand, until the next one; see apps/test_by_hand.py.": (
+        "app scale, unit apply, unit destroy, unit load, unit reload, unit restart, unit rollback, unit rollout, "
+        "unit scale, unit start, unit stop, unit submit, unit unload, unit update"
+    ),
     "It handles a single volume, whatever the application's releases are; see storage/test_operations.py.": (
         "volume backup, volume move, volume restore"
     ),
-    "It gives up data on purpose.": "secret delete, volume forget",
+    "It gives up data on purpose.": "volume forget",
 }
 
 
@@ -55,12 +85,9 @@ def commands_of(group: click.Group, prefix: str = "") -> Iterator[str]:
 
 
 def test_each_command_has_a_step_or_an_exemption():
-    covered = {command for step in STEPS for command in step.COMMANDS}
+    covered = {command for step in (*STEPS, *POOL_STEPS) for command in step.COMMANDS}
     exempted = {name for names in EXEMPTIONS.values() for name in names.split(", ")}
-    used = set()
-    for command in commands_of(cli):
-        entries = {name for name in covered | exempted if f"{command} ".startswith(f"{name} ")}
-        assert entries, f"give 'argosy {command}' a step in tests/sim/journeys/steps, or a reason in EXEMPTIONS"
-        used |= entries
-    assert used == covered | exempted, "a command no longer exists"
+    commands = set(commands_of(cli))
+    assert not commands - covered - exempted, "give each of these a step, or a reason in EXEMPTIONS"
+    assert not (covered | exempted) - commands, "these commands no longer exist"
     assert not covered & exempted

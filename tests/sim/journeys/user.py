@@ -74,32 +74,80 @@ def advised(text: str, beginning: str) -> tuple[str, ...]:
     return tuple(shlex.split(found[-1])) if found else ()
 
 
-class User(ExitStack):
-    """Owns the cluster, the model and the transcript of one journey."""
+class Person(ExitStack):
+    """Owns the cluster and the transcript of one journey, and suffers its faults."""
 
     site: Site
     pager: Pager
 
-    def __init__(self, folder: Path, setting: Setting) -> None:
+    def __init__(self, folder: Path) -> None:
         super().__init__()
         self.folder = folder
-        self.setting = setting
-        self.model = Model(setting.has_storage, setting.has_awkward_files)
-        #: the machine that has the host path
-        self.home = f"m{min(setting.machines, 2)}"
         #: each command or event, with its output
         self.transcript: list[tuple[str, str]] = []
         self.counts: Counter[str] = Counter()
         #: the fault that is still to strike in this step
         self.fault: CtrlC | PowerCut | None = None
+        self.step_began = 0.0
+        self._deadline = float("inf")
+
+    def cut_power(self, machine: int, seconds: float) -> None:
+        raise NotImplementedError
+
+    def finish(self) -> None:
+        """Check the rules that hold only at the end of a journey."""
+
+    def note(self, event: str) -> None:
+        self.transcript.append((f"# {event}", ""))
+
+    def note_problem(self, seconds: float = 0.0) -> None:
+        """Note that this step has a real problem, which justifies alarms, and which lasts for some more seconds."""
+        self.pager.note_problem(seconds + _AFTERMATH_S, ago_s=self.site.world.now - self.step_began)
+
+    def enter(self, *words: str, stdin: str = "") -> Outcome:
+        """Type a command, and return as soon as it exits."""
+        faults = self.counts["faults"]
+        line = len(self.transcript)
+        command = f"$ argosy {shlex.join(words)}"
+        self.transcript.append((command, ""))
+        self._deadline = self.site.world.now + _PATIENCE_S
+        result = self.site.run(*words, cwd=self.folder, stdin=stdin.encode())
+        self._deadline = float("inf")
+        status = result.exit_code
+        self.transcript[line] = (f"{command}  # exits with {status}" if status else command, result.output)
+        self.counts["commands"] += 1
+        return Outcome(status, result.output, self.counts["faults"] > faults, release=None)
+
+    def _before_request(self, verb: str) -> None:
+        require(self.site.world.now < self._deadline, Rule.COMMAND, f"the command keeps asking for {verb}")
+        if (fault := self.fault) is None:
+            return
+        if fault.request > 1:
+            self.fault = replace(fault, request=fault.request - 1)
+            return
+        self.fault = None
+        self.counts["faults"] += 1
+        if isinstance(fault, CtrlC):
+            self.note(f"Ctrl-C before {verb}")
+            raise KeyboardInterrupt
+        self.cut_power(fault.machine, fault.seconds)
+
+
+class User(Person):
+    """Looks after the shop, and keeps its model."""
+
+    def __init__(self, folder: Path, setting: Setting) -> None:
+        super().__init__(folder)
+        self.setting = setting
+        self.model = Model(setting.has_storage, setting.has_awkward_files)
+        #: the machine that has the host path
+        self.home = f"m{min(setting.machines, 2)}"
         #: the release whose protections hold throughout this step, and whether a window does
         self.guarded = Release()
         self.stays_closed = False
         #: whether this step has given the neighbour a reason to restart
         self.has_disturbed = False
-        self.step_began = 0.0
         self._recovered_at = 0.0
-        self._deadline = float("inf")
 
     def set_up(self) -> None:
         """Start the first cluster, with the neighbour."""
@@ -135,28 +183,12 @@ class User(ExitStack):
         self.pager.note_visit(APP, rules.is_up_or_planned(self.site, self.model))
         self.site.world.call_later(_VISIT_S, self._keep_visiting)
 
-    def note(self, event: str) -> None:
-        self.transcript.append((f"# {event}", ""))
-
-    def note_problem(self, seconds: float = 0.0) -> None:
-        """Note that this step has a real problem, which justifies alarms, and which lasts for some more seconds."""
-        self.pager.note_problem(seconds + _AFTERMATH_S, ago_s=self.site.world.now - self.step_began)
-
     def run(self, *words: str, stdin: str = "") -> Outcome:
         """Type a command, and wait until the cluster has finished whatever it began."""
         self.model.commands += 1
         before = self.model.moment()
-        faults = self.counts["faults"]
-        line = len(self.transcript)
-        command = f"$ argosy {shlex.join(words)}"
-        self.transcript.append((command, ""))
-        self._deadline = self.site.world.now + _PATIENCE_S
-        result = self.site.run(*words, cwd=self.folder, stdin=stdin.encode())
-        self._deadline = float("inf")
-        status = result.exit_code
-        self.transcript[line] = (f"{command}  # exits with {status}" if status else command, result.output)
-        outcome = Outcome(status, result.output, self.counts["faults"] > faults, self.catch_up(before))
-        self.counts["commands"] += 1
+        outcome = replace(self.enter(*words, stdin=stdin), release=self.catch_up(before))
+        status = outcome.status
         if status:
             self.counts["interrupted" if outcome.was_struck else "failed" if outcome.release else "refused"] += 1
         if self.model.is_stopped and outcome.release is not None and not outcome.is_live:
@@ -178,20 +210,6 @@ class User(ExitStack):
         self.has_disturbed = True
         self.note_problem(seconds)
         self._recovered_at = self.site.world.now + seconds + _RECOVERY_S
-
-    def _before_request(self, verb: str) -> None:
-        require(self.site.world.now < self._deadline, Rule.COMMAND, f"the command keeps asking for {verb}")
-        if (fault := self.fault) is None:
-            return
-        if fault.request > 1:
-            self.fault = replace(fault, request=fault.request - 1)
-            return
-        self.fault = None
-        self.counts["faults"] += 1
-        if isinstance(fault, CtrlC):
-            self.note(f"Ctrl-C before {verb}")
-            raise KeyboardInterrupt
-        self.cut_power(fault.machine, fault.seconds)
 
     def catch_up(self, before: Moment) -> ReleaseRow | None:
         """Wait until no operation runs, and note the backups and releases since ``before``; return the last release."""

@@ -94,6 +94,16 @@ class Pager:
         for noticed, _ in silences:
             assert self._had_problem(noticed), f"the heartbeat had stopped at {noticed:.0f} s, without a problem"
 
+    def standing(self) -> list[str]:
+        """Return the texts of the alarms that have not been reported as resolved."""
+        texts = {}
+        for told in self._paragraphs():
+            if told.label == "Trouble":
+                texts[told.summary] = told.text
+            elif told.label == "Resolved":
+                texts.pop(told.summary, None)
+        return list(texts.values())
+
     def _had_problem(self, at: float) -> bool:
         return any(began <= at <= ended for began, ended in self._problems)
 

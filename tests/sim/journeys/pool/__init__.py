@@ -1,0 +1,1 @@
+"""Journeys of the fleet: several applications on unequal machines, which are added, drained, lost and retired."""

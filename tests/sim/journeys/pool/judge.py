@@ -1,0 +1,98 @@
+"""What works, and what could work, judged by the simulated machines and never by the scheduler's records."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from fleet.ingress.records import UNIT as INGRESS
+
+from .. import visitors
+from ..containers import Container
+from ..project import ROWS
+from .model import QUEUE, PoolModel
+from .projects import SERVICES, URLS, reservation
+from .site import PoolSite
+
+#: A machine certainly has room while less than this share of its memory is taken. Above it, opinions may differ.
+_ROOMY = 0.75
+
+
+class Judge:
+    """None of its methods lets time pass."""
+
+    def __init__(self, site: PoolSite, model: PoolModel) -> None:
+        self._site = site
+        self._model = model
+
+    def outage(self, application: str) -> str:
+        """Use an application as its clients do, and return what does not work, or an empty string."""
+        site = self._site
+        working = {service: self._working(application, service) for service in SERVICES[application]}
+        for service, containers in working.items():
+            if not containers:
+                return f"{service} of {application} does not work"
+        if application not in URLS:
+            return ""
+        entrances = sorted(site.fleet.books.running.get(INGRESS, {}).keys() - {site.isolated})
+        for machine in entrances:
+            response = visitors.visit(
+                site.proxies[machine].wanted, working["web"], URLS[application], visitors.Visitor()
+            )
+            if response.application != application:
+                return f"{URLS[application]} answers {response.status} on {machine}"
+        return "" if entrances else "no machine runs the ingress"
+
+    def outages(self, applications: Iterable[str]) -> str:
+        return "; ".join(filter(None, map(self.outage, applications)))
+
+    def could_run(self, application: str) -> bool:
+        """Return whether each service of an application works, or has a machine on which it would."""
+        return all(
+            self._working(application, service) or self.places(application, service)
+            for service in SERVICES[application]
+        )
+
+    def can_spare(self, machine: str, application: str) -> bool:
+        """Return whether each of an application's containers on a machine could run on another one."""
+        return all(
+            self.places(application, container.service, leaving=machine)
+            for container in self._site.containers.running(application)
+            if container.machine == machine
+        )
+
+    def places(self, application: str, service: str, leaving: str = "") -> list[str]:
+        """Return the machines that could certainly run a service, even beside all others from a ``leaving`` machine."""
+        site = self._site
+        model = self._model
+        names = {machine.name for machine in site.reachable()} - model.drained - {leaving}
+        if application == QUEUE and model.pool.is_constrained:
+            names -= model.unlabelled
+        if service != "web" and application in site.containers.homes:
+            names &= {site.containers.homes[application]}
+        if site.registry.refusal:
+            image = site.containers.images[application, service]
+            names = {name for name in names if site.machines[name].place.images.has(image)}
+        needed = max(self._need(application, service), self._taken(leaving))
+        return [
+            name
+            for name in sorted(names)
+            if model.servers[name].has_docker and self._taken(name) + needed <= _ROOMY * site.memory.size(name)
+        ]
+
+    def _need(self, application: str, service: str) -> int:
+        return max(self._site.memory.use_of(application), reservation(self._model.pool, application, service))
+
+    def _taken(self, machine: str) -> int:
+        containers = self._site.memory.users(machine)
+        return sum(self._need(container.application, container.service) for container in containers)
+
+    def _working(self, application: str, service: str) -> list[Container]:
+        site = self._site
+        return [
+            container
+            for container in site.containers.of(application, service)
+            if container.machine != site.isolated
+            and container.number not in site.containers.unhealthy
+            and container != site.memory.victim(container.machine)
+            and (ROWS not in container.mounts or site.containers.commit(container))
+        ]

@@ -1,0 +1,95 @@
+"""Simulated use of memory: machines measure it, and kill their largest container when it exceeds what they have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from signal import SIGKILL
+
+from fleet.figures.port import Measurement, Target
+from fleet.figures.series import Grid, Subject
+from fleet.figures.values import Disk, MachineFigures, UnitFigures
+from fleet.workloads import Ended
+from kernel.errors import Failed
+from kernel.sim import SimMachine, World
+
+from ..containers import Container, Containers
+from .model import GIB, MIB, Server
+
+#: What a machine uses for itself, and what an ordinary container uses.
+_SYSTEM_BYTES = 200 * MIB
+_CONTAINER_BYTES = 40 * MIB
+#: Virtual seconds for which a machine may use more than it has.
+_KILLER_S = 2.0
+_DISK = Disk("/", ("data",), size_bytes=200 * GIB, free_bytes=180 * GIB, used=0.1)
+
+
+class Memory:
+    """The memory of all machines."""
+
+    def __init__(self, world: World, servers: Mapping[str, Server], containers: Containers) -> None:
+        self._world = world
+        self._servers = servers
+        self._containers = containers
+        #: the bytes that each container of an application uses, unless it is an ordinary one
+        self.appetites: dict[str, int] = {}
+        #: whether any container has been killed
+        self.is_exceeded = False
+        self._kill_excess()
+
+    def use_of(self, application: str) -> int:
+        return self.appetites.get(application, _CONTAINER_BYTES)
+
+    def size(self, machine: str) -> int:
+        return self._servers[machine].gib * GIB
+
+    def users(self, machine: str) -> list[Container]:
+        return [container for container in self._containers.running() if container.machine == machine]
+
+    def used(self, machine: str) -> int:
+        return _SYSTEM_BYTES + sum(self.use_of(container.application) for container in self.users(machine))
+
+    def victim(self, machine: str) -> Container | None:
+        """Return the container that a machine is about to kill."""
+        if self.used(machine) <= self.size(machine):
+            return None
+        return max(self.users(machine), key=lambda container: self.use_of(container.application))
+
+    def _kill_excess(self) -> None:
+        for victim in filter(None, map(self.victim, self._servers)):
+            self.is_exceeded = True
+            shim = self._containers.shim_of(victim)
+            shim.ends["main"] = Ended(shim.main.step, main=True, signal=int(SIGKILL), oom=True)
+            shim.main = None
+            shim.workloads.ledger.ended(victim.unit, victim.machine)
+            shim.emit(shim.ends["main"])
+            shim.end(SIGKILL)
+        self._world.call_later(_KILLER_S, self._kill_excess)
+
+
+class SimMeter:
+    """The port that measures one machine. It keeps no series."""
+
+    def __init__(self, machine: SimMachine, memory: Memory) -> None:
+        self._machine = machine
+        self._memory = memory
+
+    def measure(self, targets: Sequence[Target], done: Callable[..., None]) -> None:
+        memory = self._memory
+        name = self._machine.name
+        size = memory.size(name)
+        units = {
+            container.unit: UnitFigures(cpu=0.1, memory_bytes=min(memory.use_of(container.application), size))
+            for container in memory.users(name)
+        }
+        machine = MachineFigures(
+            time=self._machine.wall(),
+            cpu=0.5,
+            cpus=4,
+            memory_bytes=min(memory.used(name), size),
+            memory_total_bytes=size,
+            disks=(_DISK,),
+        )
+        done(Measurement(machine, units, {}), None)
+
+    def read(self, subject: Subject, grid: Grid, done: Callable[..., None]) -> None:
+        done(None, Failed("the simulator keeps no series"))

@@ -1,0 +1,96 @@
+"""The machines and applications that a seed draws, and what their administrator has done to them since."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from random import Random
+from typing import Literal, NamedTuple
+
+from msgspec import Struct
+
+MIB = 1 << 20
+GIB = 1 << 30
+#: A web server with a route and a secret, a database, and a migration.
+SHOP = "shop"
+#: A second copy of the shop's project.
+STAGING = "staging"
+#: A broker without a route, which files its data under its host name.
+QUEUE = "queue"
+#: A service without data, which uses much memory.
+SEARCH = "search"
+
+_SIZES_GIB = (2, 2, 4, 8, 8, 16, 64)
+#: The numbers of voters and agents, with their weights. Voters cost the most CPU time.
+_SHAPES = {(1, 0): 2, (1, 2): 2, (2, 0): 1, (3, 0): 9, (3, 1): 7, (3, 2): 3, (4, 0): 1, (3, 4): 0.5, (5, 2): 0.5}
+
+
+class Server(NamedTuple):
+    """A machine. The names of agents begin with ``a``, and those of voters with ``m``."""
+
+    name: str
+    gib: int
+    has_docker: bool = True
+
+    @property
+    def is_agent(self) -> bool:
+        return self.name.startswith("a")
+
+
+class Pool(Struct, frozen=True, repr_omit_defaults=True):
+    """The setting of a journey of the fleet."""
+
+    seed: int
+    servers: tuple[Server, ...]
+    applications: tuple[str, ...] = (SHOP,)
+    has_storage: bool = False  # on the first three voters
+    replicas: int = 1  # of the web servers
+    heals: bool = False  # the services of the shop's copies
+    has_priority: bool = False  # the shop, whose database then reserves memory
+    is_constrained: bool = False  # the queue, to machines with a label
+    search_gib: int = 1  # what the search uses, if its first machine has that much
+    search_states: Literal["", "limit", "generous limit", "reservation"] = ""
+
+
+def draw_pool(seed: int, random: Random) -> Pool:
+    ((voters, agents),) = random.choices(list(_SHAPES), list(_SHAPES.values()))
+    names = [f"m{number + 1}" for number in range(voters)] + [f"a{number + 1}" for number in range(agents)]
+    certain = random.choice(names)
+    servers = tuple(
+        Server(name, random.choice(_SIZES_GIB), name == certain or random.random() < 0.88) for name in names
+    )
+    others = random.choice([(SEARCH,), (SEARCH,), (QUEUE,), (STAGING,), (QUEUE, SEARCH), (STAGING, SEARCH)])
+    sizes = sorted(server.gib for server in servers if server.has_docker)
+    return Pool(
+        seed=seed,
+        servers=servers,
+        applications=(SHOP, *others),
+        has_storage=voters >= 3 and random.random() < 0.8,
+        replicas=random.choice([1, 1, 2]),
+        heals=random.random() < 0.4,
+        has_priority=random.random() < 0.25,
+        is_constrained=random.random() < 0.4,
+        search_gib=random.choice(sizes[-2:]) * 5 // 8,
+        search_states=random.choice(["", "limit", "generous limit", "reservation"]),
+    )
+
+
+@dataclass
+class PoolModel:
+    """The cluster, as its administrator knows it."""
+
+    pool: Pool
+    servers: dict[str, Server]
+    has_storage: bool = False
+    has_grown: bool = False
+    drained: set[str] = field(default_factory=set)
+    unlabelled: set[str] = field(default_factory=set)
+    #: the applications that a person has stopped, or put into maintenance
+    resting: set[str] = field(default_factory=set)
+    #: the numbers of the shop's newest image, and of the newest value of its secret
+    version: int = 1
+    secret: int = 1
+
+    @property
+    def members(self) -> list[str]:
+        """Return the machines that may vote."""
+        return [name for name, server in self.servers.items() if not server.is_agent]

@@ -1,0 +1,128 @@
+"""A simulated cluster of unequal machines, which can be added, cut off and taken away."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from actors.replica.messages import ReplicaError
+from brain.raft import Settings
+from kernel.sim import World
+from runners.sim.images import SimRegistry
+
+from ...fleet import FleetMachine
+from ...updates.test_reboots import SimDistribution
+from ..site import Setting, Site
+from .containers import PoolContainers
+from .memory import Memory, SimMeter
+from .model import GIB, Pool, Server
+from .projects import LABEL
+
+#: Virtual seconds that a download usually takes.
+PULL_S = 2.0
+#: With Raft's usual timing, its heartbeats would take three quarters of a journey's CPU time.
+_TICK_S = 0.25
+_RAFT = Settings(heartbeat_ticks=1, election_ticks=5, lost_link_ticks=3)
+#: Virtual seconds for which a request waits for a leader.
+_ELECTION_S = 15
+
+
+class PoolSite(Site):
+    """Besides the pool's machines, it has one voter and one agent that have not joined yet."""
+
+    containers_class = PoolContainers
+    containers: PoolContainers
+
+    def __init__(self, world: World, folder: Path, pool: Pool, patch: pytest.MonkeyPatch) -> None:
+        self.servers = {server.name: server for server in pool.servers}
+        #: the machine that nobody reaches, if there is one
+        self.isolated = ""
+        #: the machine that gets commands only if no other one can
+        self.avoided = ""
+        agents = sum(server.is_agent for server in pool.servers)
+        setting = Setting(pool.seed, machines=len(pool.servers) - agents + 1, agents=agents + 1)
+        self._spare_voter = f"m{setting.machines}"
+        self._spare_agent = f"a{setting.agents}"
+        super().__init__(world, folder, setting, patch, lost=None)
+
+    def prepare(self) -> None:
+        super().prepare()
+        fleet = self.fleet
+        fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=_RAFT)
+        self.registry = SimRegistry(pull_s=PULL_S)
+        self.memory = Memory(self.world, self.servers, self.containers)
+        self.systems = {name: SimDistribution(machine, fleet, []) for name, machine in self.machines.items()}
+        fleet.founders -= {self._spare_voter}
+        self.discard(self._spare_voter)
+        self.discard(self._spare_agent)
+        ports_of = fleet._ports
+
+        def with_hardware(machine: FleetMachine) -> tuple[Any, ...]:
+            ports, identity, fatal = ports_of(machine)
+            server = self.servers[machine.name]
+            ports = replace(ports, meter=SimMeter(machine, self.memory), distribution=self.systems[machine.name])
+            machine.place.has_engine = server.has_docker
+            return ports, replace(identity, memory=server.gib * GIB, cpus=4.0, metadata={LABEL: "yes"}), fatal
+
+        self._patch.setattr(fleet, "_ports", with_hardware)
+
+    def reachable(self) -> list[FleetMachine]:
+        machines = [machine for machine in super().reachable() if machine.name != self.isolated]
+        return sorted(machines, key=lambda machine: (machine.name in self.fleet.agents, machine.name == self.avoided))
+
+    def send(self, message: Any) -> Any:
+        """Repeat a request during an election, as the real client does."""
+        deadline = self.world.now + _ELECTION_S
+        while True:
+            try:
+                return self.reachable()[0].host.control.ask(message, block=False).get(timeout=60)
+            except ReplicaError:
+                if self.world.now > deadline:
+                    raise
+                self.world.run(1)
+
+    def add(self, is_agent: bool, gib: int, has_docker: bool) -> Server:
+        """Let a new machine join, as ``machine add`` does once it has installed Argosy."""
+        fleet = self.fleet
+        name = self._spare_agent if is_agent else self._spare_voter
+        self.servers[name] = Server(name, gib, has_docker)
+        fleet.machines.append(self.machines[name])
+        if is_agent:
+            fleet.agents.append(name)
+            fleet._admit(name)
+            self.machines[name].start()
+        else:
+            fleet.members[name] = (name, name, "")
+            fleet.join(name)
+        return self.servers[name]
+
+    def discard(self, name: str) -> None:
+        """Switch a machine off for good."""
+        fleet = self.fleet
+        self.machines[name].crash(power=True)
+        fleet.machines.remove(self.machines[name])
+        self.servers.pop(name, None)
+        if name in fleet.agents:
+            fleet.agents.remove(name)
+        else:
+            del fleet.members[name]
+
+    def isolate(self, name: str) -> None:
+        """Cut a machine off from the others, the storage and all visitors."""
+        self.isolated = name
+        self.world.partition({name})
+        self.fleet.storage.cut_off.add(name)
+
+    def repair(self) -> None:
+        """End all faults of machines, links and the registry."""
+        self.isolated = ""
+        self.world.heal()
+        self.fleet.storage.cut_off.clear()
+        self.registry.pull_s = PULL_S
+        self.registry.refusal = ""
+        for machine in self.fleet.machines:
+            if not machine.alive:
+                machine.start()

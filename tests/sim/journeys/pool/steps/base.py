@@ -1,0 +1,61 @@
+"""Steps that have a machine or an application as their subject."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import ClassVar, Self
+
+from ...steps import Step
+from ..admin import Admin
+from ..model import SHOP, PoolModel
+from ..projects import SERVICES
+
+
+class PoolStep(Step[PoolModel, Admin], frozen=True):
+    """A step that declares how its options are drawn."""
+
+    REQUESTS = 0
+    WEIGHT: ClassVar[float] = 1
+    #: the values of each option, of which one is drawn
+    CHOICES: ClassVar[dict[str, tuple[object, ...]]] = {}
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return True
+
+    @classmethod
+    def choices(cls, model: PoolModel) -> dict[str, tuple[object, ...]]:
+        return cls.CHOICES
+
+    @classmethod
+    def weight(cls, model: PoolModel) -> float:
+        return cls.WEIGHT * cls.applies(model)
+
+    @classmethod
+    def draw(cls, random: Random, model: PoolModel) -> Self:
+        return cls(**{option: random.choice(values) for option, values in cls.choices(model).items()})
+
+
+class MachineStep(PoolStep, frozen=True):
+    """Names its machine by what that runs, so that it keeps its meaning in a shortened journey."""
+
+    target: str = "db"
+
+    @classmethod
+    def choices(cls, model: PoolModel) -> dict[str, tuple[object, ...]]:
+        services = [service for application in model.pool.applications for service in SERVICES[application]]
+        return {"target": (*services, *services, "leader", "last"), **cls.CHOICES}
+
+
+class ApplicationStep(PoolStep, frozen=True):
+    """Concerns one of the pool's applications."""
+
+    #: the applications for which it makes sense
+    APPLICATIONS: ClassVar[tuple[str, ...]] = tuple(SERVICES)
+
+    application: str = SHOP
+
+    @classmethod
+    def choices(cls, model: PoolModel) -> dict[str, tuple[object, ...]]:
+        names = tuple(name for name in model.pool.applications if name in cls.APPLICATIONS)
+        return {"application": names, **cls.CHOICES}

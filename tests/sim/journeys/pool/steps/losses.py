@@ -1,0 +1,178 @@
+"""Steps in which machines and links fail."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from runners.sim.images import RATE_LIMITED
+
+from ...rules import Rule, require
+from ..admin import RECOVERY_S, Admin
+from ..model import SHOP, PoolModel
+from .base import MachineStep, PoolStep
+
+#: Virtual seconds within which an application works again after a loss that it was said to survive.
+FAILOVER_S = 30
+#: Virtual seconds of a slow download, which is too slow for that.
+SLOW_PULL_S = 40
+#: Virtual seconds after which the cluster has noticed a loss.
+_NOTICED_S = 8
+
+
+class Lose(MachineStep, frozen=True):
+    """Asks for the verdicts, and then takes a machine away."""
+
+    COMMANDS = ("machine remove", "cluster remove")
+    WEIGHT = 9
+    CHOICES = {
+        "is_cut_off": (False, False, False, True),
+        "registry": ("", "slow", "refuses"),
+        "lasts": (False, False, True),
+        "removal": ("", "", "", "", "", "", "machine", "cluster"),
+        "is_sudden": (False, False, True),
+    }
+
+    is_cut_off: bool = False  # and keeps running
+    registry: Literal["", "slow", "refuses"] = ""
+    lasts: bool = False  # until somebody is told
+    removal: str = ""  # the group whose command removes it, if nothing needs it
+    is_sudden: bool = False  # the cluster gets no time to prepare for it
+
+    def take(self, user: Admin) -> None:
+        site = user.site
+        if not self.is_sudden:
+            user.wait(lambda: _timidity(user), Rule.TIMIDITY, every_s=5)
+        machine = user.machine_of(self.target)
+        voters = user.voters()
+        may_remove = not user.needing(machine) and machine not in user.storage_members()
+        survivors = _survivors(user)
+        self._strike(user, machine)
+        site.world.run(_NOTICED_S)
+        user.await_working(survivors, Rule.SURVIVAL, FAILOVER_S - _NOTICED_S)
+        if machine in voters and len(voters) < 3:
+            site.world.run(125 * self.lasts)  # Only the heartbeat can tell.
+            return
+        judge = user.judge
+        applications = user.pool.applications
+        user.wait(lambda: judge.outages(filter(judge.could_run, applications)), Rule.PLACEMENT, 2 * RECOVERY_S)
+        if self.lasts:
+            user.await_alarm(machine)
+        user.await_working(survivors, Rule.SURVIVAL, seconds=0)
+        if self.removal and may_remove:
+            site.discard(machine)
+            user.model.drained.discard(machine)
+            user.insist(self.removal, "remove", machine)
+
+    def _strike(self, user: Admin, machine: str) -> None:
+        site = user.site
+        user.has_problem = True
+        if self.registry == "slow":
+            user.note(f"downloads take {SLOW_PULL_S} s")
+            site.registry.pull_s = SLOW_PULL_S
+        elif self.registry == "refuses":
+            user.note("the registry refuses all pulls")
+            site.registry.refusal = RATE_LIMITED
+        units = [container.unit for container in site.memory.users(machine)]
+        if self.is_cut_off:
+            user.note(f"{machine} is cut off, with {units}")
+            site.isolate(machine)
+        else:
+            user.note(f"{machine} loses power, with {units}")
+            site.machines[machine].crash(power=True)
+
+
+def _survivors(user: Admin) -> list[str]:
+    """Return the applications whose verdict is yes."""
+    survivors = []
+    for application in user.pool.applications:
+        verdict = user.verdict(application)
+        user.note(f"{application} survives a loss: {verdict.answer} {'; '.join(verdict.reasons)}")
+        user.counts.update(["verdicts", verdict.answer])
+        if verdict.answer == "yes":
+            survivors.append(application)
+    return survivors
+
+
+def _timidity(user: Admin) -> str:
+    """Return a verdict that is not yes, although nothing is in the application's way."""
+    model = user.model
+    if len(user.voters()) < 3 or model.drained & user.storage_members():
+        return ""
+    for application in user.pool.applications:
+        if all(user.judge.can_spare(machine, application) for machine in model.servers):
+            verdict = user.verdict(application)
+            if verdict.answer != "yes":
+                return f"{application} gets {verdict.answer}: {verdict.reasons}"
+    return ""
+
+
+class CutLink(MachineStep, frozen=True):
+    """Cuts the link between a machine and one voter for a while."""
+
+    CHOICES = {"voter": (0, 1, 2)}
+
+    voter: int = 0
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return len(model.members) >= 3
+
+    def take(self, user: Admin) -> None:
+        machine = user.machine_of(self.target)
+        others = [name for name in user.model.members if name != machine]
+        other = others[self.voter % len(others)]
+        user.note(f"{machine} and {other} cannot reach each other")
+        user.has_problem = True
+        user.site.world.cut = {(machine, other), (other, machine)}
+        user.site.world.run(2 * _NOTICED_S)
+
+
+class LoseQuorum(PoolStep, frozen=True):
+    """Switches off all voters but the database's. That keeps running even when unhealthy, as it could not start."""
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return model.has_storage and model.pool.heals
+
+    def take(self, user: Admin) -> None:
+        site = user.site
+        (database,) = site.containers.of(SHOP, "db")
+        others = [name for name in user.voters() if name != database.machine]
+        if not others:
+            return
+        user.note(f"{', '.join(others)} lose power, and then the database turns unhealthy")
+        user.has_problem = True
+        for name in others:
+            site.machines[name].crash(power=True)
+        site.world.run(_NOTICED_S)
+        site.containers.report_health(database, is_healthy=False)
+        site.world.run(20)
+        require(database in site.containers.running(), Rule.SERVICES, "a database that cannot start was stopped")
+
+
+class ColdStart(PoolStep, frozen=True):
+    """Cuts the power of all machines, which then boot one after the other. Every service waits for its own."""
+
+    CHOICES = {"apart_s": (0, 2, 8), "is_reversed": (False, True)}
+
+    apart_s: int = 2
+    is_reversed: bool = False
+
+    def take(self, user: Admin) -> None:
+        site = user.site
+        before = _positions(user)
+        user.note(f"all machines lose power, and boot {self.apart_s} s apart")
+        user.has_problem = True
+        for machine in site.fleet.machines:
+            machine.crash(power=True)
+        site.world.run(20)
+        for name in sorted(site.servers, reverse=self.is_reversed):
+            site.machines[name].start()
+            site.world.run(self.apart_s)
+        user.settle()
+        moved = _positions(user) - before
+        require(not moved, Rule.REST, f"these units have not waited for their machines: {sorted(moved)}")
+
+
+def _positions(user: Admin) -> set[tuple[str, str]]:
+    return {(container.unit, container.machine) for container in user.site.containers.running()}

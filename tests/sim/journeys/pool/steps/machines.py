@@ -1,0 +1,269 @@
+"""Steps in which the administrator changes machines. Unless something goes wrong, they notify nobody."""
+
+from __future__ import annotations
+
+from fleet.troubles.survival import ObstacleKind
+
+from ...rules import Rule, require
+from ..admin import Admin
+from ..model import QUEUE, SEARCH, PoolModel
+from ..projects import LABEL
+from .base import MachineStep, PoolStep
+from .losses import FAILOVER_S, SLOW_PULL_S
+
+#: Virtual seconds within which a machine has rebooted. Units that cannot move hold it up for two minutes.
+_REBOOT_S = 300
+
+
+class Add(PoolStep, frozen=True):
+    """Adds an empty machine. The installation over SSH is not simulated."""
+
+    COMMANDS = ("machine add",)
+    WEIGHT = 2
+    CHOICES = {"is_agent": (False, True, True), "gib": (2, 8, 64), "has_docker": (True, True, True, False)}
+
+    is_agent: bool = True
+    gib: int = 8
+    has_docker: bool = True
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return not model.has_grown and len(model.servers) < 7
+
+    def take(self, user: Admin) -> None:
+        user.note(f"{user.site.add(self.is_agent, self.gib, self.has_docker)} joins")
+        user.model.has_grown = True
+        user.site.world.run(5)
+
+
+class Drain(MachineStep, frozen=True):
+    """Drains a machine. If a service cannot leave, the deadline stops it, and somebody must be told."""
+
+    COMMANDS = ("machine drain",)
+    REQUESTS = 3
+    WEIGHT = 2.5
+    CHOICES = {"is_slow": (False, False, True)}
+
+    is_slow: bool = False  # the registry
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return not model.drained
+
+    def take(self, user: Admin) -> None:
+        site = user.site
+        machine = user.machine_of(self.target)
+        needing = user.needing(machine)
+        user.model.drained.add(machine)
+        if needing:
+            self._outlast_deadline(user, machine, needing)
+            return
+        if self.is_slow:
+            site.registry.pull_s = SLOW_PULL_S
+        user.insist("machine", "drain", machine)
+        require(not site.memory.users(machine), Rule.COMMAND, f"{machine} still runs containers")
+        user.settle()
+        require_brief_outages(user)
+
+    def _outlast_deadline(self, user: Admin, machine: str, needing: list[str]) -> None:
+        user.has_problem = True
+        user.insist("machine", "drain", machine, "--no-block")
+        user.site.world.run(10)
+        user.skip(minutes=61)
+        user.site.world.run(15)
+        for application in filter(user.judge.outage, needing):
+            user.await_alarm(application)
+        Undrain().take(user)
+
+
+def require_brief_outages(user: Admin) -> None:
+    """Check that this step's planned work has kept nothing down for longer than a failover may."""
+    for outage in user.pager.outages:
+        if outage.began >= user.step_began and not user.has_problem:
+            require(outage.last_seen - outage.began < FAILOVER_S, Rule.ANSWERS, f"planned work has caused {outage}")
+
+
+class Undrain(PoolStep, frozen=True):
+    """Lets the drained machine take units again."""
+
+    COMMANDS = ("machine undrain",)
+    WEIGHT = 8
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return bool(model.drained)
+
+    def take(self, user: Admin) -> None:
+        user.insist("machine", "undrain", user.model.drained.pop())
+
+
+class Reboot(MachineStep, frozen=True):
+    """Reboots a machine in an orderly way. If it does not come back, it must be reported as lost."""
+
+    COMMANDS = ("machine reboot", "lock release")
+    WEIGHT = 1.5
+    CHOICES = {"returns": (True, True, False)}
+
+    returns: bool = True
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return not model.drained and len(model.members) != 2
+
+    def take(self, user: Admin) -> None:
+        site = user.site
+        name = user.machine_of(self.target)
+        returns = self.returns or user.voters() == [name]
+        site.systems[name].returns = returns
+        needing = user.needing(name)
+        user.has_problem = SEARCH in needing  # It may have to start on too small a machine.
+        user.ask("release.policy", policy={"commit_after": 2.0, "drain_limit": 20.0, "soak": 0.0})
+        user.insist("machine", "reboot", name, "--no-block")
+        user.wait(lambda: f"{name} has not rebooted" * site.machines[name].alive, seconds=_REBOOT_S)
+        site.world.run(10)
+        if not returns:
+            self._give_up(user, name)
+        elif not needing:
+            user.settle()
+            require_brief_outages(user)
+
+    def _give_up(self, user: Admin, machine: str) -> None:
+        user.note(f"{machine} does not come back")
+        user.skip(minutes=61)
+        user.await_alarm(machine)
+        user.insist("machine", "reboot", "--cancel")
+        user.run("lock", "release", "--force", machine)
+
+        def denial() -> str:
+            is_lost = any(problem.id.startswith("machine-lost") for problem in user.problems())
+            return "" if is_lost else f"doctor does not report that {machine} is lost"
+
+        user.wait(denial, Rule.STATUS, every_s=10)
+
+
+class Retire(MachineStep, frozen=True):
+    """Retires a working machine, and switches it off. A refusal needs a reason, and must change nothing."""
+
+    COMMANDS = ("machine retire",)
+    REQUESTS = 5
+    WEIGHT = 2
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return len(model.servers) > 1
+
+    def take(self, user: Admin) -> None:
+        site = user.site
+        model = user.model
+        machine = user.machine_of(self.target)
+        members = user.storage_members()
+        needing = user.needing(machine)
+        holds_storage = machine in members and len(members - model.drained - {machine}) < 3
+        may_refuse = needing or holds_storage or model.members == [machine]
+        site.avoided = machine
+        outcome = user.run("machine", "retire", machine)
+        if outcome.status and may_refuse:
+            return
+        outcome.require_success()
+        site.discard(machine)
+        model.drained.discard(machine)
+        user.note(f"{machine} is switched off")
+        site.world.run(5)
+
+
+class Label(PoolStep, frozen=True):
+    """Takes the label that the queue needs from its machine. If it has no other, the label is put back."""
+
+    COMMANDS = ("machine metadata",)
+    WEIGHT = 3
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return QUEUE in model.pool.applications and model.pool.is_constrained
+
+    def take(self, user: Admin) -> None:
+        machine = user.machine_of("broker")
+        can_move = user.judge.can_spare(machine, QUEUE)
+        user.insist("machine", "metadata", machine, f"{LABEL}=no")
+        if can_move:
+            user.model.unlabelled.add(machine)
+            containers = user.site.containers
+            user.wait(lambda: "".join(found.unit for found in containers.running(QUEUE) if found.machine == machine))
+            return
+        user.site.world.run(15)
+        if user.judge.outage(QUEUE):
+            user.await_alarm(QUEUE)
+        user.insist("machine", "metadata", machine, f"{LABEL}=yes")
+
+
+class Rebalance(PoolStep, frozen=True):
+    """Spreads the units evenly."""
+
+    COMMANDS = ("cluster rebalance",)
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return len(model.servers) > 1
+
+    def take(self, user: Admin) -> None:
+        user.insist("cluster", "rebalance", "--apply", "--per-minute", "60")
+        user.site.world.run(10)
+
+
+class SetVoters(PoolStep, frozen=True):
+    """Changes how many machines vote."""
+
+    COMMANDS = ("cluster voters",)
+    WEIGHT = 0.4
+    CHOICES = {"size": (1, 3)}
+
+    size: int = 1
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return len(model.members) >= 3
+
+    def take(self, user: Admin) -> None:
+        user.insist("cluster", "voters", str(self.size))
+        user.wait(lambda: "" if len(user.voters()) == self.size else f"{user.voters()} vote")
+
+
+class DisableStorage(PoolStep, frozen=True):
+    """Disables the storage, which is refused until its volumes have been made local."""
+
+    COMMANDS = ("storage disable",)
+    WEIGHT = 0.4
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return model.has_storage and not model.drained
+
+    def take(self, user: Admin) -> None:
+        require(user.run("storage", "disable").status, Rule.DATA, "the storage was disabled with its volumes")
+        for application in user.site.containers.acknowledged:
+            user.insist("volume", "localize", f"{application}.rows")
+        user.insist("storage", "disable")
+        user.model.has_storage = False
+
+
+class Harden(PoolStep, frozen=True):
+    """Follows the advice of ``app status`` about local volumes, which begins with enabling the storage."""
+
+    COMMANDS = ("storage enable",)
+    WEIGHT = 3
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return not model.has_storage and not model.drained and len(model.members) >= 3
+
+    def take(self, user: Admin) -> None:
+        def fixes(application: str) -> list[str]:
+            obstacles = user.verdict(application).obstacles
+            return [obstacle.fix for obstacle in obstacles if obstacle.kind is ObstacleKind.LOCAL_VOLUME]
+
+        for application in sorted(user.site.containers.homes):
+            for fix in fixes(application):
+                user.follow(fix)
+        user.model.has_storage = True
+        user.settle()
+        require(not user.site.containers.homes, Rule.ADVICE, f"volumes are still local: {user.site.containers.homes}")
