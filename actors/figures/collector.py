@@ -6,7 +6,7 @@ import msgspec
 
 from fleet.figures.board import Board, Report, interval_s
 from fleet.records import AGENTS
-from kernel.actor import Actor, Ref, handles
+from kernel.actor import Ref, handles
 from kernel.errors import BadRequest
 from kernel.ports import Clock
 from transport.router import FromAgent
@@ -55,12 +55,6 @@ class FigureCollector(StoreClient):
         interval = interval_s(len(self._agents.items))
         self._board.note(report, interval, self._clock.wall())
         return interval
-
-
-def board_of(actor: Actor) -> Board:
-    """Return the current figures on an actor's host. They are empty if the host gets no reports."""
-    ref = actor.system.find(COLLECTOR)
-    return ref.view if ref is not None and ref.view is not None else Board(actor.now)
 
 
 def _read(message: object) -> Report:

@@ -26,6 +26,7 @@ from fleet.apps.records import APPS
 from fleet.cluster.grace import PAST_STALLS
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_large_fleet
 from fleet.cluster.stalls import STALLS
+from fleet.figures.board import Board
 from fleet.images.holders import HOLDERS
 from fleet.records import (
     ALIVE,
@@ -55,11 +56,10 @@ from fleet.storage.cluster import CLUSTER
 from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import REPLICATED
 from fleet.version import KEEPS_VOLUMES, lacking
-from kernel.actor import Timer, handles
+from kernel.actor import Ref, Timer, handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
-from ..figures.collector import board_of
 from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason
@@ -178,8 +178,10 @@ class Scheduler(LeaderActor):
     )
     STANDS_BY: ClassVar[bool] = True
 
-    def __init__(self, ports: Ports, raft_ref: Any) -> None:
+    def __init__(self, ports: Ports, raft_ref: Any, collector: Ref | None = None) -> None:
         super().__init__(ports, raft_ref)
+        #: The actor that receives the machines' usage reports, if this host has one.
+        self._collector = collector
         #: The timer of the next pass. It stays set while that pass asks for silent machines, so no second one begins.
         self._pass_timer: Timer | None = None
         self._view: View | None = None
@@ -382,8 +384,9 @@ class Scheduler(LeaderActor):
 
     def _take_measurements(self) -> None:
         """Copy changes of the measured memory into the view. They cause no pass, since an estimate moves no unit."""
-        if self._view is not None:
-            for _ in islice(self._view.measurements.steps(board_of(self).estimates), _MEASUREMENTS_MAX):
+        board: Board | None = self._collector.view if self._collector is not None else None
+        if self._view is not None and board is not None:
+            for _ in islice(self._view.measurements.steps(board.estimates), _MEASUREMENTS_MAX):
                 pass
 
     def _is_own_change(self, key: bytes, item: Item | None, units: set[str]) -> bool:

@@ -60,7 +60,7 @@ from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
 from kernel.ports import Clock
 
-from ..figures.collector import board_of
+from ..figures.collector import COLLECTOR
 from ..fleet_indexes import FleetIndexes
 from ..leader.inventory import orders, placements
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
@@ -234,7 +234,8 @@ class FleetMirror:
     @property
     def figures(self) -> Board:
         """The current figures of machines and units; empty on a host that gets no reports."""
-        return board_of(self._actor)
+        ref = self._actor.system.find(COLLECTOR)
+        return ref.view if ref is not None and ref.view is not None else Board(self._actor.now)
 
     # -- how current the mirrors are ----------------------------------------------------------
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, MutableMapping
+from collections.abc import Iterable, Mapping, MutableMapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from enum import Enum
@@ -20,7 +20,7 @@ from ..volumes.usage import Links, Volumes
 from .footprints import SPARE_SHARE, Footprint, service_of
 from .image_facts import ImageFacts
 from .load import Load
-from .machine_order import MachineOrder, Position
+from .machine_order import MachineOrder, Position, size_class
 from .members import Members, keep
 from .specs import Specs
 
@@ -149,12 +149,10 @@ class Placements:
     image_platforms: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
     #: If this is not None, it collects the units that are placed, removed or given another spec.
     touched: set[str] | None = None
-    #: The machines in the order of a figure. With a template's name, its number of instances counts first.
-    _orders: dict[tuple[Figure, str], MachineOrder] = field(default_factory=dict)
-    #: For each template without an order of its own, how many machines that has made searches pass over.
-    _detours: dict[str, int] = field(default_factory=dict)
-    #: The estimated memory of the units on each machine.
-    _footprints: dict[str, Footprint] = field(default_factory=dict)
+    # These three are unused. They remain because they are released parameters of the constructor.
+    _by_share: object = None
+    _shares: object = None
+    _resized: object = None
     #: The machines that have an instance of each template.
     _hosts: Members | None = None
     #: For each metadata key that ``Spread=`` names, the value of each machine and the number of different values.
@@ -168,6 +166,12 @@ class Placements:
     estimates: dict[str, int] = field(default_factory=dict)
     #: The architecture of each machine of the cluster, including the lost ones.
     architectures: dict[str, str] = field(default_factory=dict)
+    #: The machines in the order of a figure. With a template's name, its number of instances counts first.
+    _orders: dict[tuple[Figure, str], MachineOrder] = field(default_factory=dict)
+    #: For each template without an order of its own, how many machines that has made searches pass over.
+    _detours: dict[str, int] = field(default_factory=dict)
+    #: The estimated memory of the units on each machine.
+    _footprints: dict[str, Footprint] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """Return a unit's spec for reading its rules, or None if it has none.
@@ -314,14 +318,14 @@ class Placements:
         share = round(self.footprint(machine.id).claimed / machine.memory, 3) if machine.memory else 0.0
         return share if figure is Figure.MEMORY_SHARE else max(share, reserved_share(machine, self))
 
-    def most(self, figure: Figure) -> float:
-        """Return the largest amount of memory of some kind that any machine has."""
-        for position in self.ordered(figure):
+    def most(self, figure: Figure, size: int) -> float:
+        """Return the largest amount of memory of some kind that any machine of a size class has."""
+        for position in self.ordered(figure)[size]:
             return -position[1]
         return 0.0
 
-    def ordered(self, figure: Figure, template: str = "") -> Iterable[Position]:
-        """Return the machines by a figure, then by their number of units, then by id.
+    def ordered(self, figure: Figure, template: str = "") -> Mapping[int, Iterable[Position]]:
+        """Return the machines of each size class by a figure, then by their number of units, then by id.
 
         Once the searches for a template have passed over as many machines as there are, it is worth an order of its
         own, in which its number of instances counts first. Until then, all positions state 0 instances.
@@ -347,7 +351,13 @@ class Placements:
         if candidate is None:
             return None
         replicas = self.load(machine).instances.get(template, 0)
-        return replicas, self.figure(figure, candidate), len(self.on.get(machine, ())), machine
+        return (
+            replicas,
+            self.figure(figure, candidate),
+            len(self.on.get(machine, ())),
+            machine,
+            size_class(candidate.memory),
+        )
 
     def note_detour(self, template: str) -> None:
         """Count a machine that a search has passed over, because it already has an instance of the template."""

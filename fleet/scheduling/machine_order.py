@@ -2,30 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 
 from sortedcontainers import SortedList
 
-#: A machine's number of replicas of one service, the figure, its number of units, and its id.
-Position = tuple[int, float, int, str]
+#: A machine's number of replicas of one service, the figure, its number of units, its id, and its size class.
+Position = tuple[int, float, int, str, int]
+
+
+def size_class(memory: int) -> int:
+    """Return a number that machines share only if their memory differs by less than a quarter."""
+    dropped_bits = max(0, memory.bit_length() - 3)
+    return memory >> dropped_bits << dropped_bits
 
 
 class MachineOrder:
-    """Changes only mark a machine as stale, so an order that nobody reads costs little."""
+    """Has a list for each size class, so that a search for a large unit need not pass over all small machines.
+
+    Changes only mark a machine as stale, so an order that nobody reads costs little.
+    """
 
     def __init__(self, machines: Iterable[str]) -> None:
         self.stale = set(machines)
-        self._sorted: SortedList[Position] = SortedList()
+        self._classes: dict[int, SortedList[Position]] = {}
         self._positions: dict[str, Position] = {}
 
-    def refreshed(self, locate: Callable[[str], Position | None]) -> Iterable[Position]:
-        """Return all positions in ascending order. ``locate`` gives a machine's position, or None if it is gone."""
+    def refreshed(self, locate: Callable[[str], Position | None]) -> Mapping[int, Iterable[Position]]:
+        """Return the ascending positions by size class. ``locate`` gives a machine's, or None if it is gone."""
         for machine in self.stale:
             if machine in self._positions:
-                self._sorted.remove(self._positions.pop(machine))
+                former = self._positions.pop(machine)
+                self._classes[former[4]].remove(former)
             position = locate(machine)
             if position is not None:
                 self._positions[machine] = position
-                self._sorted.add(position)
+                if position[4] not in self._classes:
+                    self._classes[position[4]] = SortedList()
+                self._classes[position[4]].add(position)
         self.stale = set()
-        return self._sorted
+        return self._classes

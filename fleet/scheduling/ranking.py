@@ -76,11 +76,6 @@ class Ranking:
         self._domain_key = spec.spread if spec.name.template and spec.spread != MACHINE_KEY else ""
         self._by_domain = self._replicas_by(self._domain_key) if self._domain_key else {}
 
-        # The best fits that any machine offers. They are looked up only after a machine has turned out to be full.
-        self._best_memory = FITS
-        self._best_claims = FITS
-        self._knows_best_fits = False
-
     def rank(self, machine: str) -> Rank:
         """Return how well a live machine suits the unit."""
         state = self._state
@@ -187,35 +182,49 @@ class Ranking:
                     yield machine
 
     def _search(self) -> Iterator[str]:
-        """Walk along the index once for each number of replicas that a failure domain has, lowest first."""
+        """Always advance in the size class with the lowest bound, and yield the machines that are below all bounds."""
         state = self._state
         holders = self._leading_holders()
         # The index counts the unit among the replicas of its own machine, so that position is no bound.
         early = {machine for machine in state.where.get(self._spec.name.full, ()) if machine in state.machines}
         early.update(holders or ())
-        heap = sorted([self.rank(machine) for machine in early])
-        remaining: Iterable[Position] = state.ordered(self._figure, self._template)
+        ranks = sorted([self.rank(machine) for machine in early])
+        classes = state.ordered(self._figure, self._template).values()
+        unstarted = [self._walk(positions, early, holders is not None) for positions in classes]
+        walks: list[tuple[Rank, Iterator[tuple[Rank, Rank]]]] = []
+        while unstarted or walks:
+            walk = unstarted.pop() if unstarted else heappop(walks)[1]
+            step = next(walk, None)
+            if step is not None:
+                heappush(ranks, step[0])
+                heappush(walks, (step[1], walk))
+            while ranks and not unstarted and (not walks or ranks[0] <= walks[0][0]):
+                yield heappop(ranks).machine
+
+    def _walk(
+        self, positions: Iterable[Position], skipped: set[str], are_holders_ranked: bool
+    ) -> Iterator[tuple[Rank, Rank]]:
+        """Yield the rank of each machine of a size class, with the bound for those that follow.
+
+        It takes one round for each number of replicas that a failure domain has, lowest first.
+        """
+        best_fits: tuple[int, int] | None = None
         for level in self._domain_levels():
             postponed: list[Position] = []
-            for position in remaining:
+            for position in positions:
                 machine = position[3]
-                if machine in early:
+                if machine in skipped:
                     continue
                 if self._replicas_near(machine) > level:
                     postponed.append(position)
                     continue
-                if self._replicas_on(machine) > position[0]:
-                    state.note_detour(self._template)
                 rank = self.rank(machine)
-                heappush(heap, rank)
-                if rank.memory != FITS or rank.claims != FITS:
-                    self._look_up_best_fits()
-                bound = self._bound(position, level, holders is not None)
-                while heap and heap[0] <= bound:
-                    yield heappop(heap).machine
-            remaining = postponed
-        while heap:
-            yield heappop(heap).machine
+                if rank.replicas > position[0]:
+                    self._state.note_detour(self._template)
+                if best_fits is None and (rank.memory != FITS or rank.claims != FITS):
+                    best_fits = self._best_fits(position[4])
+                yield rank, self._bound(position, level, best_fits or (FITS, FITS), are_holders_ranked)
+            positions = postponed
 
     def _domain_levels(self) -> list[int]:
         levels = set(self._by_domain.values())
@@ -233,20 +242,20 @@ class Ranking:
                     return None
         return found
 
-    def _look_up_best_fits(self) -> None:
-        if self._knows_best_fits:
-            return
+    def _best_fits(self, size: int) -> tuple[int, int]:
+        """Return the best values of ``memory`` and ``claims`` that any machine of a size class has."""
         state = self._state
-        self._knows_best_fits = True
-        size = state.most(Figure.SIZE)
-        if self._need.used > state.most(Figure.SPARE):
-            self._best_memory = max(_fit(self._need.used, state.most(Figure.UNUSED), size), TIGHT)
-        if self._is_sized:
-            self._best_claims = _fit(self._need.claimed, state.most(Figure.UNCLAIMED), size)
+        largest = state.most(Figure.SIZE, size)
+        memory = FITS
+        if self._need.used > state.most(Figure.SPARE, size):
+            memory = max(_fit(self._need.used, state.most(Figure.UNUSED, size), largest), TIGHT)
+        if not self._is_sized:
+            return memory, FITS
+        return memory, _fit(self._need.claimed, state.most(Figure.UNCLAIMED, size), largest)
 
-    def _bound(self, position: Position, level: int, are_holders_ranked: bool) -> Rank:
+    def _bound(self, position: Position, level: int, fits: tuple[int, int], are_holders_ranked: bool) -> Rank:
         """Return the best rank that a machine at or after a position of the index could have."""
-        replicas, share, units, machine = position
+        replicas, share, units, machine, _ = position
         lacks_image = bool(self._holders) and are_holders_ranked and (self._is_service_down or not replicas)
         return Rank(
             has_failed=False,
@@ -254,10 +263,10 @@ class Ranking:
             missed_affinity=0,
             spread=replicas if self._must_spread else level,
             changes_architecture=False,
-            memory=self._best_memory,
+            memory=fits[0],
             prolongs_outage=lacks_image and self._is_service_down,
             replicas=replicas,
-            claims=self._best_claims,
+            claims=fits[1],
             lacks_image=lacks_image,
             share=share,
             units=units,

@@ -117,3 +117,19 @@ def test_an_empty_machine_that_refuses_does_not_make_a_placement_rank_all_others
             monkeypatch.setattr(Ranking, "rank", lambda self, machine: ranked.append(machine) or rank(self, machine))
         state.place(spec.name.full, placement.choose(spec, state).machine)
     assert len(set(ranked)) == 2
+
+
+@counts_reads
+@pytest.mark.parametrize("name", ["web{}.service", "web@{}.service"])
+def test_a_large_unit_does_not_rank_all_small_machines(name, monkeypatch):
+    state = Placements()
+    for number in range(150):
+        state.set_machine(Candidate(f"{number:03}", f"m{number}", memory=[2, 8, 64][number % 3] << 30))
+    ranked = []
+    rank = Ranking.rank
+    monkeypatch.setattr(Ranking, "rank", lambda self, machine: ranked.append(machine) or rank(self, machine))
+    for number in range(150):
+        spec = _container(name.format(number), limit="12g")
+        state.set_spec(spec.name.full, spec)
+        state.place(spec.name.full, placement.choose(spec, state).machine)
+    assert len(ranked) < 6 * 150

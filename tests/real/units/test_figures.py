@@ -8,6 +8,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from subprocess import PIPE, Popen
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -83,12 +84,15 @@ def test_a_kill_for_memory_is_recognized_without_a_control_group(cluster: Cluste
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root makes control groups")
-def test_a_file_that_is_read_again_and_again_counts_as_cache(tmp_path: Path) -> None:
+def test_a_file_that_is_read_again_and_again_counts_as_cache() -> None:
     group = Group(f"argosy-test-{os.getpid()}")
     script = "read go; dd if=/dev/zero of=data bs=1M count=64 conv=fsync; cat data data data >/dev/null; echo; read end"
     try:
         group.make({"memory_max": 512 * 2**20})
-        with Popen(["sh", "-c", script], cwd=tmp_path, stdin=PIPE, stdout=PIPE, bufsize=0) as reader:
+        with (
+            TemporaryDirectory(dir="/var/tmp") as disk,  # /tmp may be in memory.
+            Popen(["sh", "-c", script], cwd=disk, stdin=PIPE, stdout=PIPE, bufsize=0) as reader,
+        ):
             for folder in group.folders.values():
                 group.write_setting(folder, "cgroup.procs", str(reader.pid))
             reader.stdin.write(b"\n")
