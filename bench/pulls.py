@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 import math
 import os
 import signal
@@ -12,7 +13,9 @@ from collections.abc import Callable
 from contextlib import closing
 from datetime import datetime
 from functools import partial
+from typing import Any
 
+from tests.real.apps.project import Project
 from tests.real.network import site as sites
 from tests.real.network.machine import Machine
 from tests.real.network.registries import SiteRegistry, registry_on
@@ -56,11 +59,9 @@ class _Trial:
     def of_argosy(self) -> dict[str, list[float]]:
         """Each loss follows the verdict that the application survives it."""
         site = self._site
-        project = site.folder / "shop"
-        project.mkdir()
-        (project / "compose.yaml").write_text(_COMPOSE.format(image=self._image, label=_LABEL))
-        site[1].ok("docker", "pull", self._image, seconds=_PATIENCE_S)
-        site.ok("app", "deploy", str(project), seconds=_PATIENCE_S)
+        project = Project(site, "cache", "shop")
+        (project.folder / "compose.yaml").write_text(_COMPOSE.format(image=self._image, label=_LABEL))
+        project.deploy()
         seconds = self._measure("Argosy", (_SLOW, _REFUSING, _EVERYWHERE), self._await_argosy)
         site.ok("app", "remove", "shop")
         until("the end of the container", lambda: not self._running())
@@ -70,13 +71,17 @@ class _Trial:
         """Wait for the verdict. The lost machine must not lead, in either system."""
         site = self._site
         victim = self._await_container()
-        if site.json("cluster", "status")["leader"] == site[victim].name:
+        if self._answer("cluster", "status")["leader"] == site[victim].name:
             os.kill(site.pid(victim), signal.SIGTERM)  # It hands over the leadership, and its container stays.
             site.running[victim].wait(_PATIENCE_S)
             site.start(victim)
         until("all machines", lambda: len(site.ready()) == len(site.machines), _PATIENCE_S, 1.0)
-        status = partial(site.json, "app", "status", "shop")
+        status = partial(self._answer, "app", "status", "shop")
         until("the verdict", lambda: status()["survival"]["answer"] == "yes", _PATIENCE_S, 3.0)
+
+    def _answer(self, *words: str) -> Any:
+        """Return what a command prints, also if its exit status reports a problem."""
+        return until("an answer", lambda: json.loads(self._site.argosy(*words, "--json").stdout))
 
     def of_swarm(self) -> dict[str, list[float]]:
         """It runs on the workers, at its default timings."""
@@ -107,7 +112,8 @@ class _Trial:
             if case == _EVERYWHERE:
                 machine.ok("docker", "pull", self._image, seconds=_PATIENCE_S)
             elif number != home:
-                machine.ok("docker", "system", "prune", "--all", "--force", seconds=_PATIENCE_S)
+                machine.ok("docker", "container", "prune", "--force")
+                machine.ok("docker", "image", "prune", "--all", "--force", seconds=_PATIENCE_S)
 
     def _cut_power(self, case: str) -> float:
         """Return the seconds until the container runs elsewhere, or infinity."""

@@ -26,7 +26,8 @@ def test_a_service_follows_its_image_and_says_what_it_waits_for(tmp_path):
 
     def start_without_the_image(machine):
         site.ok("unit", "stop", UNIT)
-        machine.ok("docker", "system", "prune", "--all", "--force")
+        machine.ok("docker", "container", "prune", "--force")
+        machine.ok("docker", "image", "prune", "--all", "--force")
         site.ok("unit", "start", UNIT, "--no-block")
 
     with running_site(tmp_path, 1, 1) as site, registry_on(site) as registry:

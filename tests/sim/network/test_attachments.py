@@ -10,6 +10,7 @@ import pytest
 
 from actors.agent import rights
 from actors.agent.errors import NotAllowed
+from actors.leader.standby_images import ROUND_S
 from actors.machine import Identity
 from actors.network import members
 from actors.operator.command import Command
@@ -102,6 +103,7 @@ def test_only_machines_with_a_member_follow_a_network(fleet: WithContainers) -> 
     fleet.until(lambda: fleet.allows("a1", db, web))
     assert fleet.allows("a2", db, web) and len(fleet.scripts("m1")) == loaded
     assert fleet.records() == ["systemd-shop/a1/db.service", "systemd-shop/a2/web.service"]
+    fleet.world.run(ROUND_S + 1)  # The leader records which machines have the image.
     revision = fleet.store.revision
     fleet.world.run(40)
     assert fleet.store.revision == revision
