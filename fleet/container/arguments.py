@@ -103,7 +103,7 @@ def _healthcheck(spec: ContainerSpec) -> dict[str, Any]:
 
 def _health_defaults(spec: ContainerSpec) -> tuple[str, ...]:
     """The limits of a health check that its file leaves open. A slow program's image may need higher ones."""
-    if not spec.health_given or spec.health_cmd == ["NONE"] or not spec.has_own_environment:
+    if not spec.health_given or spec.health_cmd == ["NONE"]:
         return ()
     return tuple(name for name in ("Timeout", "Retries") if f"health_{name.lower()}" not in spec.health_settings)
 

@@ -249,7 +249,7 @@ def _health(attribute: str, parse: Callable[[str], Any], zero: bool = False) -> 
         if found == 0 and not zero:
             raise ValueError(f"{value!r}: must be greater than zero")
         setattr(spec, attribute, found)
-        spec.health_settings.append(attribute)
+        spec.health_settings |= {attribute}
         spec.health_given = True
 
     return take

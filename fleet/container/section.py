@@ -199,7 +199,7 @@ class ContainerSpec:
     #: the targets of the secrets that become files of the container itself, instead of mounts
     copied_secrets: list[str] = field(default_factory=list)
     #: the attributes of the health check that its file sets, such as ``health_retries``
-    health_settings: list[str] = field(default_factory=list, compare=False)
+    health_settings: frozenset[str] = frozenset()
     private_keys: list[PrivateKey] = field(default_factory=list)
 
     @property

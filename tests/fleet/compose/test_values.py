@@ -129,3 +129,8 @@ def test_an_inline_config_is_copied_unless_the_container_is_read_only_or_a_machi
     assert start(spec(found), **found.secrets).preparation.copied == ("/etc/my app.conf",)
     assert not start(spec(found, "locked"), **found.secrets).preparation.copied
     assert "CopySecret" not in project({"web": service}, is_upgraded=False, configs=configs).files["web.container"]
+
+
+def test_only_the_limits_that_a_health_check_omits_are_left_to_the_image() -> None:
+    found = project({"web": {"healthcheck": {"test": ["CMD", "true"], "retries": 3}}})
+    assert start(spec(found)).preparation.health_defaults == ("Timeout",)

@@ -56,7 +56,7 @@ REASONS = (
     Reason("A service must return after a failover.", "reboot: runs", "changed -> kept", "a reboot without a restart"),
     Reason(
         "A restart is the same on this machine as on another.",
-        rf"{_LATER}({_IDENTITY}|file /tmp/.*)",
+        rf"{_LATER}({_IDENTITY}|file /tmp/.*|file /m/rules)",
         documented_as="Every start creates a new container",
     ),
     Reason(
