@@ -512,6 +512,7 @@ class Service:
             return []  # The process belonged to a previous run.
         commands = self.spec.exec_start
         clean = how.is_clean(self.spec, True) or bool(commands and commands[-1].ignore_failure)
+        clean = clean or self._has_obeyed_stop(how)
         # systemd fails a service if any of its processes is killed for lack of memory. Docker does not.
         if not clean or (how.oom and self.spec.container is None):
             self._fail(how.result)
@@ -533,6 +534,11 @@ class Service:
             self._move(Sub.EXITED)
             return [Disarm(), Changed()]
         return self._run_commands(Sub.STOP) if clean else self._kill()
+
+    def _has_obeyed_stop(self, how: Exit) -> bool:
+        """Return whether an application's container has exited on request. Some servers then report an error status."""
+        is_service = self.spec.container is not None and bool(self.spec.application) and not self.spec.is_job
+        return is_service and not self.wanted and self.sub is Sub.STOP_SIGTERM and how.result == "exit-code"
 
     def _after_all(self) -> list[Action]:
         """Decide what follows the exit of the last process of a service whose main process is not known."""

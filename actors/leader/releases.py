@@ -19,6 +19,7 @@ from typing import Any, ClassVar
 from brain import commands
 from brain.store import Item
 from fleet.apps import one_off, readiness, relapses, release, replicas
+from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
 from fleet.apps.remembered import REMEMBERED
@@ -48,6 +49,7 @@ from transport.router import Router
 from ..ports import Ports
 from ..stored_versions import StoredVersions
 from .app_units import UnitStates, Verdicts, transaction
+from .failure_logs import RecentStates, keep_log
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
 from .leader_actor import Round, Transaction
@@ -132,6 +134,7 @@ class Releases(IndexedActor):
         self._unchecked: set[str] = set()
         # The verdicts on the units of those applications, until their records change.
         self._verdicts = Verdicts()
+        self._recent_states = RecentStates()
         # The time before which each application gets no further step, unless its record changes.
         self._rests_until: dict[str, float] = {}
         # The applications that the last round had no time for, and the number of units that the current one has seen.
@@ -154,7 +157,14 @@ class Releases(IndexedActor):
         if key.startswith(APPS):
             name = name_in(APPS, key)
             record = AppRecord.load(item.value) if item is not None else None
-            self._deploying.pop(name, None)
+            before = self._deploying.pop(name, None)
+            if (
+                before is not None
+                and record is not None
+                and record.releases[-1].log_span
+                and not before.releases[-1].log_span
+            ):
+                self.start_task(keep_log(self, name, record.releases[-1].began))
             if record is not None and record.deployment is not None:
                 self._deploying[name] = record
             self._relapsed.pop(name, None)
@@ -165,6 +175,8 @@ class Releases(IndexedActor):
                 self._verdicts.forget_application(name)
         elif unit := self._verdicts.note(key):
             self._unchecked.add(unit)
+            if self._deploying and item is not None and key.startswith(STATES):
+                self._recent_states.note(unit, item.value)
             if 1 < len(self._unchecked) < _CHECKED_MAX:
                 return  # If a round is needed, the first of these changes has scheduled it.
         if self.is_busy or key.startswith(APPS) or len(self._unchecked) >= _CHECKED_MAX:
@@ -233,6 +245,7 @@ class Releases(IndexedActor):
         self._page_confirmed = {name: began for name, began in self._page_confirmed.items() if name in self._deploying}
         self._confirmations = {key: ids for key, ids in self._confirmations.items() if key[0] in self._deploying}
         self._open_ports = {key: ports for key, ports in self._open_ports.items() if key[0] in self._deploying}
+        self._recent_states.follow(self._deploying)
         self._check_stopping()
         if self._unchecked:  # No decision is made until it is known which units are stopping.
             return Round(again_s=0.0)
@@ -303,7 +316,20 @@ class Releases(IndexedActor):
         ports = self._open_ports.get((name, newest.began))
         closed = ports.closed if ports is not None else lambda units: None
         pull_idle_s = self._fetches[name, newest.began].idle_s if images else math.inf
-        facts = release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page, closed, pull_idle_s)
+        facts = release.Facts(
+            new=new,
+            old=old,
+            seen=seen,
+            now=now,
+            images=images,
+            is_stopping=is_stopping,
+            restores=restores,
+            busy=busy,
+            shows_page=shows_page,
+            closed=closed,
+            pull_idle_s=pull_idle_s,
+            application=name,
+        )
         step = release.step(record, facts)
         unit_count = sum(len(part.runs) for part in seen.values())
         self._round_units += unit_count + len(step.edits)
@@ -320,6 +346,11 @@ class Releases(IndexedActor):
                 writes.append(commands.put(restore_key, operations.proceed(operation).dump()))
         app_key = key_of(APPS, name)
         updated = step.record
+        if updated is None or updated.current != record.current:
+            writes.append(commands.delete(key_of(FAILURE_LOGS, name)))
+        elif updated.releases[-1].culprit and not newest.failure:
+            states = self._records_by_machine(StateRecord, STATES, updated.releases[-1].culprit)
+            updated = self._recent_states.with_log_span(name, updated, new, states.values(), now)
         writes.append(commands.put(app_key, updated.dump()) if updated is not None else commands.delete(app_key))
         if step.replaces_live and updated is not None:
             writes.append(commands.put(release_key(name, updated.current), new.dump()))

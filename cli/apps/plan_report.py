@@ -11,6 +11,7 @@ from msgspec import to_builtins
 from actors.operator.verbs.app import AppPlan, ServiceChange
 from fleet.apps.notes import digest_of, merged, parse_note, true_notes
 from fleet.apps.project import Note
+from fleet.apps.wording import summary_lines
 
 from ..output import show
 from ..session import warn
@@ -83,10 +84,7 @@ class PlanReport:
         changes = self.plan.summary
         if changes is None:
             changes = [ServiceChange(row.unit, [row.change]) for row in self.plan.rows if row.change != "none"]
-        services: dict[str, list[str]] = {}
-        for change in changes:
-            services.setdefault("; ".join(change.details), []).append(change.service)
-        return [f"{', '.join(names)}: {details}" for details, names in services.items()]
+        return summary_lines((change.service, change.details) for change in changes)
 
     def _print_notes(self) -> None:
         notes = [note for note in self._notes if not note.is_warning]

@@ -47,12 +47,17 @@ _RELEASE_COLUMNS: show.Columns = [
     ("TIME", lambda row: show.stamp(row["began"])),
     ("BY", "who"),
     ("STATE", "state"),
-    ("CHANGES", lambda row: ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())),
+    ("CHANGES", lambda row: _changes(row)),
     ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning") or _rehearsed(row)),
 ]
 _verbose_option = click.option(
     "--verbose", "-v", is_flag=True, help="Show all notes, the diffs of the unit files, and every step."
 )
+
+
+def _changes(row: dict[str, Any]) -> str:
+    """Describe what a release has changed. One from before 0.8.0 has no summary."""
+    return "; ".join(row.get("summary", ())) or ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())
 
 
 def _origin(release: dict[str, Any]) -> str:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
 from ..deploy.rollout import TRIAL_S
 from ..records import RolloutKind, RolloutPhase
-from . import readiness, relapses, synced
+from . import readiness, relapses, synced, wording
 from ._release_turn import Step, Turn
 from .parts import Seen
 from .records import ROLLBACK_STOPPED, Stage
@@ -46,12 +47,13 @@ class RollbackTurn(Turn):
             return self._step()
         facts = self._facts
         failure = self._release.failure
+        describe = partial(wording.about_unit, facts.application, self._record)
         if stuck:
             failure = f"{failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
             last_rollout = facts.seen[stuck[0]].rollout
-            relapse = f"{stuck[0]}: {last_rollout.reason if last_rollout else ''}"
+            relapse = describe(stuck[0], last_rollout.reason if last_rollout else "")
         else:
-            verdict = relapses.find(facts.old, facts.seen, self._progress, self._now)
+            verdict = relapses.find(facts.old, facts.seen, self._progress, self._now, describe)
             if verdict is None:  # It is not known yet whether the old services work.
                 return self._step()
             if not verdict and self._awaits_old_ports():

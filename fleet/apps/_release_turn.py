@@ -64,6 +64,8 @@ class Facts:
     closed: Callable[[Collection[str]], Collection[str] | None] = lambda units: ()
     #: The seconds since a pull last made progress.
     pull_idle_s: float = math.inf
+    #: The name of the application. Without it, failures name units instead of services.
+    application: str = ""
 
 
 class ReleaseFailure(Exception):
@@ -72,6 +74,7 @@ class ReleaseFailure(Exception):
     def __init__(self, unit: str, why: str, cause: Cause) -> None:
         super().__init__(f"{unit}: {why}")
         self.unit = unit
+        self.why = why
         self.cause = cause
 
 

@@ -151,6 +151,15 @@ class PathConversion(Record, frozen=True):
     inner_pins: tuple[str, ...] = ()  # the same for the directories inside it
 
 
+class LogSpan(Record, frozen=True, omit_defaults=True):
+    """When the run that has failed a release wrote its log."""
+
+    since: float
+    until: float
+    #: The run had not ended, so the times are less exact.
+    is_running: bool = False
+
+
 class Release(Record, frozen=True, omit_defaults=True):
     """An entry in the history of an application."""
 
@@ -178,6 +187,11 @@ class Release(Record, frozen=True, omit_defaults=True):
     #: the parts whose routed ports it waits for, or has given up waiting for; hosts before 0.7.0 drop them
     not_listening: tuple[str, ...] = ()
     provenance: Provenance | None = None  # hosts before 0.7.0 drop it
+    #: Its changes in the words of the project's files.  Hosts before 0.8.0 drop this, and the next two fields.
+    summary: tuple[str, ...] = ()
+    #: The names of the services that are spelled differently in their units, by that spelling.
+    service_names: dict[str, str] = {}
+    log_span: LogSpan | None = None
 
     @property
     def commit(self) -> Commit | None:

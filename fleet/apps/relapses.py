@@ -5,7 +5,7 @@ It may not: the failed one may have migrated the data.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
@@ -18,8 +18,17 @@ from .records import AppRecord, Contents, Part, Progress
 WATCH_S = 30.0
 
 
-def find(live: Contents, seen: Mapping[str, Seen], progress: Mapping[str, Progress], now: float) -> str | None:
-    """How a service fails that has got its old file back; empty if none does, None while that is open."""
+def find(
+    live: Contents,
+    seen: Mapping[str, Seen],
+    progress: Mapping[str, Progress],
+    now: float,
+    describe: Callable[[str, str], str] = "{}: {}".format,
+) -> str | None:
+    """How a service fails that has got its old file back; empty if none does, None while that is open.
+
+    ``describe`` joins a unit and its reason.
+    """
     has_data, verdicts = any(one.writes for one in seen.values()), []
     for name, own in sorted(progress.items()):
         part, one = live.parts.get(name), seen[name]
@@ -32,7 +41,7 @@ def find(live: Contents, seen: Mapping[str, Seen], progress: Mapping[str, Progre
             if run.state.well:
                 verdicts.append(None if _is_new(run, part, has_data, now) and now - returned < WATCH_S else "")
             elif now - returned >= WATCH_S or (returned == own.since and (run.state.failed or run.state.is_looping)):
-                verdicts.append(f"{unit}: {run.state.reason}" if run.is_ailing else "")
+                verdicts.append(describe(unit, run.state.reason) if run.is_ailing else "")
             else:
                 verdicts.append("" if run.is_held or not run.is_placed else None)
     return next(filter(None, verdicts), None if None in verdicts else "")

@@ -28,7 +28,7 @@ from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import failed_images, maintenance, readiness, replicas
+from . import failed_images, maintenance, readiness, replicas, wording
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
 from .parts import Seen
@@ -62,7 +62,8 @@ def step(record: AppRecord, facts: Facts) -> Step:
     try:
         decided = _Turn(record, facts).take()
     except ReleaseFailure as failure:
-        decided = Step(fail(record, str(failure), failure.unit, failure.cause))
+        why = wording.about_unit(facts.application, record, failure.unit, failure.why)
+        decided = Step(fail(record, why, failure.unit, failure.cause))
     if decided.record is None or decided.record == record or not facts.new.parts:
         return decided
     updated = maintenance.after_step(record, decided.record, facts.new)
@@ -460,7 +461,7 @@ class _Turn(RollbackTurn):
         if run.state.failed:
             raise ReleaseFailure(unit, run.state.reason, run.state.cause)
         if run.restarts >= restarts_max and not run.state.well:
-            raise ReleaseFailure(unit, f"it was restarted {run.restarts} times: {run.state.reason}", run.state.cause)
+            raise ReleaseFailure(unit, f"{run.state.reason} ({run.restarts} restarts)", run.state.cause)
 
     def _require_owned(self, name: str) -> Seen:
         """Return the state of a part. Raise :class:`ReleaseFailure` if a unit of another owner has its name."""

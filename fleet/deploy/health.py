@@ -30,6 +30,8 @@ LOOP_RESTARTS = 5
 SETTLE_S = 2.0
 #: The same time for a unit whose health check passes. It is shorter because the check is better evidence.
 CHECKED_SETTLE_S = 0.5
+#: What systemd's states mean.
+_ACTIVITIES = {"activating": "it is starting", "deactivating": "it is stopping", "inactive": "it is not running"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,7 +219,10 @@ def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
 
 def _reason(state: StateRecord) -> str:
     """Describe a unit's state for a person, together with the most specific detail that its machine has reported."""
-    summary = f"{state.active} ({state.sub})"
+    is_restarting = state.sub == "auto-restart" or (state.active == "activating" and state.restarts > 0)
+    if is_restarting and state.runs and not (state.problem or state.health_detail or state.is_overdue):
+        return _about_restarts(state)
+    summary = _ACTIVITIES.get(state.active, f"{state.active} ({state.sub})")
     if state.active == "failed":
         summary = RESULTS.get(state.result, state.result)
     elif state.active == "active" and state.health == "failing":
@@ -226,6 +231,15 @@ def _reason(state: StateRecord) -> str:
         summary = "it is still starting"
     detail = state.problem or state.pull_progress or state.health_detail or state.last_exit
     return ", ".join(filter(None, (summary, detail)))
+
+
+def _about_restarts(state: StateRecord) -> str:
+    """Describe how the last run of a unit has ended that is being restarted."""
+    last = state.runs[-1]
+    if last.result not in ("exit-code", "signal", "core-dump", "success", "protocol") or not last.exit:
+        return RESULTS.get(last.result, last.result)
+    verb = "keeps exiting" if state.restarts else "has exited"
+    return f"it {verb} with {last.exit.removeprefix('exit ')}"
 
 
 def _has_check(unit: str, wanted: UnitRecord) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from fleet.apps.records import APPS, AppRecord
 from fleet.apps.relapses import WATCH_S
+from fleet.apps.wording import about_unit
 from fleet.deploy.health import LOOP_RESTARTS
 from fleet.troubles import releases
 from fleet.troubles.trouble import Kind, Subject, Trouble
@@ -32,7 +33,7 @@ def failing_service(fleet: FleetMirror, name: str, record: AppRecord, now: float
     for seen in unit_states(fleet).seen(name, (unit for unit, part in live.items() if not part.is_job)).values():
         for unit, run in seen.runs.items() if not seen.is_foreign else ():
             if run.is_launched and run.is_ailing and not run.state.unplaced:
-                return f"{unit}: {run.state.reason}"
+                return about_unit(name, record, unit, run.state.reason)
             if run.restarts >= LOOP_RESTARTS and not run.is_checked and now - run.state.since < WATCH_S:
-                return f"{unit}: it was restarted {run.restarts} times"
+                return about_unit(name, record, unit, f"it was restarted {run.restarts} times")
     return ""

@@ -188,6 +188,7 @@ class ReleaseRow(Struct):
     converts: str = ""  # the host path that it moves into a volume
     not_listening: tuple[str, ...] = ()  # the services whose routed ports it waits for, or has waited for in vain
     commit: Commit | None = None
+    summary: tuple[str, ...] = ()  # its changes in the words of the project's files, unless it is older than 0.8.0
 
 
 class InstanceProgress(Struct):

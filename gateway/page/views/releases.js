@@ -44,7 +44,8 @@ function changes(app, row) {
   const all = Object.entries(row.changes).map(([unit, change]) => `${change} ${shortName(unit)}`);
   return [
     commitLine(row),
-    tags([...all.slice(0, CHANGES_SHOWN), ...(all.length > CHANGES_SHOWN ? [`${all.length - CHANGES_SHOWN} more`] : [])]),
+    row.summary?.length ? row.summary.map((line) => h("p", null, line))
+      : tags([...all.slice(0, CHANGES_SHOWN), ...(all.length > CHANGES_SHOWN ? [`${all.length - CHANGES_SHOWN} more`] : [])]),
     row.restores && h("p", { class: "faint" }, `Restores release ${row.restores}`),
     row.reason && h("p", { class: "problem" }, row.reason, " ", logsLink(app, row)),
   ];

@@ -51,9 +51,9 @@ from ...verbs.app import (
 from ...verbs.app_service import ServicesArguments
 from ...verbs.rows import UnitRow
 from ...verbs.secret import SecretArguments
-from ...verbs.unit import ChangeArguments, LogsArguments
+from ...verbs.unit import ChangeArguments
 from ..admission import admit, admit_and_commit
-from ..monitoring.logs import LogStream, show_logs
+from ..monitoring.logs import LogStream
 from ..security import secrets
 from ..unit.edits import EDIT_TRIES, change_units, is_timer, want
 from ..unit.listings import rows, rows_in_turns
@@ -65,6 +65,7 @@ from .app_records import catch_up, contents, find_app, one_offs, remembered_of, 
 from .app_schedules import schedules
 from .app_services import parts_of
 from .app_sites import sites_of
+from .failure_logs import read_failure_log
 from .service_index import ServiceIndex
 from .service_rows import service_rows
 
@@ -174,12 +175,12 @@ async def keep_releases(call: Call, args: KeepArguments) -> None:
 
 
 async def show_failure_log(call: Call, args: AppArguments) -> list[LogStream]:
-    """The last lines of the unit that has failed the newest release, since that began; the unit may be destroyed."""
+    """The last lines of the run that has failed the newest release; its unit may be destroyed."""
     newest, states = find_app(call.fleet, args.name).releases[-1], unit_states(call.fleet)
     unit = newest.culprit
     if not unit or (unit in states.stored and states.owner(unit) != args.name):
         return []
-    return (await show_logs(call, LogsArguments([unit], lines=LOG_LINES, since=newest.began, earlier=True))).streams
+    return await read_failure_log(call, args.name, newest, LOG_LINES)
 
 
 def _releases(record: AppRecord) -> list[ReleaseRow]:
@@ -210,6 +211,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.conversion.path if one.conversion is not None else "",
             one.not_listening,
             one.commit,
+            summary=one.summary,
         )
         for one in record.releases
     ]

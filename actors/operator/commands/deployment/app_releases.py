@@ -12,7 +12,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import maintenance, parts, relapses, release_history
+from fleet.apps import differences, maintenance, parts, relapses, release_history, wording
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.clones.records import CloneRecord
 from fleet.apps.data_search import Search
@@ -315,6 +315,7 @@ async def _begin(
             raise Failed(draft.snapshot_refusal)
 
         entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal, provenance)
+        entry = _with_words(entry, draft, answer)
         entry = _with_origin(call.fleet, name, entry, request, clone, data)
         if data is not None and data.conversion is not None:  # It creates the volume, so the release must not.
             draft.data.replication.records.pop(data.operations[0].volume, None)
@@ -371,6 +372,13 @@ def _history_entry(
     if local_volumes:
         entry = replace(entry, before=Moment(local=local_volumes))
     return entry
+
+
+def _with_words(entry: Release, draft: Draft, answer: AppPlan) -> Release:
+    """Return a new release's entry with the summary of its plan."""
+    changes = [(change.service, change.details) for change in answer.summary or ()]
+    stems = [differences.service_of(draft.name, row.unit) for row in answer.rows if row.unit in draft.changes]
+    return wording.with_summary(entry, changes, stems)
 
 
 def _with_origin(

@@ -1,0 +1,37 @@
+"""Reads the last lines of the unit that has failed a release."""
+
+from __future__ import annotations
+
+from fleet.apps.failure_logs import FAILURE_LOGS, FailureLog
+from fleet.apps.records import LogSpan, Release
+from fleet.records import key_of
+
+from ...call import Call
+from ...verbs.unit import LogsArguments
+from ..clones.past import log_horizon
+from ..monitoring.logs import LogRow, LogStream, show_logs
+
+
+async def read_failure_log(call: Call, name: str, release: Release, lines: int) -> list[LogStream]:
+    """Return the stored copy if there is one, and otherwise what the machines still have."""
+    item = await call.read(lambda store: store.live.get(key_of(FAILURE_LOGS, name)), linearizable=False)
+    kept = FailureLog.load(item.value) if item is not None else None
+    if kept is not None and kept.began == release.began:
+        return await _readable(call, kept)
+    span = release.log_span or LogSpan(release.began, release.ended)
+    wanted = LogsArguments([release.culprit], lines=lines, since=span.since, until=span.until, earlier=True)
+    streams = (await show_logs(call, wanted)).streams
+    if span.is_running:  # The span may begin with the last words of the previous version.
+        for stream in streams:
+            stream.lines = [line for line in stream.lines if line.invocation == stream.lines[-1].invocation]
+    return streams
+
+
+async def _readable(call: Call, kept: FailureLog) -> list[LogStream]:
+    """Return the lines that the caller could also read on their machines."""
+    horizon = await log_horizon(call)
+    streams = []
+    for stream in kept.streams:
+        lines = [LogRow(time, text, run) for time, text, run in stream.lines if time >= horizon(stream.unit)]
+        streams.append(LogStream(stream.unit, stream.machine, stream.source, position="", lines=lines))
+    return streams

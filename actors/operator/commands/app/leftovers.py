@@ -1,0 +1,106 @@
+"""Deletes the secrets and image tags that a Compose project's deployments have stored, and would store again.
+
+See docs/decisions/releases.md#what-a-removal-deletes.
+"""
+
+from __future__ import annotations
+
+from brain import commands
+from brain.store import Item, prefix_end
+from fleet.apps.differences import Version
+from fleet.apps.project import scoped
+from fleet.apps.records import APPS, AppRecord
+from fleet.files.records import SECRET_VERSIONS, SecretOffer
+from fleet.images.records import TAGS, TagRecord
+from fleet.records import SECRETS, UNITS, key_of, name_in
+from fleet.unitfile import secrets
+from fleet.unitfile.dialect import unmarked
+
+from ....pace import Pace
+from ....replica.window import scan_items
+from ...call import Call
+from ...troubles.examiner import app_of
+from ..security.secrets import readable_value
+from .app_records import contents, remembered_of
+
+
+class Leftovers:
+    """What one application would leave behind. It is created before the removal, which deletes the releases."""
+
+    def __init__(self, call: Call, name: str, record: AppRecord) -> None:
+        self._call = call
+        self._name = name
+        reading = record.reading_of(record.current) or record.releases[-1].reading
+        self._is_compose = reading is not None and reading.kind != "units"
+        self._texts = {text for number in record.kept for text in contents(call.fleet, name, number).texts()}
+        #: The revision of the removal. Whatever is written later belongs to another deployment.
+        self._revision = 0
+
+    async def delete(self, revision: int, keeps_data: bool) -> list[str]:
+        """Delete them, and return the secrets' names. Secrets stay with data, which may be unreadable without them."""
+        if not self._is_compose:
+            return []
+        self._revision = revision
+        candidates = await self._built_tags()
+        if not keeps_data:
+            candidates |= await self._derived_secrets()
+        if not candidates:
+            return []
+        mentions = await self._texts_of_others()
+        # An operator may not delete secrets in general. These are chosen by the cluster, and not by the caller.
+        cluster = Call(self._call.actor, self._call.host, self._call.fleet)
+        is_not_redeployed = commands.compare(key_of(APPS, self._name), "create", "<", revision)
+        deleted = []
+        for key, name in sorted(candidates.items()):
+            if any(name.encode() in text for text in mentions):
+                continue
+            guards = [is_not_redeployed, commands.compare(key, "mod", "<", revision)]
+            if await cluster.transaction(guards, [commands.delete(key)]) and key.startswith(SECRETS):
+                deleted.append(name)
+        return deleted
+
+    async def _stored(self, prefix: bytes) -> dict[bytes, Item]:
+        return await self._call.read(lambda store: dict(store.range(prefix, prefix_end(prefix))))
+
+    async def _built_tags(self) -> dict[bytes, str]:
+        """Return the keys of the tags of images that were built from the project, each with its repository."""
+        tags = await self._stored(key_of(TAGS, f"localhost/{self._name}/"))
+        digests = set()
+        pace = Pace(self._call.actor)
+        for text in self._texts if tags else ():
+            version = Version(self._name, unmarked(text), is_compose=True)
+            if version.image.endswith(".build"):
+                digests.add(version.pinned_image.rpartition("@")[2])
+            await pace.spend(len(text))
+        built = (key for key, item in tags.items() if TagRecord.load(item.value).digest in digests)
+        return {key: name_in(TAGS, key).rpartition(":")[0] for key in built}
+
+    async def _derived_secrets(self) -> dict[bytes, str]:
+        """Return the keys and names of the secrets that still have a value which a deployment has brought."""
+        call = self._call
+        stored = await self._stored(key_of(SECRETS, scoped(self._name, "")))
+        offers = await self._stored(key_of(SECRET_VERSIONS, scoped(self._name, "")))
+        found = {}
+        for offer_key, offer in offers.items():
+            version = name_in(SECRET_VERSIONS, offer_key)
+            name = secrets.secret_of(version)
+            key = key_of(SECRETS, name)
+            if not SecretOffer.load(offer.value).is_derived:
+                continue
+            value = await readable_value(call, name, stored.get(key))
+            if value and value == await readable_value(call, version, stored.get(key_of(SECRETS, version))):
+                found[key] = name
+        return found
+
+    async def _texts_of_others(self) -> set[bytes]:
+        """Return the remembered routes, and the records of other units that mention the application."""
+        fleet = self._call.fleet
+        remembered = await remembered_of(self._call, self._name)
+        texts = {remembered.dump()} if remembered is not None else set()
+        pace = Pace(self._call.actor)
+        for key, item in scan_items(fleet.items(UNITS)):
+            unit = name_in(UNITS, key)
+            if self._name.encode() in item.value and fleet.unit(unit) and app_of(fleet, unit) != self._name:
+                texts.add(item.value)
+            await pace.count()
+        return texts

@@ -1,0 +1,128 @@
+"""Finds the sites that a command would take down, so that it can name them first."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from fleet.apps.maintenance import dependents_of
+from fleet.apps.records import APPS, AppRecord
+from fleet.ingress.claims import family
+from fleet.ingress.records import CONFIG
+from fleet.records import Desired
+from fleet.troubles.report import Check, Problem, some
+from fleet.troubles.trouble import argosy
+from fleet.unitfile import names
+
+from ....pace import Pace
+from ...call import Call
+from ...route_index import RouteIndex
+from ...troubles.examiner import app_of
+from ...verbs.ingress import Outages, OutagesArguments
+from ..app.app_records import contents, find_app, with_extras
+from ..app.app_services import parts_of
+from ..machine.drains import stranded
+from ..unit.edits import refuse_many_units
+
+#: The most sites of each kind that an answer names.
+SITES_MAX = 20
+
+
+async def list_outages(call: Call, args: OutagesArguments) -> Outages:
+    """Return the sites that would be down if the selected units stopped."""
+    await call.fleet.wait_until_ready()
+    if not await _is_enabled(call):
+        return Outages()
+    servers = await _servers(call)
+    if args.all or not servers:
+        return _limited(list(servers), [])
+    stopping = await _selected(call, args)
+    deprived = await _dependents(call, stopping)
+    down = []
+    impaired = []
+    pace = Pace(call.actor)
+    for route, units in servers.items():
+        left = [unit for unit in units if not _is_among(unit, stopping)]
+        if not left:
+            down.append(route)
+        elif any(_is_among(unit, deprived) for unit in left):
+            impaired.append(route)
+        await pace.count(len(units))
+    return _limited(down, impaired)
+
+
+async def unserved_sites(call: Call) -> list[Problem]:
+    """Return the problem of routes whose units run while the ingress is disabled."""
+    routes = [] if await _is_enabled(call) else list(await _servers(call))
+    if not routes:
+        return []
+    problem = Problem(
+        check=Check.UNITS,
+        id="no-ingress",
+        summary=f"visitors cannot reach {some(routes)}",
+        reason="the ingress is not enabled, so no route is served",
+        remedy="Remove the routes if they are not needed. Otherwise enable the ingress",
+        fix=argosy("ingress", "enable"),
+        details=argosy("ingress", "list"),
+    )
+    return [problem]
+
+
+def _limited(down: list[str], impaired: list[str]) -> Outages:
+    omitted = len(down[SITES_MAX:]) + len(impaired[SITES_MAX:])
+    return Outages(down[:SITES_MAX], impaired[:SITES_MAX], omitted)
+
+
+def _is_among(unit: str, selected: Collection[str]) -> bool:
+    return unit in selected or family(unit) in selected
+
+
+async def _is_enabled(call: Call) -> bool:
+    return await call.read(lambda store: CONFIG in store.live, linearizable=False)
+
+
+async def _servers(call: Call) -> dict[str, list[str]]:
+    """Return the started units of each route that has any, in the order of the routes."""
+    pace = Pace(call.actor)
+    index = call.fleet.index(RouteIndex)
+    await index.refresh(pace)
+    servers: dict[str, list[str]] = {}
+    for route in index.routes_after(""):
+        for claim in index.claims_to(route):
+            record = call.fleet.unit(claim.unit)
+            if record is not None and record.desired is Desired.LAUNCHED:
+                servers.setdefault(route, []).append(claim.unit)
+            await pace.count()
+    return servers
+
+
+async def _selected(call: Call, args: OutagesArguments) -> set[str]:
+    """Return the units that would stop. A template stands for its instances."""
+    fleet = call.fleet
+    selected: set[str] = set()
+    for text in args.units:
+        selected.update(map(fleet.unit_name, names.expand(text)))
+        refuse_many_units(len(selected))
+    if args.machine:
+        selected.update(await stranded(call, fleet.find_machine(args.machine)))
+    if args.app:
+        parts = with_extras(fleet, args.app, contents(fleet, args.app, find_app(fleet, args.app).current).parts)
+        named = [part for service in set(args.services) for part in parts_of(args.app, parts, service)]
+        selected.update(named or parts)
+    return selected
+
+
+async def _dependents(call: Call, stopping: set[str]) -> set[str]:
+    """Return the parts of applications that depend on a service whose units would all stop."""
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    found: set[str] = set()
+    for name in {app_of(fleet, unit) for unit in set(map(family, stopping))}:
+        record = fleet.find(AppRecord, APPS, name)
+        if record is None:
+            continue
+        live = contents(fleet, name, record.current)
+        services = {service: part.units for service, part in live.parts.items() if part.units and not part.is_job}
+        gone = [service for service, units in services.items() if all(_is_among(unit, stopping) for unit in units)]
+        found |= dependents_of(live, gone)
+        await pace.count(len(live.parts))
+    return found

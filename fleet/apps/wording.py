@@ -1,0 +1,52 @@
+"""Describes a release in the words of its project's files.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import islice
+
+from msgspec.structs import replace
+
+from ..unitfile import names
+from .differences import service_of
+from .records import AppRecord, Release
+
+#: The most lines of a release's summary, and the most names of services, that its history keeps.
+LINES_MAX = 10
+#: The most characters of one such line.
+LINE_CHARS_MAX = 200
+
+
+def summary_lines(changes: Iterable[tuple[str, Sequence[str]]]) -> list[str]:
+    """Return a line for each group of services that change in the same way, given each service with its phrases."""
+    groups: dict[str, list[str]] = {}
+    for service, phrases in changes:
+        groups.setdefault("; ".join(phrases), []).append(service)
+    return [f"{', '.join(services)}: {phrases}" for phrases, services in groups.items()]
+
+
+def with_summary(release: Release, changes: Sequence[tuple[str, Sequence[str]]], stems: Sequence[str]) -> Release:
+    """Return a release with a summary of limited size. ``stems`` has each changed service's name in its unit."""
+    lines = summary_lines(changes)
+    kept = [_shortened(line) for line in lines[:LINES_MAX]]
+    if len(lines) > LINES_MAX:
+        kept.append(f"and {len(lines) - LINES_MAX} more changes")
+    renamed = ((stem, _shortened(name)) for stem, (name, _) in zip(stems, changes, strict=True) if stem != name)
+    return replace(release, summary=tuple(kept), service_names=dict(islice(renamed, LINES_MAX)))
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= LINE_CHARS_MAX else f"{text[: LINE_CHARS_MAX - 3]}..."
+
+
+def about_unit(application: str, record: AppRecord, unit: str, reason: str) -> str:
+    """Join a unit and a reason such as "it keeps exiting". The unit of a Compose service gets that service's name."""
+    release = record.releases[-1]
+    reading = release.reading or record.reading_of(record.current)
+    if not application or reading is None or reading.kind == "units":
+        return f"{unit}: {reason}"
+    stem = service_of(application, names.parse(unit).prefix)
+    service = release.service_names.get(stem, stem)
+    if reason.startswith("it "):
+        return f"{service} {reason.removeprefix('it ')}"
+    return f"{service}: {reason}"
