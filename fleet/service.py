@@ -537,7 +537,7 @@ class Service:
 
     def _has_obeyed_stop(self, how: Exit) -> bool:
         """Return whether an application's container has exited on request. Some servers then report an error status."""
-        is_service = self.spec.container is not None and bool(self.spec.application) and not self.spec.is_job
+        is_service = self.spec.container is not None and bool(self.spec.application) and self.spec.type != "oneshot"
         return is_service and not self.wanted and self.sub is Sub.STOP_SIGTERM and how.result == "exit-code"
 
     def _after_all(self) -> list[Action]:

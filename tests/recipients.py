@@ -66,7 +66,7 @@ def webhook(tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> Itera
             self._answer()
 
         def _answer(self) -> None:
-            body = hook.answer if hook.status == 200 else self.path.encode()
+            body = hook.answer if hook.status == 200 else hook.answer + self.path.encode()
             self.send_response(hook.status or 200)
             self.send_header("Content-Length", str(len(body) if hook.status else 10**6))
             self.end_headers()
@@ -108,12 +108,12 @@ class Mailbox:
 
 
 @contextmanager
-def mailbox(tls: ssl.SSLContext | None = None) -> Iterator[Mailbox]:
+def mailbox(tls: ssl.SSLContext | None = None, user: str = "argosy") -> Iterator[Mailbox]:
     """With ``tls``, it offers STARTTLS."""
     box, loop = Mailbox(), asyncio.new_event_loop()
 
     def check(server: Any, session: Any, envelope: Any, mechanism: str, login: Any) -> AuthResult:
-        return AuthResult(success=login == (b"argosy", TOKEN.encode()), handled=False)
+        return AuthResult(success=login == (user.encode(), TOKEN.encode()), handled=False)
 
     def protocol() -> SMTP:
         return SMTP(box, hostname="a.test", tls_context=tls, authenticator=check, auth_require_tls=False, loop=loop)

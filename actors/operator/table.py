@@ -85,6 +85,7 @@ from .commands.traffic import (
     network_check,
     routes,
     services,
+    site_outages,
 )
 from .commands.unit import explanations, listings, plans, restarts, rollouts, scaling, sessions, units
 from .commands.volume import (
@@ -475,6 +476,7 @@ _ROWS = (
     _define(steering_verbs.BEGIN_TOUR, ADMINISTER, ingress_visitors.begin_tour),
     _define(steering_verbs.STEP_TOUR, ADMINISTER, ingress_visitors.step_tour, is_logged=False),
     _define(ingress_verbs.DISABLE, ADMINISTER, ingress.disable),
+    _define(ingress_verbs.OUTAGES, LOOK, site_outages.list_outages),
     _define(ingress_verbs.LIST, LOOK, routes.list_routes),
     _define(ingress_verbs.ENTRANCES, LOOK, ingress_entrances.list_entrances),
     _define(ingress_verbs.FIREWALL_HERE, ADMINISTER, ingress_entrances.firewall_here, is_logged=False),

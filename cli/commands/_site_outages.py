@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from actors.operator.verb import Query
-from actors.operator.verbs.ingress import OUTAGES, Outages, OutagesArguments
+from collections.abc import Iterable
+
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -14,15 +14,27 @@ from ..session import ClientSession, warn
 _ANSWER_S = 5.0
 
 
-def warn_of_outages(session: ClientSession, selection: OutagesArguments, cause: str = "this") -> bool:
-    """Name the sites on standard error, and return whether there are any.
+def warn_of_outages(
+    session: ClientSession,
+    cause: str = "this",
+    *,
+    all_sites: bool = False,
+    units: Iterable[str] = (),
+    app: str = "",
+    services: Iterable[str] = (),
+    machine: str = "",
+) -> bool:
+    """Name the sites that need what is selected, on standard error, and return whether there are any.
 
     Errors are left to the command itself. Hosts before 0.8.0 name no sites.
     """
+    from actors.operator.verbs.ingress import OUTAGES
+
     if session.is_http:
         return False
+    query = OUTAGES.query(all=all_sites, units=tuple(units), app=app, services=tuple(services), machine=machine)
     try:
-        outages = session.try_fetch(Query(OUTAGES.of(selection), Outages), min(session.timeout, _ANSWER_S))
+        outages = session.try_fetch(query, min(session.timeout, _ANSWER_S))
     except (RemoteError, ClientTimeout, UnreachableError):
         return False
     if outages.down:

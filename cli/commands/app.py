@@ -23,6 +23,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from ._app_options import adopt_options, as_struct, clone_option, project_options, pull_option
+from ._site_outages import warn_of_outages
 from .lazy import LazyGroup
 from .options import (
     answers,
@@ -42,22 +43,24 @@ _ROUTE_COLUMNS: show.Columns = [
     ("FROM", lambda row: "--route" if row["is_stored"] else "file"),
     ("OPTIONS", lambda row: ",".join(row["options"])),
 ]
-_RELEASE_COLUMNS: show.Columns = [
-    ("RELEASE", "release"),
-    ("TIME", lambda row: show.stamp(row["began"])),
-    ("BY", "who"),
-    ("STATE", "state"),
-    ("CHANGES", lambda row: _changes(row)),
-    ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning") or _rehearsed(row)),
-]
-_verbose_option = click.option(
-    "--verbose", "-v", is_flag=True, help="Show all notes, the diffs of the unit files, and every step."
-)
 
 
 def _changes(row: dict[str, Any]) -> str:
     """Describe what a release has changed. One from before 0.8.0 has no summary."""
     return "; ".join(row.get("summary", ())) or ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())
+
+
+_RELEASE_COLUMNS: show.Columns = [
+    ("RELEASE", "release"),
+    ("TIME", lambda row: show.stamp(row["began"])),
+    ("BY", "who"),
+    ("STATE", "state"),
+    ("CHANGES", _changes),
+    ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning") or _rehearsed(row)),
+]
+_verbose_option = click.option(
+    "--verbose", "-v", is_flag=True, help="Show all notes, the diffs of the unit files, and every step."
+)
 
 
 def _origin(release: dict[str, Any]) -> str:
@@ -398,8 +401,10 @@ def app_remove(
     """Remove an application with its units and releases.
 
     Its volumes, secrets, stored routes and omissions are kept, and a new deployment of the same name uses them.
+    If no volume is kept, the secrets that came from a Compose project are deleted, because it brings them again.
     Scheduled backups stop, but existing backups are kept. A clone is always removed with its volumes and secrets.
     """
+    warn_of_outages(session, app=name)
     if volumes and not yes and show.is_for_person():
         from ..apps.removal import count_down
 

@@ -23,6 +23,7 @@ from ..units.exec import attend, ending_cleanly, terminal_size
 from ..usage.durations import Duration
 from ..usage.rewriting import value_counts, values_after
 from . import complete
+from ._site_outages import warn_of_outages
 from .options import answers, no_block_option, pass_session
 
 _application = click.argument("name", metavar="APP", shell_complete=complete.applications)
@@ -197,6 +198,7 @@ def app_stop(session: ClientSession, name: str, services: tuple[str, ...], no_bl
 
     They stay stopped until `start` or the next deployment.
     """
+    warn_of_outages(session, app=name, services=services)
     within = session.timeout + (grace or 0)
     rows = session.call(verbs.STOP(name, within, no_block, services, grace), within + 5)
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
@@ -230,6 +232,9 @@ def app_scale(session: ClientSession, name: str, counts: tuple[str, ...], no_blo
         if not (found := re.fullmatch(r"([^=]+)=([0-9]{1,9})", count)):
             die(f"{count}: expected SERVICE=N, like web=3", USAGE)
         replicas[found[1]] = int(found[2])
+    stopping = [service for service, wanted in replicas.items() if not wanted]
+    if stopping:
+        warn_of_outages(session, app=name, services=stopping)
     answer = session.call(verbs.SCALE(name, session.timeout, no_block, replicas), session.timeout + 5)
     for warning in answer["warnings"]:
         warn(warning)

@@ -21,6 +21,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, ClientSession, warn
 from ..units.arguments import as_name
 from . import complete
+from ._site_outages import warn_of_outages
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
 #: Phases of a rollout that are final, or that only an operator ends.
@@ -45,6 +46,8 @@ def unit_scale(session: ClientSession, template: str, count: int, no_block: bool
 
     Instances are numbered from 1. Instances with a number above COUNT are destroyed.
     """
+    if not count:
+        warn_of_outages(session, units=[template])
     answer = session.call(deploy_verbs.SCALE(unit=template, count=count))
     if answer["running"] and not no_block:
         session.call(unit_verbs.START(units=answer["running"], within=session.timeout), session.timeout + 5)

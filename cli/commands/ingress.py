@@ -11,11 +11,14 @@ from actors.operator.verbs import ingress as ingress_verbs
 from fleet.steering.records import COMMAND_S, Provider
 
 from ..doctor import entrances
+from ..output import show
+from ..output.countdown import wait_for_cancel
 from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
 from ..usage.help import Group
 from . import complete, paged_lists
+from ._site_outages import warn_of_outages
 from .acme_options import acme_options, read_authority, terms_of
 from .ingress_machines import SELECTOR, label_machines, unlabel_machines
 from .ingress_steering import ingress_confirm, ingress_dns, ingress_test, read_credentials
@@ -226,12 +229,15 @@ def ingress_enable(
 
 
 @ingress.command("disable")
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not count down before taking sites down.")
 @pass_session
-def ingress_disable(session: ClientSession) -> None:
+def ingress_disable(session: ClientSession, yes: bool = False) -> None:
     """Stop HAProxy on all machines, and delete the ingress settings.
 
-    Units keep their routes, and the cluster keeps its certificates.
+    The sites that go down are named first. Units keep their routes, and the cluster keeps its certificates.
     """
+    if warn_of_outages(session, all_sites=True) and not yes and show.is_for_person():
+        wait_for_cancel("disabling", "the ingress is still enabled")
     was_enabled = session.call(ingress_verbs.DISABLE(within=session.timeout), session.timeout + 5)
     click.echo("ingress: disabled" if was_enabled else "ingress: not enabled")
 

@@ -15,6 +15,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
+from ._site_outages import warn_of_outages
 from .lazy import LazyGroup
 from .options import answers, lists, no_block_option, pass_session
 
@@ -209,6 +210,7 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
         seconds = syntax.duration(deadline)
     except ValueError as error:
         die(f"--deadline: {error}", USAGE)
+    warn_of_outages(session, f"the deadline in {deadline}", machine=name)
     answer = session.call(
         machine_verbs.DRAIN(machine=name, deadline_s=seconds, reason=reason, no_block=no_block, within=session.timeout),
         session.timeout + 5,

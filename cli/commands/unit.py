@@ -18,6 +18,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, print_json, warn
 from ..units.arguments import as_name, resolve
 from . import complete
+from ._site_outages import warn_of_outages
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
@@ -170,6 +171,8 @@ def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], n
         for warning in session.call(unit_verbs.SUBMIT(files=files, replace=False))["warnings"]:
             warn(warning)  # at once: it may be why the start fails
     known = [one.name for one in named]
+    if verb in (unit_verbs.STOP, unit_verbs.UNLOAD):
+        warn_of_outages(session, units=known)
     answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)
     return Answer(answer, Table(answer, show.UNIT_COLUMNS))
 
@@ -212,6 +215,7 @@ def unit_destroy(session: ClientSession, units: tuple[str, ...], no_block: bool)
     UNITS are names, ranges like 'api@{1..6}', or the paths of existing unit files.
     """
     known = [one.name for one in resolve(units)]
+    warn_of_outages(session, units=known)
     answer = session.call(
         unit_verbs.DESTROY(units=known, no_block=no_block, within=session.timeout, report=True), session.timeout + 5
     )

@@ -48,6 +48,8 @@ def span_of(release: Release, states: Sequence[StateRecord], now: float) -> LogS
         return LogSpan(release.began, now, is_running=True)
     state = states[-1]
     if state.runs and (state.restarts or state.last_exit):
-        return LogSpan(state.runs[-1].began, state.runs[-1].ended + _LATE_S)
+        # A unit that has given up may have been refused its last start, which then counts as a run without lines.
+        runs = state.runs[-2:] if state.restarts and state.active == "failed" else state.runs[-1:]
+        return LogSpan(runs[0].began, runs[-1].ended + _LATE_S)
     since = state.runs[-1].ended if state.runs else release.began
     return LogSpan(since, now, is_running=True)

@@ -32,17 +32,18 @@ def page_of(record: AppRecord) -> MaintenancePage | None:
 def services_to_stop(new: Contents, old: Contents, changes: Mapping[str, Change]) -> tuple[str, ...]:
     """Return the live services and timers that depend, in either release, on a job that the new release runs."""
     jobs = {name for name, part in new.parts.items() if name in changes and part.is_job and part.units}
-    dependents = _dependents(new, jobs) | _dependents(old, jobs)
+    dependents = dependents_of(new, jobs) | dependents_of(old, jobs)
     return tuple(sorted(name for name in dependents if name in old.parts and not old.parts[name].is_job))
 
 
-def _dependents(contents: Contents, jobs: Collection[str]) -> set[str]:
+def dependents_of(contents: Contents, parts: Collection[str]) -> set[str]:
+    """Return the parts that depend on one of these, directly or through others."""
     needed_by: dict[str, list[str]] = {}
     for name, part in contents.parts.items():
         for needed in (*part.after, *part.requires):
             needed_by.setdefault(needed, []).append(name)
     found: set[str] = set()
-    queue = list(jobs)
+    queue = list(parts)
     while queue:
         added = set(needed_by.get(queue.pop(), ())) - found
         found |= added

@@ -33,6 +33,13 @@ class Offer(Record, frozen=True):
         return now - self.offered < GRACE_S / 2
 
 
+class SecretOffer(Offer, frozen=True, omit_defaults=True):
+    """A version of a secret."""
+
+    #: The deployment has brought the value, instead of using one that a person has set.
+    is_derived: bool = False
+
+
 class ArchiveRecord(Offer, frozen=True):
     """An archive; it is complete once all its pieces are stored."""
 

@@ -10,6 +10,10 @@ from .plugins import CONNECT_S, READ_S, known_cause
 
 #: What Healthchecks answers, with the status 200, if it has no such check.
 _UNKNOWN_CHECK = b"OK (not found)"
+#: What Uptime Kuma answers, with the status 404, both for a paused monitor and for one that it does not have.
+_INACTIVE_MONITOR = b"Monitor not found or not active"
+#: The bytes of an error page that are searched for that.
+_PAGE_BYTES = 200
 
 
 def ping(url: str) -> Outcome:
@@ -19,6 +23,8 @@ def ping(url: str) -> Outcome:
         with requests.get(
             url, headers=headers, timeout=(CONNECT_S, READ_S), allow_redirects=False, stream=True
         ) as reply:
+            if reply.status_code == 404 and _INACTIVE_MONITOR in next(reply.iter_content(_PAGE_BYTES), b""):
+                return Outcome("the monitor is paused or deleted; resume it, and use Uptime Kuma's maintenance instead")
             if not 200 <= reply.status_code < 300:
                 hint = "; redirects are not followed" if reply.is_redirect else ""
                 return Outcome(f"the server answered with HTTP status {reply.status_code}{hint}")

@@ -16,6 +16,8 @@ from fleet.notify.messages import TITLE_CHARS_MAX
 from fleet.notify.port import Message, Outcome
 from fleet.notify.services import LOCAL_PLUGINS, SERVICES, Service, service_of
 
+from .spellings import for_apprise
+
 #: Seconds to wait for a connection, and for each answer, unless the URL says otherwise.
 CONNECT_S, READ_S = 10, 15
 #: Plugins that by default send a test or an end only for an alert which the same process has opened, and else report
@@ -59,7 +61,7 @@ def attempt(url: str, message: Message | None) -> Outcome:
     logger.handlers, logger.propagate = [failures], False
     try:
         kind, service = _find(url)
-        plugin = _load(url, kind, service, failures)
+        plugin = _load(for_apprise(url, service), kind, service, failures)
     except ValueError as error:
         return Outcome(str(error))
     except ImportError:
@@ -131,6 +133,8 @@ def _load(url: str, kind: Any, service: Service, failures: _Failures) -> Any:
     service.check_options(settings.get("qsd", ()))  # before the constructor, which opens the files that options name
     if service.name in _ONLY_NEW and settings.setdefault("action", "new") != "new":
         raise ValueError(f"the URL has an option that Argosy does not allow for {service.name}: action")
+    if service.name == "discord":  # For a thread, apprise would choose Markdown, and look for mentions in the text.
+        settings["format"] = "text"
     asset = AppriseAsset(
         async_mode=False,
         app_id="Argosy",

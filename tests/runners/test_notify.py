@@ -123,7 +123,7 @@ def test_mattermost_gets_a_code_block_that_the_text_cannot_end(hook: Webhook) ->
     assert not set(title) & set("<[*`") and "@all" not in title + fenced
 
 
-@pytest.mark.parametrize("url", ["gotify://{}/Atoken", "ntfy://{}/topic?mode=private"])
+@pytest.mark.parametrize("url", ["gotify://{}/Atoken", "ntfy://{}/topic?mode=private", "ntfy://{}?to=topic"])
 def test_push_services_get_plain_text(hook: Webhook, url: str) -> None:
     send_markup(url.format(hook.address))
     [post] = hook.posts
@@ -135,6 +135,7 @@ def test_push_services_get_plain_text(hook: Webhook, url: str) -> None:
     [
         (f"discord://{'1' * 18}/{'t' * 64}", "```\\n"),
         (f"https://discord.com/api/webhooks/{'1' * 18}/{'t' * 64}", "```\\n"),
+        (f"https://discord.com/api/webhooks/{'1' * 18}/{'t' * 64}?thread_id=42", "```\\n"),
         ("tgram://123456789:token/42", "&lt;b&gt;bold"),
         (f"pover://{'u' * 30}@{'t' * 30}", "%3Cb%3Ebold"),
     ],
@@ -195,6 +196,12 @@ def test_mail_is_plain_text_and_gets_no_header_from_it() -> None:
     assert (box.recipients, mail["Bcc"], mail.get_content_type()) == (["ops@a.test"], None, "text/plain")
     assert mail["Subject"].startswith("Argosy: restart loop of ??channel?")
     assert f"Reason: {one_line(MARKUP)}" in mail.get_content()
+
+
+def test_the_user_of_a_mail_server_may_be_an_address() -> None:
+    with mailbox(user="me@a.test") as box:
+        assert attempt(f"mailto://me@a.test:{TOKEN}@{box.address}?from=a@a.test&to=ops@a.test", HELLO) == Outcome()
+    assert box.recipients == ["ops@a.test"]
 
 
 def test_failures_are_explained_without_the_url_or_the_answer(hook: Webhook) -> None:
@@ -288,6 +295,11 @@ def test_the_process_is_ended_if_an_answer_never_does(hook: Webhook) -> None:
         (200, b'{"ok":true}', ""),
         (200, b"OK (not found)", "the monitor has no check with this URL"),
         (404, b"", "the server answered with HTTP status 404"),
+        (
+            404,
+            b'{"ok":false,"msg":"Monitor not found or not active."}',
+            "the monitor is paused or deleted; resume it, and use Uptime Kuma's maintenance instead",
+        ),
         (302, b"", "the server answered with HTTP status 302"),
     ],
 )

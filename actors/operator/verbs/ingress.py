@@ -118,10 +118,29 @@ class Entrance(Struct, frozen=True):
     firewall: FirewallKind = FirewallKind.UFW  # also for a host that cannot tell
 
 
+class OutagesArguments(Arguments, frozen=True):
+    """What would stop: the whole ingress, units, an application or some of its services, or a drained machine."""
+
+    all: bool = False
+    units: tuple[str, ...] = ()
+    app: str = ""
+    services: tuple[str, ...] = ()
+    machine: str = ""
+
+
+class Outages(Struct, frozen=True):
+    """The routes that would have no instance, and those whose instances would lack a service that they depend on."""
+
+    down: list[str] = []
+    impaired: list[str] = []
+    omitted: int = 0
+
+
 ENABLE = Verb("ingress.enable", EnableArguments)
 #: The same command under a name that older hosts refuse: they would ignore the provider, and use VRRP.
 ENABLE_WITH_PROVIDER = Verb("ingress.enable-with-provider", EnableArguments)
 DISABLE = Verb("ingress.disable", DisableArguments)
+OUTAGES = Verb("ingress.outages", OutagesArguments).answering(Outages)
 LIST = Verb("ingress.list", ListArguments)
 LOGS = Verb("ingress.logs", LogsArguments)
 LOGS_HERE = Verb("host.requests", LogsArguments)

@@ -5,12 +5,14 @@ from __future__ import annotations
 import bz2
 import io
 import json
+import tarfile
 from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
 
 from brain.store import prefix_end
+from cli.session import ClientSession
 from fleet.compose.source import SERVICES_MAX
 from fleet.files.records import PIECES
 from fleet.unitfile import parser
@@ -90,6 +92,26 @@ def test_a_failed_job_leaves_none_of_its_files_to_the_running_service(site: Site
     (project.folder / "code/new").write_text("untested")
     assert "was rolled back" in project.run(1, "deploy")
     wait_until("the old files", lambda: project.read("app", "cat /code/*") == "exit 0")
+
+
+def test_a_failure_keeps_its_own_words_and_a_removal_leaves_nothing(site: Site) -> None:
+    project = Project(site, "chatty")
+    project.deploy()
+    output = project.run(1, "deploy", FIRST="echo cannot find module flask; exit 3")
+    assert "web_app keeps exiting with status 3" in output and ": cannot find module flask" in output, output
+    assert "web_app: command changed" in project.run(0, "releases")
+    with closing(ClientSession(endpoint=f"unix:{site.folder / 'h1/control.sock'}")) as session:
+        streams = session.try_ask("app.failure-log", name="chatty")
+    assert [line[1] for stream in streams for line in stream["lines"]] == ["cannot find module flask"]
+
+    assert "failed" not in project.run(0, "stop")
+    saved = project.run(0, "cp", "web_app:/data/.", "-")
+    with tarfile.open(fileobj=io.BytesIO(saved.encode())) as archive:
+        assert {member.name.removeprefix("./"): member.uid for member in archive} == {".": 70, "rows": 70}
+
+    assert "localhost/chatty/" in str([image["tags"] for image in site.rows("image", "list")])
+    assert "deleted secrets: chatty." in project.run(0, "remove", "--volumes")
+    assert "localhost/chatty/" not in str([image["tags"] for image in site.rows("image", "list")])
 
 
 def test_new_files_stay_until_the_service_that_has_old_ones_is_replaced(site: Site) -> None:

@@ -24,7 +24,7 @@ def test_a_failure_is_shown_with_the_lines_of_its_own_release(tmp_path: Path) ->
     (shop / "web@.service").write_text(WEB.format("echo no configuration; exit 3"))
     with running(tmp_path, 1) as cluster:
         failed = cluster.argosy("app", "deploy", str(shop))
-        assert failed.returncode == 1 and "keeps exiting with status 3" in failed.stderr and "\x1b" not in failed.stdout
+        assert failed.returncode == 1 and "exit status 3" in failed.stderr and "\x1b" not in failed.stdout
         assert "  shop-web@1.service: no configuration\n" in failed.stderr
         assert not cluster.ask("unit.files")
         assert "no configuration" in cluster.ok("app", "logs", "shop", "web")

@@ -107,7 +107,7 @@ def test_a_global_unit_is_rolled_and_returns(shop: Shop) -> None:
     shop.fleet.books.everywhere.add("shop-agent.service")
     assert not shop.outcome({"agent": service("1", GLOBAL)}) and not shop.outcome({"agent": service("2", GLOBAL)})
     assert shop.running() == {"agent": "2+2"}
-    assert "restarted 5 times" in shop.outcome({"agent": service("bad", GLOBAL + LOOPS)})
+    assert "(5 restarts)" in shop.outcome({"agent": service("bad", GLOBAL + LOOPS)})
     shop.stage.wait(lambda: shop.running() == {"agent": "2+2"})
     assert shop.states() == {"agent": "running"}
     lonely = service("1", GLOBAL + "Conflicts=shop-agent.service\n")
@@ -139,7 +139,7 @@ def test_a_crash_loop_fails_a_release_before_its_deadline(shop: Shop, how: str) 
     if how == "stopped":
         shop.fleet.do("unit.stop", units=["shop-web@1", "shop-web@2"])
     began = shop.world.now
-    assert "restarted 5 times" in shop.outcome({"web@": service("bad", LOOPS, update)})
+    assert "(5 restarts)" in shop.outcome({"web@": service("bad", LOOPS, update)})
     assert shop.world.now - began < 10 and shop.releases()[-1]["culprit"].startswith("shop-web@")
     shop.stage.wait(lambda: shop.running() == {"web@1": "1", "web@2": "1"})
 

@@ -10,15 +10,17 @@ from typing import Any
 
 import pytest
 
+from actors.blobs.pieces import Position
 from actors.images import cleaner
 from actors.operator.arguments import UnitFile
+from actors.operator.verbs.app_backup import READ_LAYER
 from actors.replica.messages import Propose
 from brain import commands
 from cli.images import docker
 from cli.images.archive import open_archive
 from cli.images.project import fix_images
 from cli.images.push import push
-from cli.session import ClientSession
+from cli.session import ClientSession, is_transient
 from fleet.apps.records import Contents, Part, release_key
 from fleet.images import copies, names
 from fleet.images.manifest import digest_of
@@ -433,3 +435,15 @@ def test_a_machine_retires_only_when_two_others_keep_its_images(open_yard: Open)
     with operating(yard.fleet) as shell:
         assert "copying images" in retire(shell, holder)
     assert len(set(yard.having()) - {holder}) == 2
+
+
+def test_a_backup_may_repeat_a_read_that_was_not_answered(open_yard: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    yard = open_yard(1)
+    digest = yard.push("web:1", TOP)["digest"]
+    read = READ_LAYER(digest, Position(digest, 0))
+    with monkeypatch.context() as patch:
+        patch.setattr(yard.ports["m1"], "call", lambda work, done: None)
+        with pytest.raises(ArgosyError, match="cannot be read") as raised:
+            yard.send(read)
+    assert is_transient(RemoteError(raised.value.code, ""))
+    assert yard.send(read)

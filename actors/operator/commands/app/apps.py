@@ -66,6 +66,7 @@ from .app_schedules import schedules
 from .app_services import parts_of
 from .app_sites import sites_of
 from .failure_logs import read_failure_log
+from .leftovers import Leftovers
 from .service_index import ServiceIndex
 from .service_rows import service_rows
 
@@ -317,6 +318,8 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         raise Forbidden("only administrators can delete volumes and secrets")
     is_gone, ended = False, dict[str, str]()
     chosen: list[str] = []
+    leftovers: Leftovers | None = None
+    revision = 0
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
         request = Request(Kind.REMOVAL, (name,))
@@ -325,6 +328,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
             break
         record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
+        leftovers = Leftovers(call, name, record)
         ended = await _backup_units(call, name)
         steps = [commands.put(key, record.dump()), *(commands.delete(key_of(UNITS, unit)) for unit in ended)]
         kept = remembered.at_removal(record, contents(fleet, name, record.current), await remembered_of(call, name))
@@ -360,6 +364,8 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         raise Missing(f"unknown application {name}, and nothing of it is left to delete")
     for secret in gone:
         await secrets.delete(call, SecretArguments(secret))
+    if leftovers is not None:
+        gone += await leftovers.delete(revision, keeps_data=bool(own) and not args.volumes)
     return Removed(
         name,
         own if args.volumes else [],

@@ -12,6 +12,7 @@ from fleet.apps.project import scoped
 from fleet.apps.records import APPS, AppRecord
 from fleet.files.records import SECRET_VERSIONS, SecretOffer
 from fleet.images.records import TAGS, TagRecord
+from fleet.ingress.claims import claims_of
 from fleet.records import SECRETS, UNITS, key_of, name_in
 from fleet.unitfile import secrets
 from fleet.unitfile.dialect import unmarked
@@ -33,14 +34,14 @@ class Leftovers:
         reading = record.reading_of(record.current) or record.releases[-1].reading
         self._is_compose = reading is not None and reading.kind != "units"
         self._texts = {text for number in record.kept for text in contents(call.fleet, name, number).texts()}
-        #: The revision of the removal. Whatever is written later belongs to another deployment.
-        self._revision = 0
 
     async def delete(self, revision: int, keeps_data: bool) -> list[str]:
-        """Delete them, and return the secrets' names. Secrets stay with data, which may be unreadable without them."""
+        """Delete what was stored before the removal's ``revision``, and return the names of the secrets among it.
+
+        Secrets stay if the removal ``keeps_data``, which may be unreadable without them.
+        """
         if not self._is_compose:
             return []
-        self._revision = revision
         candidates = await self._built_tags()
         if not keeps_data:
             candidates |= await self._derived_secrets()
@@ -93,10 +94,12 @@ class Leftovers:
         return found
 
     async def _texts_of_others(self) -> set[bytes]:
-        """Return the remembered routes, and the records of other units that mention the application."""
+        """Return the secrets of remembered routes, and the records of other units that mention the application."""
         fleet = self._call.fleet
         remembered = await remembered_of(self._call, self._name)
-        texts = {remembered.dump()} if remembered is not None else set()
+        files = remembered.contents.by_name() if remembered is not None else {}
+        claims = (claim for unit, text in files.items() for claim in claims_of(unit, text))
+        texts = {claim.options.password_secret.encode() for claim in claims}
         pace = Pace(self._call.actor)
         for key, item in scan_items(fleet.items(UNITS)):
             unit = name_in(UNITS, key)

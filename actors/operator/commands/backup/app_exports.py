@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from http import HTTPStatus
 
 import msgspec
 from msgspec.structs import replace
@@ -22,7 +23,7 @@ from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser, pins, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes.usage import Volumes
-from kernel.errors import Failed, Missing
+from kernel.errors import Failed, Missing, outcome_of
 from kernel.findings import Findings, Question
 
 from ....blobs.kinds import LAYER
@@ -30,6 +31,7 @@ from ....blobs.pieces import Piece
 from ....images.messages import UNAVAILABLE
 from ....leader import storage_ledger
 from ....pace import Pace
+from ....replica.messages import TIMED_OUT, ReplicaError
 from ....secret_keys import Decrypt, readable_piece
 from ...access import Forbidden
 from ...call import Call
@@ -212,13 +214,18 @@ async def read_layer(call: Call, args: LayerArguments) -> Piece:
     """A piece of a pushed image, from the first of its machines that delivers it."""
     record = await call.read(lambda store: _image_record(store, args.image, args.image), linearizable=False)
     cause = "no live machine has it; deploy the application again"
+    may_pass = False
     for machine in sorted(filter(call.fleet.is_alive, record.holders), key=lambda one: one != call.host.machine):
         try:
             for piece in await call.on(machine, blob.READ_HERE(LAYER.name, [args.position]), LAYER.timeout_s):
                 return msgspec.convert(piece, Piece, builtin_types=(bytes,))
         except UNAVAILABLE as error:
             cause = f"{call.fleet.machine_name(machine)}: {error}"
-    raise Failed(f"the image {record.name} cannot be read: {cause}")
+            may_pass = may_pass or outcome_of(error).http == HTTPStatus.SERVICE_UNAVAILABLE
+    message = f"the image {record.name} cannot be read: {cause}"
+    if may_pass:  # A backup repeats a command that has timed out.
+        raise ReplicaError(TIMED_OUT, message)
+    raise Failed(message)
 
 
 async def read_secret(call: Call, args: StoredSecretArguments) -> bytes:

@@ -13,7 +13,7 @@ from brain import commands
 from brain.commands import Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.project import check_name, scoped
-from fleet.files.records import COUNTED_BYTES_MIN, GRACE_S, SECRET_VERSIONS, Offer
+from fleet.files.records import COUNTED_BYTES_MIN, GRACE_S, SECRET_VERSIONS, SecretOffer
 from fleet.records import SECRETS, key_of, name_in
 from fleet.sizes import format_size
 from fleet.unitfile import secrets
@@ -70,13 +70,15 @@ async def pin(call: Call, args: PinArguments) -> str:
         if not choice.is_stored:
             await _check_room(call, args.name, stored, len(choice.value))
             steps.append(await encrypted_put(call, choice.version, choice.value))
-        if not steps and offer is not None and Offer.load(offer.value).is_fresh(call.wall()):
+        wanted = SecretOffer(round(call.wall(), 3), is_derived=args.value is not None)
+        known = SecretOffer.load(offer.value) if offer is not None else None
+        if not steps and known is not None and known.is_fresh(call.wall()) and known.is_derived == wanted.is_derived:
             return choice.version
         guards = [
             commands.modified_at(one, item.mod if item is not None else 0)
             for one, item in ((key, stored.current), (offer_key, offer))
         ]
-        if await call.transaction(guards, [*steps, commands.put(offer_key, Offer(round(call.wall(), 3)).dump())]):
+        if await call.transaction(guards, [*steps, commands.put(offer_key, wanted.dump())]):
             return choice.version
     raise Failed(f"the secret {args.name} is being changed right now; try again")
 

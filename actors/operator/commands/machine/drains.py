@@ -14,6 +14,7 @@ from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.storage import homes
 from fleet.storage.daemons import STORAGE_UNITS
+from fleet.troubles.report import some
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import movable
 from kernel.errors import BadRequest, Failed
@@ -68,6 +69,9 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
         if blocker := await await_copies(call, machine, deadline):
             raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
     warnings = await drain_warnings(call, machine) + stop_warnings(fleet, await call.status(), machine)
+    staying = await stranded(call, machine) if args.no_block else []
+    if staying:
+        warnings.append(f"{some(staying)} cannot leave, and will be stopped at the deadline")
     return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)), warnings)
 
 

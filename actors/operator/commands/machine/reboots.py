@@ -15,8 +15,10 @@ from kernel.errors import BadRequest, Failed
 from ....leader.reboots import cluster_of, policy_of, round_of
 from ...arguments import Arguments
 from ...call import Call
+from ...verbs.ingress import OutagesArguments
 from ...verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
 from ..admission import Admission, admit
+from ..traffic.site_outages import list_outages
 from .drains import stranded
 
 #: The most machines that are searched for units which cannot leave them.
@@ -57,6 +59,9 @@ async def outages(call: Call, args: RebootArguments) -> list[str]:
     for machine in chosen[:EXAMINED_MAX]:
         if units := await stranded(call, machine):
             found.append(f"{some(units)} cannot leave {call.fleet.machine_name(machine)}: down while it reboots")
+            sites = await list_outages(call, OutagesArguments(units=tuple(units)))
+            if sites.down or sites.impaired:
+                found.append(f"that interrupts {some(sites.down + sites.impaired)}")
     if more := chosen[EXAMINED_MAX:]:
         found.append(f"the units of {len(more)} more machines were not examined")
     return found

@@ -59,6 +59,7 @@ from ..app.app_records import contents, rehearsals_of
 from ..backup import cluster_backups
 from ..machine.cluster import ClusterStatus, show_status
 from ..traffic.ingress import config_of
+from ..traffic.site_outages import unserved_sites
 from . import notify
 from .troubles import list_troubles, low_disks
 
@@ -257,6 +258,7 @@ async def _unused_programs(call: Call) -> list[Program]:
 
 async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
+    findings.made(Check.UNITS, await unserved_sites(call))
     findings.made(Check.UNITS, await shared_names.problems(call))
     findings.made(Check.UNITS, await shared_data.problems(call))
     if call.fleet.items(CLUSTER):
