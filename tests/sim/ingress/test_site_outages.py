@@ -36,7 +36,7 @@ def test_a_site_that_keeps_an_instance_is_not_named(monkeypatch):
 
 def test_disabling_the_ingress_names_the_sites_and_leaves_a_problem(monkeypatch):
     with watched(monkeypatch) as site, in_front_of(site.fleet) as shell:
-        assert "no-ingress" not in [problem["id"] for problem in site.ask("doctor")["problems"]]
+        assert "no-ingress/shop" not in [problem["id"] for problem in site.ask("doctor")["problems"]]
         result = shell.run("ingress", "disable")
         assert result.stdout == "ingress: disabled\n" and f"this takes down {SITE}" in result.stderr
-        assert "no-ingress" in [problem["id"] for problem in site.ask("doctor")["problems"]]
+        assert "no-ingress/shop" in [problem["id"] for problem in site.ask("doctor")["problems"]]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from runners.sim import volumes
+
 from ..apps import shop
 from ..apps.shop import arguments
 from .pager import TOLD_S
@@ -110,3 +112,17 @@ def test_a_machine_that_does_not_return_from_a_reboot_is_lost(monkeypatch, lock)
         site.wait(lambda: "a1 is lost" in site.text, TOLD_S)
         assert site.ask("machine.show", machine="a1")["state"] == "lost"
         assert "argosy machine remove a1" in site.text
+
+
+def test_an_operation_on_a_volume_excuses_the_services_that_need_its_database(monkeypatch):
+    with watched(monkeypatch, agents=1) as site:
+        texts = site.texts()
+        assert not site.shop.outcome(texts | {"db": texts["db"] + "[Service]\nStateDirectory=rows\n"}, replicas=1)
+        home = site.where("shop-db")
+        site.fleet.data[home]["/var/lib/rows"] = b"x" * 4000
+        monkeypatch.setattr(volumes, "STEP_S", 1.0)
+        site.ask("volume.move", volume="/var/lib/rows", machine="a1" if home == "m1" else "m1")
+        site.wait(lambda: not site.where("shop-db"))
+        site.is_sick = True
+        site.world.run(5)
+        expect_alarm(site, 15 * MINUTE_S, f"the route {SITE} answers 503")

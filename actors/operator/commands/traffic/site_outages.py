@@ -51,20 +51,28 @@ async def list_outages(call: Call, args: OutagesArguments) -> Outages:
 
 
 async def unserved_sites(call: Call) -> list[Problem]:
-    """Return the problem of routes whose units run while the ingress is disabled."""
-    routes = [] if await _is_enabled(call) else list(await _servers(call))
-    if not routes:
+    """Return a problem for each application whose routed units run while the ingress is disabled."""
+    if await _is_enabled(call):
         return []
-    problem = Problem(
+    pace = Pace(call.actor)
+    routes_by_app: dict[str, list[str]] = {}
+    for route, units in (await _servers(call)).items():
+        routes_by_app.setdefault(app_of(call.fleet, units[0]), []).append(route)
+        await pace.count()
+    return [_unserved(app, routes) for app, routes in routes_by_app.items()]
+
+
+def _unserved(app: str, routes: list[str]) -> Problem:
+    return Problem(
         check=Check.UNITS,
-        id="no-ingress",
+        id=f"no-ingress/{app}" if app else "no-ingress",
+        app=app,
         summary=f"visitors cannot reach {some(routes)}",
         reason="the ingress is not enabled, so no route is served",
         remedy="Remove the routes if they are not needed. Otherwise enable the ingress",
         fix=argosy("ingress", "enable"),
         details=argosy("ingress", "list"),
     )
-    return [problem]
 
 
 def _limited(down: list[str], impaired: list[str]) -> Outages:
