@@ -74,7 +74,10 @@ async def keep_log(actor: LeaderActor, name: str, began: float) -> None:
 
 async def _copy(actor: LeaderActor, name: str, began: float) -> bool:
     """Make one attempt, and return whether no other is needed."""
-    answer = await actor.ask(actor.system.find("control"), app_verbs.FAILURE_LOG(name), _READ_S)
+    control = actor.system.find("control")
+    if control is None:
+        return False
+    answer = await actor.ask(control, app_verbs.FAILURE_LOG(name), _READ_S)
     key = key_of(APPS, name)
     item = actor.items(APPS).get(key)
     if item is None or AppRecord.load(item.value).releases[-1].began != began:

@@ -99,8 +99,8 @@ def test_a_failure_keeps_its_own_words_and_a_removal_leaves_nothing(site: Site) 
     output = project.run(1, "deploy", FIRST="echo cannot find module flask; exit 3")
     assert "web_app keeps exiting with status 3" in output and ": cannot find module flask" in output, output
     assert "web_app: command changed" in project.run(0, "releases")
-    with closing(site.session()) as session:
-        streams = site.network.call("client", lambda: session.try_ask("app.failure-log", name="chatty"))
+    with site.as_operator(), closing(site.session()) as session:
+        streams = session.try_ask("app.failure-log", name="chatty")
     assert [line[1] for stream in streams for line in stream["lines"]] == ["cannot find module flask"]
 
     assert "failed" not in project.run(0, "stop")

@@ -19,7 +19,7 @@ def expect_alarm(site: Watched, after_s: float, text: str) -> None:
     """Check that nobody is told until shortly before a limit, and that somebody is soon after it."""
     site.skip(after_s - 2 * MINUTE_S)
     site.world.run(MINUTE_S)
-    assert site.titles == []
+    assert site.titles == [], site.text
     site.pager.note_problem()
     site.skip(MINUTE_S)
     site.wait(lambda: text in site.text, TOLD_S)
@@ -121,7 +121,7 @@ def test_an_operation_on_a_volume_excuses_the_services_that_need_its_database(mo
         home = site.where("shop-db")
         site.fleet.data[home]["/var/lib/rows"] = b"x" * 4000
         monkeypatch.setattr(volumes, "STEP_S", 1.0)
-        site.ask("volume.move", volume="/var/lib/rows", machine="a1" if home == "m1" else "m1")
+        site.ask("volume.start-move", volume="/var/lib/rows", machine="a1" if home == "m1" else "m1")
         site.wait(lambda: not site.where("shop-db"))
         site.is_sick = True
         site.world.run(5)
