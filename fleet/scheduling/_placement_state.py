@@ -150,9 +150,9 @@ class Placements:
     #: If this is not None, it collects the units that are placed, removed or given another spec.
     touched: set[str] | None = None
     # These three are unused. They remain because they are released parameters of the constructor.
-    _by_share: object = None
-    _shares: object = None
-    _resized: object = None
+    _by_share: SortedList[tuple[float, int, str]] | None = None
+    _shares: dict[str, tuple[float, int, str]] | None = None
+    _resized: set[str] | None = None
     #: The machines that have an instance of each template.
     _hosts: Members | None = None
     #: For each metadata key that ``Spread=`` names, the value of each machine and the number of different values.
