@@ -29,7 +29,7 @@ def test_a_hung_service_heals_and_is_not_disturbed_in_its_recovery(tmp_path: Pat
 
         project.deploy()
         project.read("web", FREEZE)
-        wait_until("the advice", lambda: "--name hanging --heal web" in troubles())
+        wait_until("the advice", lambda: " --heal web" in troubles())
         assert "there is no such service" in project.run(2, "deploy", "--heal", "wbe")
         assert "is replaced when it becomes unhealthy" in project.deploy("--heal", "web")
         before = project.containers()

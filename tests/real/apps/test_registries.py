@@ -135,7 +135,7 @@ def test_the_doctors_advice_replaces_an_image_that_the_registry_has_deleted(offi
         engine.prune_containers()
         engine.remove_image(f"{HOST}/green/web@{old}", force=True)
     green.run(0, "start", "--no-block")
-    wait_until("the advice", lambda: "--name green --pull" in site.argosy("doctor").stdout, look_s=2.0)
+    wait_until("the advice", lambda: " --pull\n" in site.argosy("doctor").stdout, look_s=2.0)
     assert "deploy with --pull" in green.run(1, "deploy")
     green.deploy("--pull")
     assert green.read("web", "echo $VERSION") == "green-2"
