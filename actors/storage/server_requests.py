@@ -114,5 +114,7 @@ class Members:
 
     async def _ask(self, machine: str, verb: str, seconds: float = ANSWER_S, /, **arguments: object) -> bytes:
         ref = self.actor.system.find(SERVER) if machine == self.here else self.router.ref(machine, SERVER)
+        if ref is None:
+            raise Failed("this host runs no storage server")
         answer: bytes = await self.actor.ask(ref, Command(verb, arguments), seconds)
         return answer

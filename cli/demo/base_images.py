@@ -61,7 +61,8 @@ def _download(packages: list[str], folder: Path, apt_options: Sequence[str]) -> 
     try:
         listed = _run(*apt, "install", "--print-uris", "--no-install-recommends", *packages, folder=folder)
         names = [line.split()[1].partition("_")[0] for line in listed.splitlines() if line.startswith("'")]
-        _run(*apt, "download", *(n for n in names if not any(fnmatch(n, p) for p in _UNUSED_PACKAGES)), folder=folder)
+        unused = {name for name in names if any(fnmatch(name, pattern) for pattern in _UNUSED_PACKAGES)} - {*packages}
+        _run(*apt, "download", *(name for name in names if name not in unused), folder=folder)
     except DemoFailed as error:
         raise DemoFailed(f"{error}\nif apt's lists are missing or old, run: apt-get update") from None
     return sorted(folder.glob("*.deb"))

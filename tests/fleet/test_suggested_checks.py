@@ -9,11 +9,14 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
+import yaml
 
 from fleet.container import weak_checks
 from fleet.container.section import ContainerSpec
 from fleet.sessions import PageRequest
 from fleet.troubles import overrides
+
+from .compose.projects import created, project
 
 
 class StatusOfPath(BaseHTTPRequestHandler):
@@ -70,3 +73,10 @@ def test_no_suggestion_is_reported_as_weak_and_updates_know_those_that_only_conn
         container = ContainerSpec(health_cmd=list(test))
         assert not weak_checks.weakness(container, has_route=True)
         assert weak_checks.only_connects(container) == overrides.only_connects(test)
+
+
+@pytest.mark.parametrize("requests", [[], [PageRequest("a.test", 80, "a.test", "/", "https")]])
+def test_the_engine_gets_each_check_as_it_was_tried(requests):
+    for test in overrides.candidates([3306, 5432, 6379], requests):
+        service = yaml.safe_load("\n".join(overrides.health_check(test)))
+        assert created(project({"web": service}))["Healthcheck"]["Test"] == list(test)

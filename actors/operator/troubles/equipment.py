@@ -51,6 +51,8 @@ async def _has_application_data(call: Call) -> bool:
 
 async def before_storage(call: Call) -> list[str]:
     """Return the commands without which ``storage enable`` would fail."""
+    if call.host.ports.storage_servers is None:
+        return []
     fleet = call.fleet
     members = Members(call.actor, call.host.router, call.host.ports.clock, call.host.machine)
     without_ceph = []

@@ -9,6 +9,7 @@ import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import docker
@@ -22,13 +23,14 @@ from runners.machine.processes import descendants
 
 from ... import conda
 from ...waiting import PATIENCE_S, wait_until
-from ..backups.databases import MARIADB
+from ..backups import databases
 from ..engine import BUSYBOX, missing, running_engine
 from .stock_images import DJANGO, POSTGRES, REDIS, Image, load
 
 pytestmark = [pytest.mark.thorough, pytest.mark.timeout(900), pytest.mark.skipif(bool(missing()), reason=missing())]
 #: The suggested timeout, after which the engine counts a check as failed.
 TIMEOUT_S = 10
+MARIADB = replace(databases.MARIADB.image, packages="mariadb-server mariadb-client")
 SITE = """
 import os, time
 from django.conf import settings
@@ -102,7 +104,7 @@ class Server:
 @pytest.fixture(scope="module")
 def client() -> Iterator[docker.APIClient]:
     with running_engine() as engine, closing(engine.client()) as made:
-        load(engine.client(), DJANGO, MARIADB.image, POSTGRES, REDIS)
+        load(engine.client(), DJANGO, MARIADB, POSTGRES, REDIS)
         yield made
 
 
@@ -161,7 +163,7 @@ def test_a_site_that_insists_on_its_name_and_on_https(client, tools):
             id="postgres",
         ),
         pytest.param(
-            MARIADB.image,
+            MARIADB,
             3306,
             "mkfifo -m 666 /init.sql; exec mariadbd --no-defaults --user=mysql --datadir=/data --init-file=/init.sql",
             "Server socket created",
