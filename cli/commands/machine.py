@@ -80,6 +80,7 @@ def _about_disk(disk: dict[str, Any]) -> str:
     help="A host path or backup repository that may stay behind, because it is shared or not needed. Repeatable.",
 )
 @click.option("--ignore-dns", is_flag=True, help="Do not check whether the name of a route resolves to the machine.")
+@click.option("--ignore-memory", is_flag=True, help="Do not check whether the other machines have enough memory.")
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @no_block_option
@@ -92,6 +93,7 @@ def machine_retire(
     to: str,
     leave: tuple[str, ...],
     ignore_dns: bool,
+    ignore_memory: bool,
     dry_run: bool,
     yes: bool,
     no_block: bool,
@@ -113,7 +115,7 @@ def machine_retire(
 
     progress = session.fetch(verbs.SHOW.query(name)).progress
     if progress is None or progress.phase in (Phase.FAILED, Phase.CANCELED):
-        arguments = verbs.RetireArguments(name, to, list(leave))
+        arguments = verbs.RetireArguments(name, to, list(leave), ignore_memory)
         plan = retirement.fetch_plan(session, arguments, ignore_dns)
         if dry_run or plan.blockers:
             return Answer(msgspec.to_builtins(plan), *retirement.describe(plan), status=FAILED if plan.blockers else 0)

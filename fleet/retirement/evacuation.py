@@ -13,6 +13,7 @@ from ..scheduling import placement
 from ..scheduling.placement import Candidate, Placements
 from ..sizes import format_size
 from ..storage import homes
+from ..troubles.report import some
 from ..troubles.trouble import argosy
 from ..unitfile.spec import UnitSpec
 from ..volumes import plans
@@ -50,6 +51,8 @@ class Evacuation:
         self._machine = machine
         self._state = state
         self._room = room
+        #: The units that each machine has taken over.
+        self._arrivals: dict[str, list[str]] = {}
         self._wanted = wanted
         self._with_volumes = with_volumes
         state.set_machine(dataclasses.replace(state.machines[machine], draining=True, drain_deadline=0.0))
@@ -74,6 +77,17 @@ class Evacuation:
         for spec in sorted(specs, key=lambda spec: (bool(spec.machine_of), -spec.priority)):
             yield self._move_unit(spec)
 
+    def overloads(self) -> Iterator[Blocker]:
+        """Yield a blocker for each machine that lacks the memory which the units that it has taken over now use."""
+        for target, units in sorted(self._arrivals.items()):
+            machine = self._state.machines[target]
+            unused = self._state.unused_memory(machine)
+            if units and unused < 0:
+                yield Blocker(
+                    f"{machine.name} would take over {some(units)}, and lack {format_size(int(-unused))} of memory",
+                    "Make room, or add a larger machine. If the services can run with less, add --ignore-memory",
+                )
+
     def _has_local_data(self, spec: UnitSpec) -> bool:
         volumes = self._state.volumes
         local = (volume for volume in spec.volumes if volumes.kind(volume) == "local")
@@ -92,6 +106,7 @@ class Evacuation:
             )
         self._reassign(mounted, target)
         state.place(unit, target)
+        self._arrivals.setdefault(target, []).append(unit)
         return unit
 
     def _move_group(self, volume: str, destination: str, preferred: str) -> VolumeMove | Blocker:
@@ -145,6 +160,7 @@ class Evacuation:
                 state.place(unit, self._machine)
             raise
         self._reassign(plan.volumes, target)
+        self._arrivals.setdefault(target, []).extend(plan.placed)
         running = [spec for unit in plan.placed if (spec := on_source.get(unit)) is not None]
         movable = {name for spec in running for name in spec.movable_volumes}
         return VolumeMove(

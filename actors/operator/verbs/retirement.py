@@ -15,6 +15,7 @@ class RetireArguments(MachineArguments, frozen=True):
 
     to: str = ""
     leave: list[str] = []
+    ignore_memory: bool = False
 
 
 class MeasureArguments(Arguments, frozen=True):

@@ -36,7 +36,10 @@ async def plan(call: Call, args: RetireArguments) -> Plan:
     await copies.add_to_plan(call, planned)
     await traffic.add_to_plan(call, planned)
     await belongings.add_to_plan(call, planned, [host_paths.normalized(path) for path in args.leave])
-    await workloads.add_to_plan(call, planned, destination, preferred={}, room=await room.measure(call, planned))
+    disks = await room.measure(call, planned)
+    await workloads.add_to_plan(
+        call, planned, destination, preferred={}, room=disks, checks_memory=not args.ignore_memory
+    )
     planned.warnings += _data_from_before_restores(fleet, planned)
     return planned
 

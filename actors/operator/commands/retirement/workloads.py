@@ -33,7 +33,9 @@ _PULL_S = 5.0
 _ANSWER_S = 30.0
 
 
-async def add_to_plan(call: Call, plan: Plan, destination: str, preferred: Mapping[str, str], room: DiskRoom) -> None:
+async def add_to_plan(
+    call: Call, plan: Plan, destination: str, preferred: Mapping[str, str], room: DiskRoom, *, checks_memory: bool
+) -> None:
     """Add the moves of volumes and units to a plan, and what prevents any of them."""
     pace = Pace(call.actor)
     async with view_of(call) as view:
@@ -51,6 +53,8 @@ async def add_to_plan(call: Call, plan: Plan, destination: str, preferred: Mappi
                 else:
                     plan.units.append(outcome)
                 await pace.count(len(view.state.machines))
+        if checks_memory:
+            plan.blockers += evacuation.overloads()
 
 
 def operations_on(fleet: FleetMirror, machine: str) -> list[VolumeOperation]:
@@ -64,7 +68,8 @@ def operations_on(fleet: FleetMirror, machine: str) -> list[VolumeOperation]:
 
 def healthy_services(fleet: FleetMirror, units: Iterable[str]) -> list[str]:
     """Return those of the units that are services which can move, and are healthy now."""
-    return [unit for unit in units if _should_run(fleet, unit) and _is_healthy(fleet, unit)]
+    running = (unit for unit in units if any(state.active == "active" for state in fleet.states_of(unit).values()))
+    return [unit for unit in running if _should_run(fleet, unit) and _is_healthy(fleet, unit)]
 
 
 def _should_run(fleet: FleetMirror, unit: str) -> bool:
@@ -72,7 +77,7 @@ def _should_run(fleet: FleetMirror, unit: str) -> bool:
     if record is None or record.desired is not Desired.LAUNCHED:
         return False
     spec = fleet.stored_units().spec(unit)
-    return spec is not None and not spec.is_job and not spec.is_global
+    return spec is not None and spec.type != "oneshot" and not spec.is_global
 
 
 def _is_healthy(fleet: FleetMirror, unit: str) -> bool:
@@ -100,7 +105,7 @@ async def move(call: Call, retirement: Retirement) -> Pending | None:
     if starting and last is not None and not set(last.units).isdisjoint(down):
         return starting
     plan = Plan(machine=machine, name=retirement.name)
-    await add_to_plan(call, plan, retirement.destination, retirement.targets, DiskRoom())
+    await add_to_plan(call, plan, retirement.destination, retirement.targets, DiskRoom(), checks_memory=False)
     for volume_move in plan.moves:
         if not volume_move.is_automatic:
             return await _fetch_images(call, volume_move) or await _begin(call, machine, volume_move)
