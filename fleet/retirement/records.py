@@ -89,7 +89,7 @@ class Plan(Struct, kw_only=True):
 
     machine: str
     name: str
-    #: The units that restart on other machines without a copy.
+    #: The services that restart on other machines without a copy.
     units: list[str] = []
     moves: list[VolumeMove] = []
     #: The number of pushed images of which the machine keeps a copy.

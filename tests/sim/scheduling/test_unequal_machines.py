@@ -113,6 +113,8 @@ def test_the_verdict_follows_the_limit_and_then_the_measured_use(pool_of):
     assert pool.verdict("shop").startswith("yes (the other machines have enough capacity)")
     pool.measure(search=8)
     assert "no (without m3, m1 would take over shop-search.service, and need 8.25 GiB" in pool.verdict("shop")
+    assert "would take over shop-search.service, and lack 6.25G" in pool.run("machine", "retire", "m3").stdout
+    pool.ok("machine", "retire", "m3", "--dry-run", "--ignore-memory")
 
     pool.machines["m3"].crash(power=True)  # An estimate refuses nothing.
     pool.wait(lambda: pool.hosts("search") == {"m1": 1})

@@ -50,7 +50,7 @@ async def add_to_plan(
                 elif isinstance(outcome, VolumeMove):
                     plan.moves.append(outcome)
                     await pace.count(len(view.with_volumes))
-                else:
+                elif _should_run(call.fleet, outcome):
                     plan.units.append(outcome)
                 await pace.count(len(view.state.machines))
         if checks_memory:
