@@ -315,7 +315,6 @@ async def _begin(
             raise Failed(draft.snapshot_refusal)
 
         entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal, provenance)
-        entry = _with_words(entry, draft, answer)
         entry = _with_origin(call.fleet, name, entry, request, clone, data)
         if data is not None and data.conversion is not None:  # It creates the volume, so the release must not.
             draft.data.replication.records.pop(data.operations[0].volume, None)
@@ -418,7 +417,8 @@ def _with_release(fleet: FleetMirror, draft: Draft, entry: Release, answer: AppP
     rolling_back = [unit for unit, seen in draft.seen.items() if seen.active is not None and not seen.is_foreign]
     record = draft.record and relapses.noting_late(draft.record, draft.seen)
     fetch_on = _fetch_on(fleet, draft, answer.rows)
-    return release_history.begin(record, entry, draft.waits, fetch_on, rolling_back, answer.snapshots)
+    described = _with_words(entry, draft, answer)
+    return release_history.begin(record, described, draft.waits, fetch_on, rolling_back, answer.snapshots)
 
 
 def _record_transaction(name: str, draft: Draft, begun: AppRecord, new: Contents) -> Transaction:
