@@ -206,8 +206,9 @@ class Findings:
 
 def _rank(finding: Problem) -> tuple[Cost, str]:
     """Keep the findings together that one override file of an application solves."""
-    is_of_one_service = finding.cost is Cost.UNGUARDED_SERVICE and not finding.shared_by
-    return finding.cost, finding.app if is_of_one_service else ""
+    cost = finding.cost
+    is_of_one_service = cost is Cost.UNGUARDED_SERVICE and not finding.shared_by
+    return cost, finding.app if is_of_one_service else ""
 
 
 def by_fix(findings: Iterable[Problem]) -> list[list[Problem]]:

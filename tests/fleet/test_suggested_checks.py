@@ -78,5 +78,5 @@ def test_no_suggestion_is_reported_as_weak_and_updates_know_those_that_only_conn
 @pytest.mark.parametrize("requests", [[], [PageRequest("a.test", 80, "a.test", "/", "https")]])
 def test_the_engine_gets_each_check_as_it_was_tried(requests):
     for test in overrides.candidates([3306, 5432, 6379], requests):
-        service = yaml.safe_load("\n".join(overrides.health_check(test)))
+        service = yaml.safe_load("\n".join(overrides.health_check(test)).replace("$$", "$"))  # as Compose does
         assert created(project({"web": service}))["Healthcheck"]["Test"] == list(test)

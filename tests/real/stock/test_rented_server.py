@@ -145,8 +145,6 @@ def test_the_commands_of_doctor_lead_from_one_server_to_failover(story: Story, m
     assert f"argosy machine add --storage sam@{story.first.address} && {readme('storage enable')}" in followed
     assert readme("volume replicate") in followed and monitor.posts
     await_failover(story)
-    verdict = story.type(readme("app status")).splitlines()[-1]
-    assert verdict in README.read_text()
 
 
 def test_needrestart_interrupts_neither_the_site_nor_the_storage(story: Story) -> None:
@@ -180,5 +178,10 @@ def test_the_site_and_every_commit_outlive_the_loss_of_each_machine(story: Story
         await_failover(story)
 
 
-def test_the_command_of_the_readme_finds_all_servers_equipped(story: Story) -> None:
+def test_the_commands_of_the_readme_find_all_servers_equipped(story: Story) -> None:
     assert story.type(readme("--storage")).count("belongs to a cluster already") == len(PRIVATE)
+    wait_until(
+        "the README's verdict",
+        lambda: story.type(readme("app status")).splitlines()[-1] in README.read_text(),
+        look_s=5.0,
+    )

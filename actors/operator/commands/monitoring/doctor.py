@@ -137,7 +137,7 @@ async def _report(call: Call, findings: Findings) -> Report:
     report = findings.report(call.host.cluster)
     completed = {}
     pace = Pace(call.actor)
-    for finding in report.findings:
+    for finding in (*report.problems, *report.missing):
         await pace.rows()
         completed[finding.id] = _with_options(call, finding)
     return replace(report.revised(lambda finding: completed[finding.id]), access_ends=call.access_ends)
