@@ -137,7 +137,9 @@ def _occasion(view: View, spec: UnitSpec, places: list[str]) -> Occasion:
     replicas = list(islice(view.stored.scan_instances(spec.name.template), _REPLICAS_MAX))
     if len(replicas) == _REPLICAS_MAX or any(_serves_soon(view, replica) for replica in replicas):
         return FAILOVER
-    return Occasion(Outage.SERVICE)
+    # Without a placed replica there is no spreading to overrule, and the choice must be the one that `Trial` makes.
+    has_placed_replica = any(replica in view.placements.where for replica in replicas)
+    return Occasion(Outage.SERVICE) if has_placed_replica else FAILOVER
 
 
 def _was_displaced(view: View, unit: str) -> bool:
