@@ -283,6 +283,7 @@ class Updater(StoreClient):
             window=policy.closed(now),
             blocker=self._stored.blocking_unit(policy.block_units)
             or self._stored.blocking_storage()
+            or ("the machine is retiring" if orders.is_retiring else "")
             or (self._secrets.blocker if self._is_automatic else "")
             or self._health.blocker(policy.blockers()),
             no_quorum=self._no_quorum,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import UNSET, UnsetType
+
 from .base import Record
 
 
@@ -104,6 +106,7 @@ class Drain(Record, frozen=True):
     reason: str
     by: str | None = None  # BY_UPDATER, or None for an operator
     images: DrainImages | None = None  # the leader adds it if the machine has containers
+    retires: bool | UnsetType = UNSET  # it is a part of the machine's retirement
 
     @property
     def is_paused(self) -> bool:
@@ -151,6 +154,11 @@ class Orders(Record, frozen=True):
     drain: Drain | None = None
     rebooting: str | None = None  # the version that it reboots into
     turn: Turn | None = None  # the current or last one
+
+    @property
+    def is_retiring(self) -> bool:
+        """Whether the machine is being retired, so that it must neither reboot nor get another drain."""
+        return self.drain is not None and self.drain.retires is True
 
     def merged(self, metadata: dict[str, str]) -> dict[str, str]:
         """A machine's metadata with these overrides applied."""

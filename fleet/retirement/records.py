@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from ..records import Record
+from ..records import Drain, Record
 
 #: The key of the current or last :class:`Retirement`. Machines retire one at a time.
 RETIREMENT = b"/_argosy/retirement"
@@ -45,8 +45,8 @@ class Retirement(Record, frozen=True, kw_only=True):
     activity: str = "draining"
     #: When the phase or the activity last changed, or a copy last advanced.
     since: float
-    #: Whether an operator had drained the machine before, so that it stays drained after a failure.
-    was_drained: bool = False
+    #: The drain that an operator had ordered before, which applies again after a failure.
+    former_drain: Drain | None = None
     #: The machine that must get all local volumes, if the operator has chosen one.
     destination: str = ""
     #: The machine that the plan has shown for each volume.

@@ -128,6 +128,10 @@ def test_everything_that_cannot_leave_is_named_at_once() -> None:
         assert "m3 is lost" in shell.run("machine", "retire", "m3").stderr
         assert shell.run("machine", "retire", "m2", "--to", "m2").exit_code == 2
         assert "would have no quorum" in shell.run("machine", "remove", "m2", "--force").stderr
+        shell.ok("machine", "remove", "m3")
+        lead(stage, "m1")
+        shell.ok("machine", "remove", "m2", "--force")
+        assert voters(shell) == ["m1"]
 
 
 def test_a_failed_copy_puts_the_machine_back_and_is_reported_until_the_command_is_repeated() -> None:
@@ -139,6 +143,10 @@ def test_a_failed_copy_puts_the_machine_back_and_is_reported_until_the_command_i
         assert stage.state("a1") == "ready" and stage.where("db") == "a1"
         [trouble] = stage.fleet.do("troubles")["troubles"]
         assert (trouble["summary"], trouble["fix"]) == ("the retirement of a1 has failed", "argosy machine retire a1")
+        shell.ok("machine", "drain", "a1", "--no-block", "--reason", "new disks")
+        with mock.patch.object(SimVolumes, "prepare", side_effect=VolumeError("the disk is full")):
+            assert shell.run("machine", "retire", "a1").exit_code == 1
+        assert shell.ask("machine.show", {"machine": "a1"})["drain_reason"] == "new disks"
         retire(shell, "a1")
         assert stage.fleet.data["m1"][DATA] == b"rows" and not stage.fleet.do("troubles")["troubles"]
 
@@ -174,6 +182,7 @@ def test_a_member_of_the_storage_keeps_its_copies_until_three_others_have_them()
             world.run(8)
             assert phase(site, "m2") == "storage" and "m2" in site.ceph.files
             assert "m2 is retiring" in refusal(shell, "m3")
+            assert "m2 is retiring" in shell.run("machine", "drain", "m2", "--deadline", "1s").stderr
             shell.ok("machine", "undrain", "m2")
             stored = StorageCluster.load(site.fleet.leader().host.raft.view.store.live[CLUSTER].value)
             assert phase(site, "m2") == "canceled" and not any(member.is_emptying for member in stored.members)
@@ -210,3 +219,11 @@ def test_volumes_go_only_where_the_disk_has_room_for_them(monkeypatch: pytest.Mo
         assert "no other machine can take the volume /var/lib/mail" in refusal(shell, "a1", "--to", "m1")
         retire(shell, "a1")
         assert set(stage.homes().values()) == {"m1", "a2"}
+
+
+def test_a_service_whose_secret_was_deleted_is_not_taken_down() -> None:
+    with cluster(1, agents=1) as (stage, shell):
+        shell.run("secret", "set", "password", stdin=b"sesame")
+        start_on(stage, "a1", web="[X-Argosy]\nSecret=password,type=env,target=PASSWORD")
+        shell.ok("secret", "delete", "password")
+        assert "argosy secret set password" in refusal(shell, "a1")

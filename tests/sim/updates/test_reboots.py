@@ -280,3 +280,13 @@ def test_a_host_on_trial_enables_no_feature_and_its_crash_stops_no_unit(world: W
     assert site.where("db") == name and "-db" not in site.log()
     machine.crash(power=True)
     site.wait(lambda: site.state(name) == "lost", 10)
+
+
+@thorough
+def test_a_round_waits_for_a_retiring_machine_and_goes_on_without_it(world: World) -> None:
+    site = Site(world, agents=1)
+    site.ask("machine.retire", machine="a1")
+    site.ask("machine.reboot", machines=["a1", "m2"])
+    site.round("the machine is retiring")
+    site.round("done")
+    assert site.events == [("m2", "reboot", 0)]

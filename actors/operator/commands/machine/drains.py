@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet.conflicts import Kind, Request
-from fleet.records import ORDERS, VOLUMES, Drain, key_of
+from fleet.records import ORDERS, VOLUMES, Drain, Orders, key_of
 from fleet.records.machines import DrainImages
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
@@ -58,7 +58,14 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
         raise BadRequest(f"--deadline: must be positive and at most 30 days, not {deadline_s:g} s")
     now = call.wall()
     order = Drain(round(now, 3), round(now + deadline_s, 3), args.reason)
-    revision = await change_orders(call, machine, lambda orders: replace(orders, drain=order), Request(Kind.DRAIN))
+
+    def with_drain(orders: Orders) -> Orders:
+        if orders.is_retiring:
+            name = fleet.machine_name(machine)
+            raise Failed(f"{name} is retiring, which drains it; 'argosy machine undrain {name}' cancels that")
+        return replace(orders, drain=order)
+
+    revision = await change_orders(call, machine, with_drain, Request(Kind.DRAIN))
     if not args.no_block:
         deadline, own = call.actor.now() + args.within, key_of(VOLUMES, machine, "")
         await _wait_until_empty(call, machine, revision, deadline)

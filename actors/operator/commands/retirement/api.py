@@ -34,20 +34,20 @@ async def retire(call: Call, args: RetireArguments) -> Progress:
     key = key_of(ORDERS, machine)
     item, has_same_orders = await stored.read_key(call, key)
     planned = await plan(call, args)
-    for blocker in planned.blockers:
-        raise Failed(f"{planned.name} cannot retire, and nothing was changed: {blocker.reason}")
+    if planned.blockers:
+        raise Failed(f"{planned.name} cannot retire, and nothing was changed: {planned.blockers[0].reason}")
     now = round(call.wall(), 3)
     targets = ((move.volumes[0], move.target) for move in planned.moves)
     retirement = Retirement(
         machine=machine,
         name=planned.name,
         since=now,
-        was_drained=orders(item).drain is not None,
+        former_drain=orders(item).drain,
         destination=fleet.find_machine(args.to) if args.to else "",
         targets=dict(islice(targets, NAMED_MAX)),
         services=tuple(workloads.healthy_services(fleet, sorted(fleet.units_on(machine))[:NAMED_MAX])),
     )
-    drained = replace(orders(item), drain=Drain(now, now + _DRAIN_S, "retirement"))
+    drained = replace(orders(item), drain=Drain(now, now + _DRAIN_S, "retirement", retires=True))
     steps = [stored.put(retirement), commands.put(key, drained.dump())]
     if not await admit_and_commit(call, Request(Kind.DRAIN), [is_still_last, has_same_orders], steps):
         raise Failed("another command is changing the machines right now; try again")

@@ -16,6 +16,7 @@ from fleet.storage.cluster import CLUSTER
 from fleet.troubles.obstacles import data_paths
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
+from fleet.unitfile.secrets import secret_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import backups, host_paths, presence, usage
 from kernel.errors import ArgosyError
@@ -25,10 +26,12 @@ from ....pace import Pace
 from ....replica.window import scan
 from ...call import Call
 from ...fleet_view import view_of
+from ...secret_users import missing_secrets
 from ...troubles import image_obstacles
 from ...verbs import volume as volume_verbs
 from ..backup.volume_backups import sample_ids
 from ..deployment.app_data import SEARCH_S, survey_machines
+from .workloads import healthy_services
 
 #: The most other machines that are asked whether they have a directory too.
 _ASKED_MAX = 10
@@ -53,6 +56,7 @@ async def add_to_plan(call: Call, plan: Plan, left: Collection[str]) -> None:
     ties = await _read_ties(call, plan)
     movable = [spec for spec in ties.specs if not spec.is_global]
     plan.blockers += _of_volumes(call, plan, ties.specs)
+    plan.blockers += _of_secrets(call, plan.machine, movable)
     if ties.pinned:
         remedy = "Remove the node.hostname constraint or MachineID=, and deploy again"
         plan.blockers.append(Blocker(f"units are pinned to {plan.name}: {some(ties.pinned)}", remedy))
@@ -124,6 +128,14 @@ def _written_path(call: Call, name: str, path: str, spec: UnitSpec) -> Blocker:
         "again after this",
         (argosy("machine", "retire", name, "--to", "MACHINE", "--leave", path),),
     )
+
+
+def _of_secrets(call: Call, machine: str, specs: list[UnitSpec]) -> Iterator[Blocker]:
+    """Yield a blocker for each service that runs only because it still has its copy of a deleted secret."""
+    for unit in healthy_services(call.fleet, (spec.name.full for spec in specs)):
+        if missing := sorted(set(map(secret_of, missing_secrets(call.fleet, unit, machine)))):
+            commands = tuple(argosy("secret", "set", secret) for secret in missing)
+            yield Blocker(f"{unit} could not start again without the secret {some(missing)}", "Set it again", commands)
 
 
 def _of_volumes(call: Call, plan: Plan, specs: list[UnitSpec]) -> Iterator[Blocker]:

@@ -70,7 +70,7 @@ async def _work(call: Call, retirement: Retirement) -> tuple[Phase, Pending]:
         return Phase.DONE, Pending("retired")
     if not fleet.is_alive(machine):
         return retirement.phase, Pending(f"{retirement.name} is lost", _LOST_S)
-    if fleet.orders(machine).drain is None:
+    if not fleet.orders(machine).is_retiring:
         return retirement.phase, Pending(f"{retirement.name} is no longer drained", limit_s=0.0)
     for phase, move in _PARTS.items():
         try:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
-from fleet.records import ORDERS, key_of
+from fleet.records import ORDERS, Drain, key_of
 from fleet.retirement.records import RETIREMENT, Phase, Retirement
 from fleet.storage import membership
 from fleet.storage.cluster import CLUSTER
@@ -44,9 +44,12 @@ async def abandon(call: Call, ended: Retirement, unchanged: Compare) -> bool:
     steps = [put(replace(ended, since=call.wall()))]
     key = key_of(ORDERS, ended.machine)
     item, guard = await read_key(call, key)
-    if item is not None and not ended.was_drained:
+    if orders(item).is_retiring:
+        drain = ended.former_drain
+        if drain is not None:  # Its deadline begins anew, or it might stop at once what has failed to move.
+            drain = Drain(call.wall(), call.wall() + drain.deadline - drain.since, drain.reason)
         guards.append(guard)
-        steps.append(commands.put(key, replace(orders(item), drain=None).dump()))
+        steps.append(commands.put(key, replace(orders(item), drain=drain).dump()))
     item, guard = await read_key(call, CLUSTER)
     cluster = cluster_of(item)
     if cluster is not None and any(member.is_emptying for member in cluster.members):
