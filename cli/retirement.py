@@ -109,7 +109,7 @@ def follow(session: ClientSession, progress: Progress) -> Progress:
     return follower.progress
 
 
-def remove_drained(session: ClientSession, machine: str, yes: bool) -> None:
+def remove_drained(session: ClientSession, machine: str) -> None:
     """Retire a running machine for ``machine remove``, which moves no data. Exit unless it is seen to be removed."""
     if reason := why_off([RETIRES_MACHINES], session.machines()):
         die(f"the machine is alive, and {reason}", USAGE)
@@ -118,7 +118,7 @@ def remove_drained(session: ClientSession, machine: str, yes: bool) -> None:
     if plan.blockers or plan.moves or plan.storage_members:
         retire = argosy("machine", "retire", plan.name)
         die(f"{plan.name} is alive, and still needed, so keep it running; '{retire}' moves everything off it", USAGE)
-    progress = follow(session, begin(session, arguments, plan, yes))
+    progress = follow(session, begin(session, arguments, plan, yes=True))
     if progress.phase is not Phase.DONE:
         answer = outcome(progress)
         answer.print(as_json=False)

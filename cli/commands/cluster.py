@@ -102,10 +102,11 @@ def cluster_authority(session: ClientSession) -> None:
 
 @cluster.command("remove")
 @click.argument("name", shell_complete=complete.machines)
+@click.option("--yes", "-y", is_flag=True, help="Skip the countdown in a terminal.")
 @click.pass_context
-def cluster_remove(context: click.Context, name: str) -> None:
+def cluster_remove(context: click.Context, name: str, yes: bool = False) -> None:
     """Remove a lost or drained machine permanently, like `machine remove`."""
-    context.invoke(machine_remove, name=name)
+    context.invoke(machine_remove, name=name, yes=yes)
 
 
 @cluster.command("voters")

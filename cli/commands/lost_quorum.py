@@ -16,6 +16,7 @@ from kernel.errors import Failed
 from runners.ceph.servers.last_copy import LastCopy
 
 from ..output import show
+from ..output.countdown import wait_for_cancel
 from ..output.show import Answer
 from ..session import FAILED, USAGE, die, warn
 
@@ -27,7 +28,7 @@ _STAY_OFF = (
 )
 
 
-def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool) -> Answer:
+def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool, yes: bool = False) -> Answer:
     """Make all checks, and only then recover the store and the storage."""
     copy = survivor.last_copy() if uses_last_copy else None
     survivor.require_loss(may_continue=uses_last_copy or is_confirmed)
@@ -43,7 +44,7 @@ def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool) -> Ans
         is_confirmed = True
     else:
         _warn_of_consequences(survivor, is_confirmed)
-        _warn_of_age(survivor, is_confirmed)
+        _warn_of_age(survivor, yes)
     recovered = survivor.recover(is_confirmed)
     lines = ["The store needs no further recovery.  Start the host."]
     if recovered.aside:
@@ -73,7 +74,7 @@ def _warn_of_consequences(survivor: Survivor, is_confirmed: bool) -> None:
         )
 
 
-def _warn_of_age(survivor: Survivor, is_confirmed: bool) -> None:
+def _warn_of_age(survivor: Survivor, yes: bool) -> None:
     """Say how old the survivor's store is. A person at a terminal can still choose another survivor."""
     recovery = survivor.pending_recovery
     if recovery is None:
@@ -87,8 +88,8 @@ def _warn_of_age(survivor: Survivor, is_confirmed: bool) -> None:
         f"{survivor.name} has been out of contact for {days} {'day' if days == 1 else 'days'}, and lacks every "
         "deployment, secret and key since then. If the cluster ran for longer, use another survivor or a backup"
     )
-    if not is_confirmed and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-        die("nothing was changed", FAILED)
+    if not yes and show.is_for_person():
+        wait_for_cancel("recovering", "nothing was changed")
 
 
 def _show_contact(name: str, contact: float) -> None:

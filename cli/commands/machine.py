@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 
 import click
@@ -128,7 +127,7 @@ def machine_retire(
 @machine.command("remove")
 @click.argument("name", shell_complete=complete.machines)
 @click.option("--force", is_flag=True, help="Remove the machine even if it is running; it loses access immediately.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--yes", "-y", is_flag=True, help="Skip the countdown in a terminal.")
 @pass_session
 def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = False) -> None:
     """Remove a lost or drained machine from the cluster permanently.
@@ -143,18 +142,20 @@ def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = F
     if found["state"] == "drained" and not force:
         from .. import retirement
 
-        retirement.remove_drained(session, found["id"], yes)
+        retirement.remove_drained(session, found["id"])
         click.echo(removed)
         return
-    _confirm_loss_of_volumes(session, found["name"], force, yes)
+    _warn_of_lost_volumes(session, found["name"], force, yes)
     session.call(machine_verbs.REMOVE(machine=found["id"], force=force))
     click.echo(removed)
     warn(_what_may_run(found))
 
 
-def _confirm_loss_of_volumes(session: ClientSession, name: str, force: bool, yes: bool) -> None:
-    """Name the local volumes that a removal gives up. Only a person at a terminal is asked, so scripts go on."""
+def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: bool) -> None:
+    """Name the local volumes that a removal gives up. A person at a terminal gets time to cancel."""
     from actors.operator.verbs import volume as volume_verbs
+
+    from ..output.countdown import wait_for_cancel
 
     rows = [row for row in session.call(volume_verbs.LIST()) if row["machine"] == name]
     volumes = [
@@ -166,8 +167,8 @@ def _confirm_loss_of_volumes(session: ClientSession, name: str, force: bool, yes
         f"{name} has the only copy of {show.cell(', '.join(volumes))}. A removed machine cannot return, and services "
         "wait until you run 'argosy volume restore VOLUME --machine OTHER' or 'argosy volume forget VOLUME'"
     )
-    if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-        die("nothing was changed", FAILED)
+    if not yes and show.is_for_person():
+        wait_for_cancel("removing", "nothing was changed")
 
 
 def _what_may_run(details: dict[str, Any]) -> str:

@@ -168,8 +168,11 @@ def snapshot_restore(
     help="Confirm that the other machines are off for good. The cluster then takes over the retention of earlier "
     "backups, the floating address, the DNS records and the heartbeat.",
 )
+@click.option("--yes", "-y", is_flag=True, help="Skip the countdown for a survivor that has long been out of contact.")
 @answers
-def cluster_recover(data_dir: str, confirm: str, last_copy: bool = False, old_machines_are_off: bool = False) -> Answer:
+def cluster_recover(
+    data_dir: str, confirm: str, last_copy: bool = False, old_machines_are_off: bool = False, yes: bool = False
+) -> Answer:
     """Recover from a permanent loss of quorum, using one surviving host.
 
     The command is refused while a majority of the voters is reachable. The host's containers keep running. Writes that
@@ -184,6 +187,6 @@ def cluster_recover(data_dir: str, confirm: str, last_copy: bool = False, old_ma
 
     try:
         with surviving_host(Path(data_dir).absolute(), confirm) as survivor:
-            return recover(survivor, last_copy, old_machines_are_off)
+            return recover(survivor, last_copy, old_machines_are_off, yes)
     except HostError as error:
         die(str(error), FAILED)
