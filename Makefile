@@ -230,6 +230,7 @@ soak: debian-test compiled
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --large --networks --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --stalls --seeds $(SEED_RANGE)
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m tests.sim.journeys --seeds $(SEED_RANGE)
+	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m tests.sim.journeys --pool --seeds $(SEED_RANGE)
 
 bench: compiled debian-test
 	@deploy/debian-packages wrk nghttp2-client caddy dnsmasq-base dnsperf iperf3 openssl strace

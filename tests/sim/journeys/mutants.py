@@ -168,6 +168,10 @@ async def _absent(*_: object) -> None:
     return None
 
 
+def _endless(real, excuse):
+    object.__setattr__(excuse, "limit_s", 1e9)
+
+
 def _without_lease(real, healer):
     healer._timer = None
     healer._on_due()
@@ -175,14 +179,17 @@ def _without_lease(real, healer):
 
 #: Their seeds are those of journeys of the fleet.
 POOL_MUTANTS = {
-    "ranking_counts_units": Mutant("fleet.scheduling.ranking.Ranking.best_first", _by_load, Rule.PLACEMENT, 0),
-    "verdict_ignores_memory": Mutant(f"{_TROUBLES}.capacity.CapacityCheck._overloads", lambda *_: (), Rule.SURVIVAL, 0),
-    "verdict_ignores_images": Mutant(f"{_TROUBLES}.spare_images.missing", _empty, Rule.SURVIVAL, 0),
-    "cold_start_piles_up": Mutant("actors.leader.losses.Losses.is_awaited", lambda *_: False, Rule.REST, 0),
-    "host_name_changes": Mutant("fleet.apps.host_names.keeps_name", lambda *_: False, Rule.DATA, 0),
-    "window_stops_no_writers": Mutant("fleet.apps.maintenance._dependents", lambda *_: set(), Rule.WINDOW, 0),
-    "restore_overwrites_secret": Mutant(f"{_COMMANDS}.backup.app_restores.read_secret", _absent, Rule.SECRETS, 0),
-    "healing_ignores_lease": Mutant("actors.unit.healer.Healer._replace", _without_lease, Rule.SERVICES, 0),
+    "ranking_counts_units": Mutant("fleet.scheduling.ranking.Ranking.best_first", _by_load, Rule.TIMIDITY, 1112),
+    "verdict_ignores_memory": Mutant(
+        f"{_TROUBLES}.capacity.CapacityCheck._overloads", lambda *_: (), Rule.SURVIVAL, 1004
+    ),
+    "verdict_ignores_images": Mutant(f"{_TROUBLES}.spare_images.missing", _empty, Rule.SURVIVAL, 1107),
+    "cold_start_piles_up": Mutant("actors.leader.losses.Losses.is_awaited", lambda *_: False, Rule.REST, 1180),
+    "excuses_never_end": Mutant("fleet.troubles.excuses.Excuse.__post_init__", _endless, Rule.ALARMS, 1022),
+    "host_name_changes": Mutant("fleet.apps.host_names.keeps_name", lambda *_: False, Rule.DATA, 1060),
+    "window_stops_no_writers": Mutant("fleet.apps.maintenance._dependents", lambda *_: set(), Rule.WINDOW, 1033),
+    "restore_overwrites_secret": Mutant(f"{_COMMANDS}.backup.app_restores.read_secret", _absent, Rule.SECRETS, 1071),
+    "healing_ignores_lease": Mutant("actors.unit.healer.Healer._replace", _without_lease, Rule.SERVICES, 1036),
 }
 
 

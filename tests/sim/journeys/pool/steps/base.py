@@ -44,7 +44,8 @@ class MachineStep(PoolStep, frozen=True):
     @classmethod
     def choices(cls, model: PoolModel) -> dict[str, tuple[object, ...]]:
         services = [service for application in model.pool.applications for service in SERVICES[application]]
-        return {"target": (*services, *services, "leader", "last"), **cls.CHOICES}
+        hungry = ["index"] * 4 * services.count("index")  # Its machine is the hardest to replace.
+        return {"target": (*services, *services, *hungry, "leader", "last"), **cls.CHOICES}
 
 
 class ApplicationStep(PoolStep, frozen=True):

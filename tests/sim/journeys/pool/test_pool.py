@@ -1,0 +1,47 @@
+"""Random journeys of the fleet pass and catch planted defects, and the faults that they have found stay fixed."""
+
+from __future__ import annotations
+
+import pytest
+
+from ...seeds import few_of
+from ..journey import POOL_LENGTH, replay, shorten, travel_in_pool
+from ..mutants import POOL_MUTANTS, planted
+from .model import SEARCH, SHOP, Pool, Server
+from .steps import Retire
+
+LARGE_AGENT = (Server("m1", 8), Server("a1", 16))
+
+FOUND = {
+    "a retirement waits for no finished job": (Pool(1, LARGE_AGENT), [Retire(target="web")]),
+    "a retirement moves nothing to too small a machine": (
+        Pool(1, LARGE_AGENT, (SHOP, SEARCH), search_gib=10, search_states="limit"),
+        [Retire(target="index")],
+    ),
+}
+
+
+@pytest.mark.parametrize("seed", few_of(range(1, 9), 0, found=sorted(mutant.seed for mutant in POOL_MUTANTS.values())))
+def test_a_random_journey_keeps_every_rule(seed):
+    journey = travel_in_pool(seed)
+    assert journey.violation is None, shorten(journey).report(with_output=True)
+    assert journey.counts["steps"] == POOL_LENGTH
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", POOL_MUTANTS)
+def test_a_random_journey_catches_a_planted_defect(name):
+    """The test above shows that the same journey passes without the defect."""
+    mutant = POOL_MUTANTS[name]
+    with planted(name):
+        journey = travel_in_pool(mutant.seed)
+    search = f"python -m tests.sim.journeys --pool --mutant {name} --seeds 1000:1300 --no-shorten"
+    assert journey.violation is not None, f"if the steps have changed, find another seed with '{search}'"
+    assert journey.violation.rule is mutant.rule, journey.report()
+
+
+@pytest.mark.parametrize(("pool", "steps"), FOUND.values(), ids=FOUND)
+def test_a_fault_stays_fixed(pool, steps):
+    journey = replay(pool, steps)
+    assert journey.violation is None, journey.report(with_output=True)
+    assert journey.steps == steps, "a step no longer applies"
