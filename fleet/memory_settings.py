@@ -8,6 +8,9 @@ from string import Template
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
+
+from .images.names import split
 
 _MIB = 2**20
 #: The share of a container's limit that a JVM takes for its heap, unless it is told otherwise.
@@ -44,6 +47,12 @@ _SETTINGS = {
     "--max-old-space-size": _Setting(r"--max[-_]old[-_]space[-_]size", unit=_MIB),
     "GOMEMLIMIT": _Setting(r"^GOMEMLIMIT"),
 }
+#: The settings of language runtimes, and the images whose servers use none of these runtimes.
+_OF_RUNTIMES = (_MAX_HEAP, "-Xms", "MaxDirectMemorySize", "--max-old-space-size", "GOMEMLIMIT")
+_WITHOUT_RUNTIME = re.compile(
+    "postgres(ql)?|postgis|pgvector|timescaledb|mysql|mariadb|mongo(db)?|"
+    "redis|valkey|memcached|rabbitmq|nginx|httpd|haproxy"
+)
 #: Any other option or variable that seems to name an amount of memory, such as ``PHP_MEMORY_LIMIT``.
 _OTHER = _Setting(r"(?:memory|_mem|heap|pagecache)[a-z_.-]{0,20}")
 
@@ -83,7 +92,15 @@ def read(command: Sequence[str], variables: Mapping[str, str], image: str = "") 
             if size:
                 sizes[name] = size
     other_size = max(max(_sizes(_OTHER, text), default=0) for text in (line, *assignments))
-    return MemorySettings(sizes, other_size, _heap_share(line, variables))
+    return in_image(MemorySettings(sizes, other_size, _heap_share(line, variables)), image)
+
+
+def in_image(settings: MemorySettings, image: str) -> MemorySettings:
+    """Return the settings without those that an image ignores, which come from a file that several services share."""
+    repository, _, _ = split(image)
+    if not _WITHOUT_RUNTIME.fullmatch(repository.rpartition("/")[2]):
+        return settings
+    return replace(settings, sizes={name: size for name, size in settings.sizes.items() if name not in _OF_RUNTIMES})
 
 
 def combined(parts: Iterable[MemorySettings]) -> MemorySettings:

@@ -157,6 +157,7 @@ class _Override:
         running = subject.seen.memory if subject is not None and subject.seen is not None else None
         if running is None:
             return []  # Its image may start a JVM, or name sizes of its own.
+        running = memory_settings.in_image(running, container.image)
         # Redis overwrites its command line, so the file counts too.  Only the processes tell which options a JVM got.
         written = memory_settings.read(container.entrypoint + container.exec, container.environment, container.image)
         settings = replace(memory_settings.combined([running, written]), heap_share=running.heap_share)

@@ -51,6 +51,15 @@ def test_an_unknown_setting_raises_a_limit_but_gives_none():
     assert not overrides.knows_needs(300, settings) and limit_mib(50, settings) > 2048
 
 
+@pytest.mark.parametrize(
+    ("image", "is_read"),
+    [("mariadb:11", False), (f"docker.io/library/nginx:1@sha256:{'0' * 64}", False), ("mongo-express", True)],
+)
+def test_a_shared_file_of_variables_gives_a_database_no_heap(image, is_read):
+    settings = read([], {"NODE_OPTIONS": "--max-old-space-size=256", "JAVA_OPTS": "-Xmx1g"}, image)
+    assert overrides.knows_needs(300, settings) == is_read
+
+
 def limit_mib(peak_mib, settings) -> int:
     line = overrides.memory_limit(peak_mib * MIB, DAY_S, 0, False, False, settings)[-1]
     return int(line.removeprefix("mem_limit: ").removesuffix("m"))
