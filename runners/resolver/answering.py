@@ -33,7 +33,8 @@ class Answering:
         self.host = HostLink(settings, table, self._on_change)
         self.queries = dict.fromkeys(OUTCOMES, 0)
         self._table = table
-        self._forwarder = Forwarder([listener.address for listener in settings.listeners])
+        self._own = {listener.address for listener in settings.listeners}
+        self._forwarder = Forwarder(self._own)
 
     def _on_change(self, change: Change) -> None:
         if change.scope is not None or change.networks:
@@ -116,6 +117,7 @@ class Answering:
             return [(server, 53) for server in client.servers if not ip_address(server).is_loopback]
         if listener.forwarders is not None:
             return listener.forwarders
-        if listener.engine_servers and source != listener.address[0]:  # The machine's processes have that address.
+        is_container = source != listener.address[0]  # The machine's processes have that address.
+        if is_container and not self._own.issuperset(listener.engine_servers):
             return listener.engine_servers
         return self._forwarder.machine_servers()

@@ -40,3 +40,10 @@ def test_containers_get_the_servers_of_dockers_settings(tmp_path: Path, monkeypa
     assert answering._servers(bridge, "10.128.1.3") == (("192.0.2.53", 53),)
     assert answering._servers(bridge, "10.128.1.1") != servers
     assert answering._servers(Listener(bridge.address, (), servers), "10.128.1.3") == ()
+
+
+def test_dockers_settings_may_name_the_resolver_itself() -> None:
+    own = Listener(("192.0.2.1", 53), ())
+    bridge = Listener(("10.128.1.1", 53), None, (own.address,))
+    answering = Answering(Settings("", (bridge, own)), Table())
+    assert answering._servers(bridge, "10.128.1.3") == answering._servers(bridge, "10.128.1.1")
