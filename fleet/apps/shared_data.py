@@ -11,6 +11,7 @@ from collections.abc import Container, Iterator, Sequence
 from typing import NamedTuple
 
 from ..container.section import ContainerSpec
+from ..ingress.claims import family
 from ..unitfile.spec import UnitSpec
 from ..volumes import databases, of_images, writes
 
@@ -104,6 +105,8 @@ def overlaps(own: Sequence[Writer], others: Sequence[Writer], replicated: Contai
 
     A path or a local volume of one name is other data on each machine.
     """
+    own = _without_replicas(own)
+    others = _without_replicas(others)
     writers = [*own, *others]  # During a deployment, a unit is there with both of its files.
     own_storage = {str(number): writer.storage for number, writer in enumerate(own)}
     other_storage = {str(number): writer.storage for number, writer in enumerate(others, len(own))}
@@ -115,3 +118,16 @@ def overlaps(own: Sequence[Writer], others: Sequence[Writer], replicated: Contai
         if is_everywhere or not writer.machines or not other.machines or writer.machines & other.machines:
             found.append(Overlap(writer, other, storage))
     return sorted(found, key=lambda overlap: (not overlap.databases, not overlap.other.is_started))
+
+
+def _without_replicas(writers: Sequence[Writer]) -> list[Writer]:
+    """Let the first replica stand for all that write the same, on all of their machines."""
+    groups: dict[Writer, list[Writer]] = {}
+    for writer in writers:
+        groups.setdefault(writer._replace(unit=family(writer.unit), machines=frozenset()), []).append(writer)
+    merged = []
+    for replicas in groups.values():
+        places = {replica.machines for replica in replicas}
+        machines = frozenset[str]().union(*places) if all(places) else frozenset[str]()
+        merged.append(replicas[0]._replace(machines=machines))
+    return merged

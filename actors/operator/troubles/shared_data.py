@@ -119,12 +119,13 @@ async def _writers(
     pace = Pace(call.actor)
     found = []
     for name, part in release.parts.items():
+        qualified = frozenset(candidates.get(name, ()))
         for unit in part.units:
             if not writes.written_by(unit, part.content):
                 break
             spec = parser.load_shared(unit, part.content)
             adopted = [homes[volume] for volume in spec.volumes if volume in homes]
-            machines = frozenset(adopted or candidates.get(name) or fleet.homes_of(unit))
+            machines = frozenset(adopted or qualified or fleet.homes_of(unit))
             record = fleet.unit(unit)  # A release that is being deployed may not have created it yet.
             is_started = record is None or record.desired is Desired.LAUNCHED or spec.is_job
             found.append(writer_of(application, spec)._replace(machines=machines, is_started=is_started))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps.shared_data import writer_of
+from fleet.apps.shared_data import Writer, overlaps, writer_of
 from fleet.unitfile import dialect, parser
 
 DATA = "Volume=rows:/var/lib/postgresql/data\n"
@@ -26,3 +26,13 @@ DATA = "Volume=rows:/var/lib/postgresql/data\n"
 def test_only_the_data_directory_of_a_server_counts(lines: str, directories: set[str]) -> None:
     spec, _ = parser.load("db.service", dialect.marked(f"[Container]\nImage=postgres:15\n{lines}\n"))
     assert writer_of("shop", spec).databases == directories
+
+
+def test_replicas_are_not_compared_pair_by_pair() -> None:
+    def replicas(application: str, numbers: range) -> list[Writer]:
+        writer = Writer(application, "", ("/var/log/web",), frozenset())
+        return [writer._replace(unit=f"web@{number}.service", machines=frozenset([f"m{number}"])) for number in numbers]
+
+    shop = replicas("shop", range(50))
+    assert len(overlaps(shop, replicas("staging", range(40, 90)), ())) == 1
+    assert not overlaps(shop, replicas("staging", range(50, 90)), ())
