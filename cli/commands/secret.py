@@ -49,7 +49,12 @@ def secret_set(session: ClientSession, name: str, file: Path | None, force: bool
     It is stored byte for byte.  Units get it at their next start.
     """
     value = file.read_bytes() if file is not None else sys.stdin.buffer.read()
-    session.call(secret_verbs.SET.of(secret_verbs.SetArguments(name=name, value=value, force=force)))
+    arguments = secret_verbs.SetArguments(name=name, value=value, force=force, confirms=True)
+    if not session.call(secret_verbs.SET.of(arguments)):
+        warn(
+            f"warning: this value may differ from the deleted one with which the users of {name} were deployed, "
+            "if only by a final newline. They get it at their next start or deployment; set it again to correct it"
+        )
 
 
 @secret.command("list")

@@ -38,6 +38,8 @@ class SecretOffer(Offer, frozen=True, omit_defaults=True):
 
     #: The deployment has brought the value, instead of using one that a person has set.
     is_derived: bool = False
+    #: The version was deleted, and has been given a value that its id does not confirm.
+    is_substitute: bool = False
 
 
 class ArchiveRecord(Offer, frozen=True):

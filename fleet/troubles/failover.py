@@ -13,6 +13,7 @@ from .survival import Obstacle, ObstacleKind
 _REPORTED_AS = {
     ObstacleKind.QUORUM: ("no-quorum", "quorum-margin"),
     ObstacleKind.LOCAL_VOLUME: ("no-storage", "not-replicated/{application}"),
+    ObstacleKind.SECRET: ("secret-missing/{subject}",),
 }
 
 
@@ -27,7 +28,8 @@ def findings_of(
     affected: dict[Obstacle, list[str]] = {}
     for application, own in obstacles.items():
         for obstacle in own:
-            ids = (pattern.format(application=application) for pattern in _REPORTED_AS.get(obstacle.kind, ()))
+            patterns = _REPORTED_AS.get(obstacle.kind, ())
+            ids = (pattern.format(application=application, subject=obstacle.subject) for pattern in patterns)
             if obstacle.is_finding and not any(finding_id in known for finding_id in ids):
                 affected.setdefault(obstacle, []).append(application)
     counts = Counter[str]()

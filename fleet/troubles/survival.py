@@ -31,6 +31,7 @@ class ObstacleKind(StrEnum):
     ENGINE = "engine"
     MEMORY = "memory"
     ARCHITECTURE = "architecture"
+    SECRET = "secret"  # noqa: S105 - not a password
     #: A client reads a kind that only a newer host knows as this one.
     OTHER = "other"
 

@@ -22,6 +22,7 @@ from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
 from fleet.troubles import architectures
 from fleet.troubles.equipment import NO_EQUIPMENT
+from fleet.troubles.missing_secrets import cannot_fail_over
 from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.survival import Survival
@@ -40,6 +41,7 @@ from ..commands.traffic.ingress import items_below
 from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
+from ..secret_users import missing_secrets
 from . import equipment, image_obstacles, spare_images
 from .capacity import Capacity, CapacityCheck, unchecked
 
@@ -118,6 +120,7 @@ async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = Tru
     ties.unjudged -= capacity.judged
     found = await _with_equipment(call, ties, found)
     found += await _of_services(call, ties, machines)
+    found += await _of_secrets(call, ties)
     if machines.machines and not any(obstacle.is_certain for obstacle in found):
         found += await spare_images.missing(call, ties.specs)
     return _verdict(ties, found, capacity)
@@ -189,6 +192,16 @@ async def _capacity(call: Call, units: list[str]) -> Capacity:
     wanted = {unit for unit, record in records.items() if record is not None and record.desired is not Desired.INACTIVE}
     async with view_of(call) as view:
         return await CapacityCheck(wanted, view.state, Pace(call.actor)).run()
+
+
+async def _of_secrets(call: Call, ties: _Ties) -> list[Obstacle]:
+    found = []
+    pace = Pace(call.actor)
+    for unit in (spec.name.full for spec in ties.specs if not spec.is_global and not spec.is_job):
+        for machine in call.fleet.machines_of(unit):
+            found += [cannot_fail_over(unit, secret) for secret in missing_secrets(call.fleet, unit, machine)]
+        await pace.rows()
+    return list(dict.fromkeys(found))
 
 
 async def _of_architectures(call: Call, ties: _Ties, state: Placements) -> list[Obstacle]:

@@ -34,6 +34,8 @@ class SetArguments(SecretArguments, frozen=True):
     password: str = ""
     #: Change the password of the backups without trying it.  Hosts before 0.8.0 never try it.
     force: bool = False
+    #: Answer False if the value replaces a deleted one from which it may differ.  It is stored in either case.
+    confirms: bool = False
 
 
 class DeleteArguments(SecretArguments, frozen=True):

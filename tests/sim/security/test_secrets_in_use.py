@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from actors.operator.verbs import unit
+from actors.operator.verbs import app_backup, unit
 from cli.session import ClientSession
+from fleet.files.records import SECRET_VERSIONS
 from fleet.notify.damping import known_kinds
-from fleet.records import MACHINES, MachineRecord
+from fleet.records import MACHINES, MachineRecord, name_in
 from fleet.troubles.trouble import Kind
 from fleet.unitfile import needed_secrets
 from fleet.unitfile.draft import MachineSpecifiers
@@ -19,6 +20,7 @@ from runners.sim.volumes import SimVolumes
 
 from ..files.site import stored
 from ..files.test_secret_versions import given, pinned, shell
+from ..shell import in_front_of
 from ..stage import Stage
 from ..updates.test_reboots import HOOK, Site
 
@@ -48,6 +50,57 @@ def test_its_users_are_named_and_reported_until_it_is_set_again(shell, given, da
     assert not fixes(shell) and given == [b"one"]
     shell.ok("unit", "restart", "shop-db")
     assert given == [b"one", b"one"]
+
+
+def test_a_deployment_applies_the_new_value_of_a_deleted_secret(shell, database):
+    before = pinned()
+    shell.ok("secret", "delete", "shop.pw")
+    shell.ask("secret.set", {"name": "shop.pw", "value": b"the old one has leaked"})
+    assert pinned() != before
+    assert pinned(b"one") == before
+
+
+def test_a_restore_brings_back_the_version_that_another_value_has_replaced(shell, given, database):
+    (version,) = (name_in(SECRET_VERSIONS, key) for key in stored(shell, SECRET_VERSIONS))
+    shell.ok("secret", "delete", "shop.pw")
+    shell.ask("secret.set", {"name": "shop.pw", "value": b"two"})
+    assert ClientSession().call(app_backup.PUT_SECRET(version, b"one"))
+    shell.ask("secret.set", {"name": "shop.pw", "value": b"three"})
+    shell.ok("unit", "restart", "shop-db")
+    assert given == [b"one", b"one"]
+
+
+@pytest.mark.parametrize("rotates_key", [False, True])
+def test_a_mistyped_repair_gets_a_warning_and_can_be_corrected(shell, given, database, rotates_key):
+    def repair(value):
+        return shell.run("secret", "set", "shop.pw", stdin=value.encode()).stderr
+
+    if rotates_key:
+        shell.ask("secret.rotate", {})
+    shell.ok("secret", "delete", "shop.pw")
+    assert "may differ" in repair("one\n") and "may differ" in repair("One")
+    assert bool(repair("one")) == rotates_key, "only the former key could confirm the value"
+    shell.ok("unit", "restart", "shop-db")
+    assert given == [b"one", b"one"]
+
+
+def test_an_application_without_its_secret_survives_no_loss(tmp_path):
+    def status():
+        return fleet.do("app.status", name="shop", findings=True)
+
+    with World(1, Faults()) as world:
+        fleet = Stage(world, 1, 3).fleet
+        fleet.do("secret.set", name="shop.token", value=b"x")
+        (tmp_path / "web.service").write_text(f"[Service]\nExecStart=/bin/serve\n{NEEDS_TOKEN}\n")
+        with in_front_of(fleet) as operator:
+            operator.ok("app", "deploy", str(tmp_path), "--name", "shop")
+        fleet.do("secret.delete", name="shop.token")
+        world.run(1)
+        assert status()["survival"]["answer"] == "no"
+        assert len([finding for finding in status()["findings"] if "shop.token" in finding["fix"]]) == 1
+        fleet.do("secret.set", name="shop.token", value=b"x")
+        world.run(1)
+        assert status()["survival"]["answer"] == "yes"
 
 
 def test_a_person_has_time_to_cancel_unless_it_is_unused(shell, database, monkeypatch):

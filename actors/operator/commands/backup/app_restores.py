@@ -57,6 +57,7 @@ from ..app.app_maintenance import window_for_restore
 from ..app.app_records import catch_up, unit_states
 from ..deployment import app_contents, app_exposure, app_releases
 from ..image.image_pins import find_pushed
+from ..security.secret_repairs import is_substitute
 from ..security.secrets import KEYS_S, check_value, keys_actor
 from ..unit.edits import change_units, want
 from ..volume import volume_operations
@@ -122,6 +123,8 @@ async def put_secret(call: Call, args: StoredSecretArguments) -> bool:
     except ArgosyError as error:
         if error.code not in _ABSENT:
             raise
+    if is_substitute(await call.read(lambda store: store.live.get(key_of(SECRET_VERSIONS, name)))):
+        present = None
     if present is None:
         await check_value(call, secrets.secret_of(name), args.value)
         steps.append(commands.put(key, await call.ask(keys_actor(call), Encrypt(name, args.value), KEYS_S)))

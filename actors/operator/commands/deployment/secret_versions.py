@@ -24,6 +24,7 @@ from ...access import Forbidden
 from ...app_rights import check_secret
 from ...call import Call
 from ...verbs.file import PinArguments
+from ..security.secret_repairs import is_substitute
 from ..security.secrets import KEYS_S, check_value, encrypted_put, keys_actor, readable_value
 from .shipped import ATTEMPTS_MAX, refuse_older_machines
 
@@ -116,6 +117,8 @@ async def _choose(call: Call, args: PinArguments, stored: _Stored) -> _Choice:
         raise Missing(f"secret {name} is not kept in the cluster; argosy secret set {name}")
     version = secrets.version_of(name, await call.ask(keys_actor(call), Fingerprint(name, value), KEYS_S))
     for known in sorted(stored.versions, key=lambda known: known != version):
+        if is_substitute(stored.offers.get(known)):
+            continue  # Its units would count as unchanged, and keep running with the deleted value.
         if await _has_value(call, known, stored.versions[known], value):
             return _Choice(known, value, is_current, is_stored=True)
     return _Choice(version, value, is_current, is_stored=False)

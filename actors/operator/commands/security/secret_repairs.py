@@ -7,7 +7,8 @@ import re
 from msgspec.structs import replace
 
 from brain import commands
-from brain.store import Store, prefix_end
+from brain.store import Item, Store, prefix_end
+from fleet.files.records import SECRET_VERSIONS, SecretOffer
 from fleet.records import PLACES, REBALANCE, SECRETS, UNITS, RebalancePlan, key_of
 
 from ....pace import Pace
@@ -15,19 +16,25 @@ from ...call import Call
 from ...secret_users import missing_secrets
 
 
-def versions_to_restore(secret: str, own_version: str, store: Store) -> list[str]:
-    """Return the pinned versions that take the new value of a secret.
+def is_substitute(offer: Item | None) -> bool:
+    """Return whether the version with this offer may have another value than the units that run with it."""
+    return offer is not None and SecretOffer.load(offer.value).is_substitute
 
-    These are the ones that were deleted, and ``own_version``, whose id is the fingerprint of that very value.  Writing
-    it again corrects an earlier repair with a mistyped value.
-    """
+
+def versions_to_restore(secret: str, store: Store) -> list[str]:
+    """Return the pinned versions that take the new value of a secret: deleted ones, and their substitutes."""
+
+    def needs_value(version: str) -> bool:
+        offer = store.live.get(key_of(SECRET_VERSIONS, version))
+        return key_of(SECRETS, version) not in store.live or is_substitute(offer)
+
     start = f"={secret}@".encode()
     pattern = re.compile(re.escape(start) + rb"[0-9a-f]{32}")
     pinned = set[str]()
     for prefix in (UNITS, PLACES):
         for record in store.live.distinct_values(prefix, prefix_end(prefix)):
             pinned.update(found.decode().removeprefix("=") for found in pattern.findall(record))
-    return sorted(name for name in pinned if name == own_version or key_of(SECRETS, name) not in store.live)
+    return sorted(filter(needs_value, pinned))
 
 
 async def cancel_planned_moves(call: Call) -> None:

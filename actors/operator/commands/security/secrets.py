@@ -11,7 +11,7 @@ from brain.commands import Operation
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.keyring import Keyring
 from fleet.cluster.limits import SECRETS_LIMIT
-from fleet.files.records import SECRET_VERSIONS, Offer
+from fleet.files.records import SECRET_VERSIONS, SecretOffer
 from fleet.images import logins
 from fleet.images.logins import LOGINS_MAX, Login
 from fleet.ingress.certificates import SECRETS_PREFIX
@@ -44,7 +44,10 @@ USERS_MAX = 20
 
 
 async def put(call: Call, args: SetArguments) -> bool:
-    """Store or replace a secret.  If it was deleted, the units that pin a version of it get this value too."""
+    """Store or replace a secret.  If it was deleted, the units that pin a version of it get this value too.
+
+    With ``confirms``, the answer is False if those units may have been deployed with another value.
+    """
     name, value = args.stored_name(), args.value
     if args.registry:
         await _change_login(call, args, {"username": args.username, "password": args.password})
@@ -54,12 +57,14 @@ async def put(call: Call, args: SetArguments) -> bool:
         await backup_password.check_change(call, value)
     own_version = secrets.version_of(name, await call.ask(keys_actor(call), Fingerprint(name, value), KEYS_S))
     steps = [await encrypted_put(call, name, value)]
-    for version in await call.read(partial(secret_repairs.versions_to_restore, name, own_version)):
+    restored = await call.read(partial(secret_repairs.versions_to_restore, name))
+    for version in restored:
+        offer = SecretOffer(round(call.wall(), 3), is_substitute=version != own_version)
         steps.append(await encrypted_put(call, version, value))
-        steps.append(commands.put(key_of(SECRET_VERSIONS, version), Offer(round(call.wall(), 3)).dump()))
+        steps.append(commands.put(key_of(SECRET_VERSIONS, version), offer.dump()))
     if not await call.transaction([], steps):  # see ``clone_guard.py``
         raise ReplicaError(OVERLOADED, f"the clone that {name} belongs to is being changed right now; try again")
-    return True
+    return not args.confirms or all(version == own_version for version in restored)
 
 
 async def encrypted_put(call: Call, name: str, value: bytes) -> Operation:
