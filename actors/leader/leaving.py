@@ -89,11 +89,12 @@ def drain(turn: Pass) -> None:
         order = view.order(machine).drain
         assert order is not None
         is_late = view.now >= order.stops_at
+        may_wait = order.by is not None or not is_late  # An updater before 0.8.0 drops ``images`` when it writes.
         units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
         movable = [unit for unit in units if (spec := view.specs.get(unit)) is not None and not spec.is_global]
         turn.is_pending = turn.is_pending or bool(movable)
         for unit in movable:
-            if not is_late and awaits_image(view.specs[unit], order):
+            if may_wait and awaits_image(view.specs[unit], order):
                 continue
             if is_late or not must_stay(view, unit, machine):
                 reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"

@@ -99,6 +99,7 @@ class Updater(StoreClient):
         self._started = self._drain_began = 0.0
         self._again_at = 0.0  # Unix time of the next attempt after a drain that did not finish
         self._extend_at = 0.0
+        self._last_pull_failure = ""
         self._no_quorum = ""
         self._publishing = False
         self._last_units: tuple[tuple[str, ...], float] = (), 0.0  # on this machine, and when they were seen
@@ -288,6 +289,7 @@ class Updater(StoreClient):
             or self._health.blocker(policy.blockers()),
             no_quorum=self._no_quorum,
             again_at=self._again_at,
+            last_pull_failure=self._last_pull_failure,
             token=claim.token if claim.by == BY else 0,
             lock=claim.place,
             foreign=f"the lock is held for this machine by {claim.by or 'somebody else'}: {claim.reason}"
@@ -409,6 +411,7 @@ class Updater(StoreClient):
     async def _give_up(self, facts: Facts) -> None:
         if facts.draining and facts.left:
             self._again_at = facts.now + DRAIN_RETRY_S
+            self._last_pull_failure = facts.awaited_image if facts.has_pull_failed else ""
         await self._return(facts)
 
     async def _transfer(self, _: Facts) -> None:

@@ -220,7 +220,8 @@ def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
 def _reason(state: StateRecord) -> str:
     """Describe a unit's state for a person, together with the most specific detail that its machine has reported."""
     is_restarting = state.sub == "auto-restart" or (state.active == "activating" and state.restarts > 0)
-    if is_restarting and state.runs and not (state.problem or state.health_detail or state.is_overdue):
+    obstacle = state.problem or state.pull_progress or state.health_detail
+    if is_restarting and state.runs and not (obstacle or state.is_overdue):
         return _about_restarts(state)
     summary = _ACTIVITIES.get(state.active, f"{state.active} ({state.sub})")
     if state.active == "failed":
@@ -229,8 +230,7 @@ def _reason(state: StateRecord) -> str:
         summary = "its health check does not pass"
     elif state.is_overdue:
         summary = "it is still starting"
-    detail = state.problem or state.pull_progress or state.health_detail or state.last_exit
-    return ", ".join(filter(None, (summary, detail)))
+    return ", ".join(filter(None, (summary, obstacle or state.last_exit)))
 
 
 def _about_restarts(state: StateRecord) -> str:

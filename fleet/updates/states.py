@@ -94,6 +94,7 @@ class Facts:
     # the images that other machines need for the drain
     awaited_image: str = ""  # which unit stays for its image
     has_pull_failed: bool = False
+    last_pull_failure: str = ""  # why the last drain was called off, if an image was the cause
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,12 +131,13 @@ def decide(facts: Facts) -> Decision:
 def _waiting(facts: Facts) -> Decision:
     """Before the lock: nothing may forbid the reboot."""
     again_s = facts.again_at - facts.now
+    unfinished = facts.last_pull_failure or "the last drain did not finish"
     for state, reason in (
         (State.HALTED, facts.halted),
         (State.WAIT_PERMIT, facts.permit),
         (State.WAIT_WINDOW, facts.window),
         (State.WAIT_BLOCKER, facts.blocker),
-        (State.WAIT_BLOCKER, f"the last drain did not finish; trying again in {again_s:.0f} s" if again_s > 0 else ""),
+        (State.WAIT_BLOCKER, f"{unfinished}; trying again in {again_s:.0f} s" if again_s > 0 else ""),
         (State.WAIT_LOCK, facts.no_quorum),
     ):
         if reason:

@@ -235,9 +235,10 @@ def test_a_service_that_has_given_up_and_cannot_move_starts_when_the_registry_re
 
 
 def test_status_why_and_troubles_name_the_registrys_answer_and_then_the_progress(open_shop, monkeypatch):
-    def is_said_everywhere(text):
+    def assert_said_everywhere(text):
         outputs = shop.run("app", "status", "shop").output, shop.ok("unit", "why", UNIT)
-        return all(text in output for output in (*outputs, str(shop.ask("troubles", {}))))
+        for output in (*outputs, str(shop.ask("troubles", {}))):
+            assert text in output
 
     monkeypatch.setattr(troubles, "STUCK_S", 5.0)
     shop = open_shop()
@@ -246,14 +247,14 @@ def test_status_why_and_troubles_name_the_registrys_answer_and_then_the_progress
     shop.engines[home].store.names.clear()
     shop.machines[home].place.shims[UNIT].end(0)
     shop.world.run(60)
-    assert is_said_everywhere(RATE_LIMITED)
+    assert_said_everywhere(RATE_LIMITED)
     assert f"on {home}" in shop.ok("unit", "why", UNIT)
     assert shop.registry.requests.count((other, IMAGE)) == 2  # at once, and after the first delay
 
     shop.registry.refusal = ""
     shop.registry.pull_s = 40.0
     shop.world.run(15)
-    assert is_said_everywhere(f"fetching the image {IMAGE}: 125M of 500M")
+    assert_said_everywhere(f"fetching the image {IMAGE}: 125M of 500M")
 
 
 def test_an_agent_gets_a_login_for_a_drain_but_not_as_a_spare(open_shop, monkeypatch):
