@@ -12,6 +12,7 @@ from fleet.apps import project_networks
 from fleet.apps.choices import Choice
 from fleet.apps.deployed import SECOND_TRANSLATION, Deployed
 from fleet.apps.project import Note, Project
+from fleet.version import VERSION
 from kernel.errors import BadRequest, Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -25,12 +26,13 @@ _FAILURES = (RemoteError, ClientTimeout, UnreachableError)
 
 def read_deployed(session: ClientSession, application: str) -> Deployed | None:
     """None if the application has no live release; exits if the cluster cannot tell."""
+    command = app_verbs.DEPLOYED(application, client_version=VERSION)
     try:
-        answer = session.try_call(app_verbs.DEPLOYED(application))
+        answer = session.try_call(command)
     except _FAILURES as error:
         if is_unknown_verb(error):
             return _from_units(session, application)
-        answer = session.call(app_verbs.DEPLOYED(application))  # it explains the error, if that has not passed
+        answer = session.call(command)  # it explains the error, if that has not passed
     deployed: Deployed | None = msgspec.convert(answer, Deployed | None)
     return deployed
 

@@ -73,6 +73,12 @@ class DataCheck(Struct, frozen=True):
     pulled_by: str = ""  # the machine that is still pulling an image: ask again
 
 
+class DeployedArguments(AppArguments, frozen=True):
+    """``client_version`` tells which keys of unit files the caller can parse.  Clients before 0.8.0 send none."""
+
+    client_version: str = ""
+
+
 class StatusArguments(AppArguments, frozen=True):
     """``since``: the token of an earlier answer; the next comes when it differs, or after ``within`` seconds."""
 
@@ -297,5 +303,5 @@ STATUS = Verb("app.status", StatusArguments).answering(AppStatus)
 RELEASES = Verb("app.releases", AppArguments)
 MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(MaintenanceState)
 KEEP = Verb("app.keep", KeepArguments)
-DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", AppArguments), "0.5.0"
+DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", DeployedArguments), "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments)

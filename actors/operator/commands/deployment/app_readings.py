@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from fleet.apps.clones.records import CLONES
 from fleet.apps.deployed import Deployed, is_confined
 from fleet.apps.records import APPS, AppRecord
@@ -9,8 +11,11 @@ from fleet.records import key_of
 
 from ....pace import Pace
 from ...call import Call
-from ...verbs.app import AppArguments
+from ...verbs.app import AppArguments, DeployedArguments
 from ..app.app_records import catch_up, contents
+
+#: The lines that 0.8.0 adds to an unchanged project.  Older clients parse the live files, and would fail on them.
+_LINES_OF_0_8 = re.compile(r"^(?:PrivateKey|CopySecret)=.*\n", re.MULTILINE)
 
 
 async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
@@ -24,6 +29,8 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     for unit in texts if call.keeps_rights else ():
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))
+    if not (isinstance(args, DeployedArguments) and args.client_version):
+        texts = {unit: _LINES_OF_0_8.sub("", text) for unit, text in texts.items()}
     has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
     # The options of a clone's release would deploy its source.
     invocation = None if key_of(CLONES, args.name) in call.fleet.items(CLONES) else record.invocation
