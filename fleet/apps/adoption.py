@@ -271,6 +271,8 @@ class Adopter:
         self._result.host_names = host_names.of_compose(self._search, self._survey.answers, is_taken, new_services)
         given = {*self._result.host_names.values(), *(spec.container.hostname for spec in specs if spec.container)}
         for data in self._taken:
+            if any(copy.units for copy in self._state.volumes.copies(data.use.source).values()):
+                continue  # The volume has been in use, so it has a name that its source lacks.
             filed = data.finding.filed_under
             if filed and data.use.writes and data.use.unit in named and given.isdisjoint(filed):
                 self._result.warnings.append(
