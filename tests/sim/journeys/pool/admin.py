@@ -89,13 +89,17 @@ class Admin(Person):
         self.counts["steps"] += 1
 
     def finish(self) -> None:
-        def positions() -> tuple[object, ...]:
-            return self.site.fleet.books.starts, self.voters(), self.site.fleet.leader()
+        fleet = self.site.fleet
+
+        def positions() -> str:
+            leader = fleet.leader()
+            return f"{fleet.books.starts} starts, the voters {self.voters()} and the leader {leader and leader.name}"
 
         def movement() -> str:
             before = positions()
             self.site.world.run(_REST_S)
-            return "" if positions() == before else "\n".join(list(self.site.world.log)[-10:])
+            after = positions()
+            return "" if after == before else f"{before} have become {after}"
 
         self.wait(movement, Rule.REST, seconds=2 * _REST_S)
         self.wait(lambda: "; ".join(problem.summary for problem in self.critical_problems()), Rule.STATUS, every_s=10)

@@ -52,22 +52,22 @@ class Judge:
             for service in SERVICES[application]
         )
 
-    def can_spare(self, machine: str, application: str) -> bool:
+    def can_spare(self, machine: str, application: str, moves_data: bool = False) -> bool:
         """Return whether each of an application's containers on a machine could run on another one."""
         return all(
-            self.places(application, container.service, leaving=machine)
+            self.places(application, container.service, leaving=machine, moves_data=moves_data)
             for container in self._site.containers.running(application)
             if container.machine == machine
         )
 
-    def places(self, application: str, service: str, leaving: str = "") -> list[str]:
+    def places(self, application: str, service: str, leaving: str = "", moves_data: bool = False) -> list[str]:
         """Return the machines that could certainly run a service, even beside all others from a ``leaving`` machine."""
         site = self._site
         model = self._model
         names = {machine.name for machine in site.reachable()} - model.drained - {leaving}
         if application == QUEUE and model.pool.is_constrained:
             names -= model.unlabelled
-        if service != "web" and application in site.containers.homes:
+        if service != "web" and application in site.containers.homes and not moves_data:
             names &= {site.containers.homes[application]}
         if site.registry.refusal:
             image = site.containers.images[application, service]

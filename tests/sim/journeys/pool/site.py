@@ -23,8 +23,9 @@ from .projects import LABEL
 
 #: Virtual seconds that a download usually takes.
 PULL_S = 2.0
-#: With Raft's usual timing, its heartbeats would take three quarters of a journey's CPU time.
-_TICK_S = 0.25
+#: With Raft's usual timing, its heartbeats would take three quarters of a journey's CPU time. From
+#: ``handover.LATE_S`` on, an idle leader would take itself for overloaded.
+_TICK_S = 0.24
 _RAFT = Settings(heartbeat_ticks=1, election_ticks=5, lost_link_ticks=3)
 #: Virtual seconds for which a request waits for a leader.
 _ELECTION_S = 15

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from fleet.troubles.survival import ObstacleKind
 
 from ...rules import Rule, require
@@ -142,7 +144,7 @@ class Reboot(MachineStep, frozen=True):
 
 
 class Retire(MachineStep, frozen=True):
-    """Retires a working machine, and switches it off. A refusal needs a reason, and must change nothing."""
+    """Retires a working machine, and switches it off. If the storage needs it, the printed advice is followed."""
 
     COMMANDS = ("machine retire",)
     REQUESTS = 5
@@ -156,14 +158,18 @@ class Retire(MachineStep, frozen=True):
         site = user.site
         model = user.model
         machine = user.machine_of(self.target)
-        members = user.storage_members()
-        needing = user.needing(machine)
-        holds_storage = machine in members and len(members - model.drained - {machine}) < 3
-        may_refuse = needing or holds_storage or model.members == [machine]
+        has_room = all(user.judge.can_spare(machine, name, moves_data=True) for name in user.pool.applications)
+        may_refuse = not has_room or model.members == [machine] or model.drained - {machine}
         site.avoided = machine
         outcome = user.run("machine", "retire", machine)
         if outcome.status and may_refuse:
             return
+        if outcome.status and machine in user.storage_members():
+            user.fault = None
+            for advice in re.findall(r"(?m)^ +(argosy .*)", outcome.output):
+                user.follow(advice)
+            model.has_storage = bool(user.storage_members())
+            outcome = user.run("machine", "retire", machine)
         outcome.require_success()
         site.discard(machine)
         model.drained.discard(machine)
