@@ -187,7 +187,7 @@ POOL_MUTANTS = {
     "cold_start_piles_up": Mutant("actors.leader.losses.Losses.is_awaited", lambda *_: False, Rule.REST, 1180),
     "excuses_never_end": Mutant("fleet.troubles.excuses.Excuse.__post_init__", _endless, Rule.ALARMS, 1022),
     "host_name_changes": Mutant("fleet.apps.host_names.keeps_name", lambda *_: False, Rule.DATA, 1060),
-    "window_stops_no_writers": Mutant("fleet.apps.maintenance._dependents", lambda *_: set(), Rule.WINDOW, 1033),
+    "window_stops_no_writers": Mutant("fleet.apps.maintenance.dependents_of", lambda *_: set(), Rule.WINDOW, 1033),
     "restore_overwrites_secret": Mutant(f"{_COMMANDS}.backup.app_restores.read_secret", _absent, Rule.SECRETS, 1071),
     "healing_ignores_lease": Mutant("actors.unit.healer.Healer._replace", _without_lease, Rule.SERVICES, 1036),
 }

@@ -197,6 +197,11 @@ class Admin(Person):
         self.note(f"{self.site.cut_power(machine, seconds)} loses power for {seconds} s")
         self.has_problem = True
 
+    def outlast_volume_work(self) -> None:
+        """Let the two minutes pass for which finished work on a volume still excuses the start of its services."""
+        self.settle()
+        self.skip(minutes=2)
+
     def skip(self, minutes: int) -> None:
         self.note(f"{minutes} minutes pass")
         self.site.skip(minutes * 60)

@@ -175,6 +175,7 @@ class Retire(MachineStep, frozen=True):
         model.drained.discard(machine)
         user.note(f"{machine} is switched off")
         site.world.run(5)
+        user.outlast_volume_work()
 
 
 class Label(PoolStep, frozen=True):
@@ -250,6 +251,7 @@ class DisableStorage(PoolStep, frozen=True):
             user.insist("volume", "localize", f"{application}.rows")
         user.insist("storage", "disable")
         user.model.has_storage = False
+        user.outlast_volume_work()
 
 
 class Harden(PoolStep, frozen=True):
@@ -271,5 +273,5 @@ class Harden(PoolStep, frozen=True):
             for fix in fixes(application):
                 user.follow(fix)
         user.model.has_storage = True
-        user.settle()
+        user.outlast_volume_work()
         require(not user.site.containers.homes, Rule.ADVICE, f"volumes are still local: {user.site.containers.homes}")

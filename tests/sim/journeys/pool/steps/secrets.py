@@ -68,7 +68,7 @@ class RotateSecret(PoolStep, frozen=True):
         saved = [data for snapshot, data in site.backups.saved if snapshot.volume == f"{SHOP}.rows"]
         site.containers.restoring[SHOP] = saved[-1]
         user.insist("app", "restore", SHOP, ADDRESS)
-        user.settle()
+        user.outlast_volume_work()
         require(not site.containers.restoring, Rule.DATA, "the database has not got the rows of the backup")
 
 
