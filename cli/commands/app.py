@@ -390,7 +390,11 @@ def app_restart(session: ClientSession, name: str, no_block: bool, services: tup
 @app.command("remove")
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
 @click.option("--volumes", is_flag=True, help="Also delete its volumes, with all their data.")
-@click.option("--secrets", is_flag=True, help="Also delete its secrets.")
+@click.option(
+    "--secrets",
+    is_flag=True,
+    help="Also delete its secrets; as an operator, only those from its Compose project, if it has no volume.",
+)
 @click.option("--yes", "-y", is_flag=True, help="In a terminal, do not count down before deleting the volumes.")
 @no_block_option
 @answers
@@ -401,7 +405,6 @@ def app_remove(
     """Remove an application with its units and releases.
 
     Its volumes, secrets, stored routes and omissions are kept, and a new deployment of the same name uses them.
-    If no volume is kept, the secrets that came from a Compose project are deleted, because it brings them again.
     Scheduled backups stop, but existing backups are kept. A clone is always removed with its volumes and secrets.
     """
     warn_of_outages(session, app=name)
@@ -422,6 +425,9 @@ def app_remove(
     if answer.get("forgotten"):
         why = "the cluster is being upgraded, so its next deployment needs the options for these again"
         warn(show.cell(f"warning: {why}: {', '.join(answer['forgotten'])}"))
+    if answer.get("kept_secrets"):
+        remedy = f"an administrator deletes them with 'argosy app remove {name} --secrets'"
+        warn(show.cell(f"kept secrets: {', '.join(answer['kept_secrets'])}; {remedy}"))
     is_in_progress = no_block and not volumes and not secrets
     outcome = "being removed" if is_in_progress else "removed"
     return Answer(answer, f"{name} is {outcome}", *lines)

@@ -104,12 +104,12 @@ def test_a_failure_keeps_its_own_words_and_a_removal_leaves_nothing(site: Site) 
     assert [line[1] for stream in streams for line in stream["lines"]] == ["cannot find module flask"]
 
     assert "failed" not in project.run(0, "stop")
-    saved = project.run(0, "cp", "web_app:/data/.", "-")
+    saved = project.run(0, "cp", "web_app:/data", "-")
     with tarfile.open(fileobj=io.BytesIO(saved.encode())) as archive:
-        assert {member.name.removeprefix("./"): member.uid for member in archive} == {".": 70, "rows": 70}
+        assert {member.name: member.uid for member in archive} == {"data": 70, "data/rows": 70}
 
     assert "localhost/chatty/" in str([image["tags"] for image in site.rows("image", "list")])
-    assert "deleted secrets: chatty." in project.run(0, "remove", "--volumes")
+    assert "deleted secrets: chatty." in project.run(0, "remove", "--volumes", "--secrets")
     assert "localhost/chatty/" not in str([image["tags"] for image in site.rows("image", "list")])
 
 

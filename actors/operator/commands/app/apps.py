@@ -66,7 +66,7 @@ from .app_schedules import schedules
 from .app_services import parts_of
 from .app_sites import sites_of
 from .failure_logs import read_failure_log
-from .leftovers import Leftovers
+from .leftovers import Leftovers, secrets_of
 from .service_index import ServiceIndex
 from .service_rows import service_rows
 
@@ -308,14 +308,15 @@ class Removed(Struct):
     ended_backups: dict[str, str] = {}  # the repository of each destroyed service; without passwords
     remembered: list[str] = []  # the kind and subject of each choice that the next deployment makes again
     forgotten: list[str] = []  # those that the cluster cannot remember yet
+    kept_secrets: list[str] = []
 
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:
     """Destroy an application.  Its volumes and secrets can also be deleted later, by the same command."""
     fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
     deletes = args.volumes or args.secrets
-    if call.keeps_rights and deletes:
-        raise Forbidden("only administrators can delete volumes and secrets")
+    if call.keeps_rights and args.volumes:
+        raise Forbidden("only administrators can delete volumes")
     is_gone, ended = False, dict[str, str]()
     chosen: list[str] = []
     leftovers: Leftovers | None = None
@@ -325,6 +326,8 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         request = Request(Kind.REMOVAL, (name,))
         admit(call, request)
         if is_gone := deletes and key not in fleet.items(APPS):
+            if call.keeps_rights:
+                raise Forbidden("only administrators can delete the secrets of an application that is already removed")
             break
         record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
@@ -355,8 +358,8 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     for volume, machine in copies if args.volumes else ():
         if volume not in replicated:
             await _delete_volume(call, volume, machine)
-    listed = await secrets.list_names(call, Arguments()) if args.secrets else []
-    gone = [row["name"] for row in listed if row["kind"] == "secret" and row["name"].startswith(scoped(name, ""))]
+    own_secrets = await secrets_of(call, name)
+    gone = list(own_secrets) if args.secrets and not call.keeps_rights else []
     forgets = args.volumes and await remembered_of(call, name) is not None
     if forgets:  # Only now, because a volume may have failed to be deleted.
         await call.transaction([commands.absent(key)], [commands.delete(key_of(REMEMBERED, name))])
@@ -365,7 +368,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     for secret in gone:
         await secrets.delete(call, SecretArguments(secret))
     if leftovers is not None:
-        gone += await leftovers.delete(revision, keeps_data=bool(own) and not args.volumes)
+        gone += await leftovers.delete(revision, with_secrets=args.secrets and call.keeps_rights and not own)
     return Removed(
         name,
         own if args.volumes else [],
@@ -374,6 +377,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         {unit: to for unit, to in ended.items() if to},
         remembered=[] if fleet.lacking(REMEMBERS_CHOICES) else chosen,
         forgotten=chosen if fleet.lacking(REMEMBERS_CHOICES) else [],
+        kept_secrets=sorted(set(own_secrets).difference(gone)),
     )
 
 

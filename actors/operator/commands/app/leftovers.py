@@ -21,8 +21,15 @@ from ....pace import Pace
 from ....replica.window import scan_items
 from ...call import Call
 from ...troubles.examiner import app_of
-from ..security.secrets import readable_value
+from ..security.secrets import counts_as_secret, readable_value
 from .app_records import contents, remembered_of
+
+
+async def secrets_of(call: Call, application: str) -> list[str]:
+    """Return the names of an application's secrets."""
+    prefix = key_of(SECRETS, scoped(application, ""))
+    names = await call.read(lambda store: [name_in(SECRETS, key) for key, _ in store.range(prefix, prefix_end(prefix))])
+    return list(filter(counts_as_secret, names))
 
 
 class Leftovers:
@@ -35,15 +42,12 @@ class Leftovers:
         self._is_compose = reading is not None and reading.kind != "units"
         self._texts = {text for number in record.kept for text in contents(call.fleet, name, number).texts()}
 
-    async def delete(self, revision: int, keeps_data: bool) -> list[str]:
-        """Delete what was stored before the removal's ``revision``, and return the names of the secrets among it.
-
-        Secrets stay if the removal ``keeps_data``, which may be unreadable without them.
-        """
+    async def delete(self, revision: int, with_secrets: bool) -> list[str]:
+        """Delete what was stored before the removal's ``revision``, and return the names of the secrets among it."""
         if not self._is_compose:
             return []
         candidates = await self._built_tags()
-        if not keeps_data:
+        if with_secrets:
             candidates |= await self._derived_secrets()
         if not candidates:
             return []

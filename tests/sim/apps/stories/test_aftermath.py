@@ -8,7 +8,6 @@ from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.workloads import LogLine, LogPage
 from runners.sim.processes import SimProcesses
 
-from ...files.site import act_as
 from .desk import open_desk
 
 
@@ -37,7 +36,7 @@ def test_the_log_of_a_failed_release_outlasts_that_of_its_machine(desk, monkeypa
     assert [line[1] for line in stream["lines"]] == ["no module flask"]
     assert "flask" not in str(desk.json("app status shop"))
     assert "web, worker: image r.test/app:1 -> r.test/app:3-crashes" in desk.run("app releases shop")
-    desk.run("app remove shop")
+    assert "kept secrets: shop." in desk.run("app remove shop --volumes")
     assert FAILURE_LOGS + b"shop" not in site.fleet.leader().host.raft.view.store.live
 
 
@@ -49,13 +48,14 @@ def test_an_operators_removal_deletes_only_the_secrets_that_the_project_has_brou
     desk.site.ask("secret.set", {"name": replaced, "value": b"by hand"})
     other = {"name": "other.service", "content": f"[Container]\nImage=r.test/app:1\nSecret={shared}\n"}
     desk.site.ask("unit.submit", {"files": [other]})
-    act_as(desk.site, role="operator", applications=["shop"])
-    assert f"deleted secrets: {derived}\n" in desk.run("app remove shop --no-block")
+    with desk.site.as_operator():
+        assert f"deleted secrets: {derived}\n" in desk.run("app remove shop --secrets")
     assert secrets_of(desk) == [replaced, shared]
 
 
 def test_secrets_stay_with_a_kept_volume(desk):
     desk.run("app deploy .")
     [password] = secrets_of(desk)
-    assert "kept volumes" in desk.run("app remove shop")
+    with desk.site.as_operator():
+        assert f"kept secrets: {password};" in desk.run("app remove shop --secrets")
     assert secrets_of(desk) == [password]
