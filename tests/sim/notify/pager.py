@@ -97,11 +97,15 @@ class Pager:
     def standing(self) -> list[str]:
         """Return the texts of the alarms that have not been reported as resolved."""
         texts = {}
+        previous = ""
         for told in self._paragraphs():
             if told.label == "Trouble":
                 texts[told.summary] = told.text
             elif told.label == "Resolved":
                 texts.pop(told.summary, None)
+            elif told.label == "Likewise" and previous in texts:
+                texts[previous] += f"\n{told.text}"
+            previous = told.summary
         return list(texts.values())
 
     def _had_problem(self, at: float) -> bool:

@@ -20,6 +20,8 @@ _SYSTEM_BYTES = 200 * MIB
 _CONTAINER_BYTES = 40 * MIB
 #: Virtual seconds for which a machine may use more than it has.
 _KILLER_S = 2.0
+#: The figures of the ingress and of each storage daemon, which are part of what a machine uses for itself.
+_DAEMON = UnitFigures(cpu=0.1, memory_bytes=20 * MIB)
 _DISK = Disk("/", ("data",), size_bytes=200 * GIB, free_bytes=180 * GIB, used=0.1)
 
 
@@ -77,7 +79,8 @@ class SimMeter:
         memory = self._memory
         name = self._machine.name
         size = memory.size(name)
-        units = {
+        units = {target.unit: _DAEMON for target in targets if target.is_running and target.unit.startswith("argosy-")}
+        units |= {
             container.unit: UnitFigures(cpu=0.1, memory_bytes=min(memory.use_of(container.application), size))
             for container in memory.users(name)
         }

@@ -8,7 +8,7 @@ from runners.sim.images import RATE_LIMITED
 
 from ...rules import Rule, require
 from ..admin import RECOVERY_S, Admin
-from ..model import SHOP, PoolModel
+from ..model import SEARCH, SHOP, PoolModel
 from .base import MachineStep, PoolStep
 
 #: Virtual seconds within which an application works again after a loss that it was said to survive.
@@ -98,6 +98,8 @@ def _timidity(user: Admin) -> str:
     model = user.model
     if len(user.voters()) < 3 or model.drained & user.storage_members():
         return ""
+    if not all(user.judge.can_spare(machine, SEARCH) for machine in model.servers):
+        return ""  # It could overload the machine of any other application.
     for application in user.pool.applications:
         if all(user.judge.can_spare(machine, application) for machine in model.servers):
             verdict = user.verdict(application)
