@@ -79,7 +79,7 @@ def test_a_migrated_broker_keeps_its_messages(tmp_path: Path) -> None:
 
         broker.run(0, "remove", "--volumes")
         site.ok("machine", "undrain", "h2")
-        assert f"'hostname: \"{names[0]}\"'" in broker.run(0, "plan")  # Only Compose's volume is left.
+        assert f"'hostname: \"{names[0]}\"'" in broker.run(1, "plan")  # Only Compose's volume is left.
         broker.run(0, "restore", str(tmp_path / "repository"))
         assert take(broker)
 
