@@ -159,6 +159,7 @@ class Connector:
 
     def _write_resolv_conf(self) -> str:
         path = self._context.folder(self._unit).absolute() / "resolv.conf"
+        path.parent.chmod(0o700)  # Root in the container could turn the file into a setuid program.
         path.unlink(missing_ok=True)  # the previous container may have changed its owner
         path.write_text(self._wanted.resolv_conf)
         path.chmod(0o644)
