@@ -102,6 +102,23 @@ GUARANTEES = {
     "a rebuilt copy leaves the original alone": (
         "real/storage/test_rebuild.py::test_a_copy_beside_the_running_cluster_proves_the_backups_and_touches_nothing"
     ),
+    "a service moves to where its image is": (
+        "real/apps/test_spare_images.py::test_a_service_follows_its_image_and_says_what_it_waits_for"
+    ),
+    "a machine retires without a lost row": (
+        "real/storage/test_retirement.py::test_a_database_grows_to_four_machines_and_shrinks_to_one_without_losing_a_row"
+    ),
+    "every difference from Compose is known": (
+        "real/apps/differential/test_everything.py::test_each_difference_from_compose_has_a_reason"
+    ),
+    "an instance keeps its host name": (
+        "real/apps/test_host_names.py::test_an_upgrade_keeps_the_names_and_an_older_backup_gets_a_warning"
+    ),
+    "private keys and ports stay private": "real/apps/test_own_data.py::test_keys_and_ports_stay_private",
+    "staging stays off production's database": (
+        "real/apps/test_own_data.py::test_staging_is_refused_the_live_volume_and_is_refreshed_from_backups"
+    ),
+    "a suggested check can fail": "real/apps/test_suggestions.py::test_a_site_that_insists_on_its_name_and_on_https",
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
