@@ -10,10 +10,12 @@ import pytest
 
 from actors.replica.messages import ReplicaError
 from brain.raft import Settings
+from fleet.notify.port import Outcome
 from kernel.sim import World
 from runners.sim.images import SimRegistry
 
 from ...fleet import FleetMachine
+from ...notify import senders
 from ...updates.test_reboots import SimDistribution
 from ..site import Setting, Site
 from .containers import PoolContainers
@@ -23,8 +25,7 @@ from .projects import LABEL
 
 #: Virtual seconds that a download usually takes.
 PULL_S = 2.0
-#: With Raft's usual timing, its heartbeats would take three quarters of a journey's CPU time. From
-#: ``handover.LATE_S`` on, an idle leader would take itself for overloaded.
+#: With Raft's usual timing, its heartbeats would take three quarters of a journey's CPU time.
 _TICK_S = 0.24
 _RAFT = Settings(heartbeat_ticks=1, election_ticks=5, lost_link_ticks=3)
 #: Virtual seconds for which a request waits for a leader.
@@ -53,6 +54,9 @@ class PoolSite(Site):
         super().prepare()
         fleet = self.fleet
         fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=_RAFT)
+        # Otherwise an idle leader would take its slow ticks for overload, and hand over.
+        self._patch.setattr("actors.replica.handover.LATE_S", 5 * _TICK_S)
+        self._block_isolated_senders()
         self.registry = SimRegistry(pull_s=PULL_S)
         self.memory = Memory(self.world, self.servers, self.containers)
         self.systems = {name: SimDistribution(machine, fleet, []) for name, machine in self.machines.items()}
@@ -69,6 +73,15 @@ class PoolSite(Site):
             return ports, replace(identity, memory=server.gib * GIB, cpus=4.0, metadata={LABEL: "yes"}), fatal
 
         self._patch.setattr(fleet, "_ports", with_hardware)
+
+    def _block_isolated_senders(self) -> None:
+        reach = senders.SimSender._reach
+        unreachable = senders.Server(Outcome(error="the network is unreachable"))
+
+        def reach_unless_isolated(sender: senders.SimSender, server: senders.Server, *rest: Any) -> None:
+            reach(sender, unreachable if sender._machine.name == self.isolated else server, *rest)
+
+        self._patch.setattr(senders.SimSender, "_reach", reach_unless_isolated)
 
     def reachable(self) -> list[FleetMachine]:
         machines = [machine for machine in super().reachable() if machine.name != self.isolated]
@@ -112,7 +125,7 @@ class PoolSite(Site):
             del fleet.members[name]
 
     def isolate(self, name: str) -> None:
-        """Cut a machine off from the others, the storage and all visitors."""
+        """Cut a machine off from the others, the storage and the internet."""
         self.isolated = name
         self.world.partition({name})
         self.fleet.storage.cut_off.add(name)
