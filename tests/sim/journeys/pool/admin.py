@@ -140,9 +140,9 @@ class Admin(Person):
     def _outage_after_relief(self) -> str:
         """Return what does not work. A search on too small a machine is shrunk, because no estimate moves a unit."""
         memory = self.site.memory
-        if memory.appetites and memory.is_exceeded and self.has_problem:
+        if memory.is_exceeded and not memory.is_relieved and self.has_problem:
             self.note(f"{SEARCH} is emptied, to fit its machine")
-            memory.appetites.clear()
+            memory.is_relieved = True
         return self.judge.outages(self.pool.applications)
 
     def _lack_of_leader(self) -> str:

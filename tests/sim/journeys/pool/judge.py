@@ -80,7 +80,8 @@ class Judge:
         ]
 
     def _need(self, application: str, service: str) -> int:
-        return max(self._site.memory.use_of(application), reservation(self._model.pool, application, service))
+        """Return the most that a service has used or reserved, because estimates fall only after minutes."""
+        return max(self._site.memory.peak_of(application), reservation(self._model.pool, application, service))
 
     def _taken(self, machine: str) -> int:
         containers = self._site.memory.users(machine)

@@ -36,9 +36,14 @@ class Memory:
         self.appetites: dict[str, int] = {}
         #: whether any container has been killed
         self.is_exceeded = False
+        #: whether all containers have shrunk to the ordinary size
+        self.is_relieved = False
         self._kill_excess()
 
     def use_of(self, application: str) -> int:
+        return _CONTAINER_BYTES if self.is_relieved else self.peak_of(application)
+
+    def peak_of(self, application: str) -> int:
         return self.appetites.get(application, _CONTAINER_BYTES)
 
     def size(self, machine: str) -> int:

@@ -56,6 +56,8 @@ class Lose(MachineStep, frozen=True):
         applications = user.pool.applications
         user.wait(lambda: judge.outages(filter(judge.could_run, applications)), Rule.PLACEMENT, 2 * RECOVERY_S)
         if self.lasts:
+            if machine in user.model.drained:
+                user.skip(minutes=24 * 60)  # For so long, somebody may be working on it.
             user.await_alarm(machine)
         user.await_working(survivors, Rule.SURVIVAL, seconds=0)
         if self.removal and may_remove:
