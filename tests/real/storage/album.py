@@ -9,6 +9,8 @@ import zlib
 from pathlib import Path
 from typing import Any
 
+from cli.session import TIMED_OUT, UNREACHABLE
+
 from ... import docker_compose
 from ...waiting import Timeout, wait_until
 from ..apps import stock_images
@@ -52,6 +54,8 @@ def argosy(site: Site, *words: str, status: int = 0) -> str:
         check=False,
         **output,
     )
+    if done.returncode != status and done.returncode in (UNREACHABLE, TIMED_OUT):
+        raise TimeoutError(done.stdout)
     assert done.returncode == status, done.stdout
     return done.stdout
 
