@@ -192,11 +192,10 @@ def read_translator(
         written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,
     )
     own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]
+    unset_variables = _unset_variables(document, variables)
     source = dataclasses.replace(
         source,
-        included_values=_values_from_includes(
-            compose, named_files or [file], own_env_files, _unset_variables(document, variables)
-        ),
+        included_values=_values_from_includes(compose, named_files or [file], own_env_files, unset_variables),
         inactive_services=_inactive_services(program, options, document) if source.inactive_profiles else {},
     )
     other_name = default_name.result()
