@@ -31,6 +31,7 @@ from fleet.records import (
     VOLUMES,
     RolloutPhase,
     RolloutRecord,
+    key_of,
     load_versions,
     name_in,
     names_in,
@@ -185,10 +186,17 @@ async def _restart(change: _Change, key: bytes, value: bytes | None) -> None:
 
 async def _application(change: _Change, key: bytes, value: bytes | None) -> None:
     change.require_application(name := name_in(APPS, key))
-    deployment = AppRecord.load(value).deployment if value is not None else None
-    if value is None or (deployment is not None and deployment.phase is Phase.REMOVING):
+    if _is_removed(value):
         change.replaced.add(name)
         change.removed.add(name)
+
+
+def _is_removed(record: bytes | None) -> bool:
+    """Return whether the application with this stored record is gone, or being removed."""
+    if record is None:
+        return True
+    deployment = AppRecord.load(record).deployment
+    return deployment is not None and deployment.phase is Phase.REMOVING
 
 
 async def _release(change: _Change, key: bytes, value: bytes | None) -> None:
@@ -247,7 +255,9 @@ async def _secret(change: _Change, key: bytes, value: bytes | None) -> None:
     name = name_in(SECRETS if key.startswith(SECRETS) else files.SECRET_VERSIONS, key)
     change.require_application(application := name.partition(".")[0])
     if value is None:
-        raise Forbidden("only administrators can delete secrets")
+        item = await change.call.read(lambda store: store.live.get(key_of(APPS, application)))
+        if secrets.is_version(name) or not _is_removed(item.value if item is not None else None):
+            raise Forbidden("only administrators can delete secrets, except with their application")
     if not secrets.is_version(name):
         await app_rights.check_secret(change.call, application, name)
 

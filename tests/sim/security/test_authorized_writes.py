@@ -82,7 +82,7 @@ OTHERS = set(
     """.split()
 )
 #: The handlers that change the store or the cluster in another way than ``Call.change``; only administrators can reach them.
-DIRECT = {"identity.py", "machines.py", "members.py"}
+DIRECT = {"identity.py", "machines.py", "members.py", "vote.py"}
 #: It defines ``as_host``, with which a clone is filled once its caller's rights have been checked.
 FOR_CLONES = "records.py"
 
@@ -145,6 +145,7 @@ def test_no_command_changes_anything_unless_it_is_authorized(yard, monkeypatch):
         (lambda units: commands.put(key_of(UNITS, "blog-web.service"), units["shop"]), "another owner"),
         (lambda units: commands.put(key_of(UNITS, "shop-web.service"), units["root"]), "Privileged="),
         (lambda units: commands.put(b"/_argosy/secrets/blog.token", b""), "blog is not your application"),
+        (lambda units: commands.delete(b"/_argosy/secrets/shop.token"), "only administrators can delete secrets"),
     ],
 )
 def test_a_new_command_that_checks_nothing_gains_nothing(yard, monkeypatch, step, refusal):

@@ -5,6 +5,8 @@ See docs/decisions/releases.md#what-a-removal-deletes.
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from brain import commands
 from brain.store import Item, prefix_end
 from fleet.apps.differences import Version
@@ -19,6 +21,7 @@ from fleet.unitfile.dialect import unmarked
 
 from ....pace import Pace
 from ....replica.window import scan_items
+from ...access import Forbidden
 from ...call import Call
 from ...troubles.examiner import app_of
 from ..security.secrets import counts_as_secret, readable_value
@@ -52,16 +55,15 @@ class Leftovers:
         if not candidates:
             return []
         mentions = await self._texts_of_others()
-        # An operator may not delete secrets in general. These are chosen by the cluster, and not by the caller.
-        cluster = Call(self._call.actor, self._call.host, self._call.fleet)
         is_not_redeployed = commands.compare(key_of(APPS, self._name), "create", "<", revision)
         deleted = []
         for key, name in sorted(candidates.items()):
             if any(name.encode() in text for text in mentions):
                 continue
             guards = [is_not_redeployed, commands.compare(key, "mod", "<", revision)]
-            if await cluster.transaction(guards, [commands.delete(key)]) and key.startswith(SECRETS):
-                deleted.append(name)
+            with suppress(Forbidden):  # What an operator could not replace stays.
+                if await self._call.transaction(guards, [commands.delete(key)]) and key.startswith(SECRETS):
+                    deleted.append(name)
         return deleted
 
     async def _stored(self, prefix: bytes) -> dict[bytes, Item]:
