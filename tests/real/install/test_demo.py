@@ -37,9 +37,13 @@ def play(program: Path, folder: Path, *words: str, **variables: str) -> subproce
     with port_offset(3) as offset:
         command = [program, *words, "--dir", CLUSTER, "--port-offset", str(offset), "--once"]
         variables = environment(folder, PATH=os.defpath, **variables)
-        return subprocess.run(
-            command, cwd=folder, env=variables, capture_output=True, text=True, timeout=800, check=False
-        )
+        try:
+            return subprocess.run(
+                command, cwd=folder, env=variables, capture_output=True, text=True, timeout=800, check=False
+            )
+        except subprocess.TimeoutExpired:  # Its cluster would go on slowing down the other tests.
+            subprocess.run([program, "down", "--dir", CLUSTER], cwd=folder, env=variables, check=False)
+            raise
 
 
 def test_the_demo_runs(installed: Path, tmp_path: Path) -> None:
