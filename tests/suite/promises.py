@@ -105,9 +105,10 @@ GUARANTEES = {
     "a service moves to where its image is": (
         "real/apps/test_spare_images.py::test_a_service_follows_its_image_and_says_what_it_waits_for"
     ),
-    "a machine retires without a lost row": (
-        "real/storage/test_retirement.py::test_a_database_grows_to_four_machines_and_shrinks_to_one_without_losing_a_row"
+    "a machine retires with its services": (
+        "sim/journeys/pool/test_pool.py::test_a_fault_stays_fixed[a retirement waits for no finished job]"
     ),
+    "the verdict on survival holds": "sim/journeys/pool/test_pool.py::test_a_random_journey_keeps_every_rule[1]",
     "every difference from Compose is known": (
         "real/apps/differential/test_everything.py::test_each_difference_from_compose_has_a_reason"
     ),
