@@ -28,7 +28,7 @@ def unknown(text: str) -> str:
         if word == "--" or (words[0] == "app" and word in PROGRAMS):
             break
         option = word.partition("=")[0]
-        if option.startswith("-") and option not in known | {"--help"}:
+        if option.startswith("-") and option not in known | {"--help", "-"}:
             return word
         if isinstance(command, click.Group) and not word.startswith("-"):
             below = command.get_command(click.Context(command), word)

@@ -44,6 +44,7 @@ from fleet.troubles import (
     ingress,
     links,
     machines,
+    missing_secrets,
     old_copies,
     overdue_backups,
     releases,
@@ -89,6 +90,8 @@ def everything() -> Iterator[Any]:
     for copy in (COPY, COPY._replace(app="shop")):
         for state in (FAILED, restarted("exit-code", 1, 1), restarted("oom-kill", 1, 1)):
             yield units.of_state(copy, state, NOW)
+    yield missing_secrets.cannot_start_again(units.Copy("shop-db.service", "shop", "m1"), "shop.password")
+    yield machines.memory_low("id", "m1", used=95, total=100, services={"shop-db.service": 90})
     yield units.of_state(COPY, replace(FAILED, active="active", health="failing"), NOW)
     yield units.of_state(COPY, replace(FAILED, active="activating", problem="no secret"), NOW + units.STUCK_S)
     yield from (units.shared(units.exited(COPY, FAILED), [COPY.unit], count) for count in (2, 1000))

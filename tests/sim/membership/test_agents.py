@@ -334,7 +334,7 @@ def test_an_agent_chooses_neither_its_role_nor_its_orders() -> None:
     assert guards == [[MACHINES + key, "create", "=", 0]], "a copy that lacks its record decides nothing"
     with pytest.raises(NotAllowed, match="in a transaction"):
         permitted(store, ME, registers, 0)
-    drain = {"since": 1, "deadline": 2, "reason": "repair", "by": None}
+    drain = {"since": 1, "deadline": 2, "reason": "repair", "by": None, "images": None}
     store.apply(0, ["put", ORDERS + key, to_json({"metadata": {"zone": "web"}, "drain": drain})])
     claims = ["put", ORDERS + key, to_json({"metadata": {}, "drain": None, "rebooting": True})]
     _, guards, [written], _ = permitted(store, ME, ["txn", [], [claims], []], 0)

@@ -122,6 +122,8 @@ def test_destroy_names_what_it_destroyed_and_what_it_stopped(shell: Shell, tmp_p
 
 def test_destroy_names_its_units_when_an_older_host_does_not(shell: Shell) -> None:
     def older_host(verb: str, args: dict[str, Any]) -> Any:
+        if verb == "ingress.outages":
+            verb = "no.such-verb"
         answer = shell.ask(verb, {key: value for key, value in args.items() if key != "report"})
         assert answer is True
         return answer

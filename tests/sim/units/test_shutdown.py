@@ -51,7 +51,7 @@ def test_a_unit_starts_elsewhere_while_a_slower_one_is_still_stopping() -> None:
         stage.do("unit.start", "slow", "web", "patient")
         assert stage.where("web") == "a1"
         stage.machine("a1").host.machine.ask(ShutDown(100), block=False)
-        stage.wait(lambda: stage.where("web") == "m1", 4)
+        stage.wait(lambda: stage.where("web") == "m1" and stage.where("patient") != "a1", 4)
         stage.do("unit.start", "late")
         assert [stage.where(unit) or "" for unit in ("slow", "late", "patient")] == ["a1", "m1", ""]
 
