@@ -26,10 +26,12 @@ from .swarm import swarm_on
 from .table import Row
 from .waiting import OverdueError, until
 
-_IMAGE_BYTES, _BYTES_PER_S = 500_000_000, 100_000_000 / 8
+_IMAGE_BYTES = 500_000_000
+_BYTES_PER_S = 100_000_000 / 8
 _GOAL = 1.2
 #: Seconds that a download may take, and after which a container counts as not replaced while the registry refuses.
-_PATIENCE_S, _REFUSED_S = 300.0, 60.0
+_PATIENCE_S = 300.0
+_REFUSED_S = 60.0
 _LABEL = "measured=yes"
 _COMPOSE = """\
 services:

@@ -32,15 +32,18 @@ from .successors import Forecast, Successors, UrgentMachines
 logger = logging.getLogger("argosy.images")
 
 #: Seconds between two steps of the sweep over all machines, and between rounds while a unit is about to move.
-ROUND_S, _URGENT_ROUND_S = 5.0, 1.0
+ROUND_S = 5.0
+_URGENT_ROUND_S = 1.0
 #: The longest time until a pull that has failed is repeated.
 RETRY_S = RETRY_S_MAX
 #: The units that one step of the sweep examines, and the least number that a machine counts for.
-SEARCHED_MAX, _MACHINE_UNITS = 500, 10
+SEARCHED_MAX = 500
+_MACHINE_UNITS = 10
 #: In a cluster of up to so many machines, each is asked for every image.
 _SMALL_MACHINES_MAX = 16
 #: The most machines that one round asks, and the most spare images that are downloaded at once.
-_ASKED_MAX, _SPARES_MAX = 100, 10
+_ASKED_MAX = 100
+_SPARES_MAX = 10
 #: Seconds for which the record of an image outlasts the last sweep that has found a unit with it.
 _KEPT_S = 3600.0
 #: The most records in one transaction.

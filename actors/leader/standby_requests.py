@@ -25,7 +25,8 @@ from .leader_actor import LeaderActor
 #: Seconds to wait for the list of a machine's images.
 _STOCK_S = 3.0
 #: Seconds without progress after which a fetch counts as failed, and at least between two of its requests.
-_IDLE_S, _PAUSE_S = 300.0, 1.0
+_IDLE_S = 300.0
+_PAUSE_S = 1.0
 #: During a pull, the disk holds the image's layers both packed and unpacked.
 _ROOM_FACTOR = 2
 

@@ -19,7 +19,8 @@ from . import names
 from .holders import HOLDERS_MAX, ImageHolders
 
 #: Seconds until failed pulls of an image are repeated; the delay doubles up to the limit.
-RETRY_S, RETRY_S_MAX = 30.0, 600.0
+RETRY_S = 30.0
+RETRY_S_MAX = 600.0
 #: The most machines on which a pull fails between two such delays.
 FAILURES_MAX = 5
 #: Seconds after which a machine is asked again whether it has an image.

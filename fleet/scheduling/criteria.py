@@ -67,7 +67,9 @@ class Rank(NamedTuple):
 
 
 #: What decides apart from the fields of :class:`Rank`.
-BY_VOLUMES, BY_RULES, BY_PACKING = "volumes", "rules", "pack"
+BY_VOLUMES = "volumes"
+BY_RULES = "rules"
+BY_PACKING = "pack"
 #: Why a machine was preferred to the next best one. Each completes "the machine was chosen because".
 EXPLANATIONS = {
     BY_VOLUMES: "it had the volumes of the unit or of its application",

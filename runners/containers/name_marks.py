@@ -21,7 +21,9 @@ _PREFIX = "user.argosy.hostname."
 #: The most marks of one folder. On ext4, they share 4 KiB with its access control lists.
 MARKS_MAX = 32
 #: How many levels, folders, and entries of each folder are searched for data under a host name.
-_DEPTH_MAX, _FOLDERS_MAX, _ENTRIES_MAX = 3, 50, 200
+_DEPTH_MAX = 3
+_FOLDERS_MAX = 50
+_ENTRIES_MAX = 200
 #: The data directory of an Erlang node, such as RabbitMQ's ``mnesia/rabbit@HOST``.
 _FILED = re.compile(r"[\w.-]+@([0-9a-f]{12})")
 _WITHOUT_MARKS = (errno.ENOENT, errno.ENOTDIR, errno.ENOTSUP, errno.ENODATA, errno.EACCES, errno.EPERM, errno.EROFS)

@@ -9,7 +9,8 @@ from typing import NamedTuple
 #: Images leave a tenth of the file system free, within these limits.
 RESERVE_BYTES_MIN, RESERVE_BYTES_MAX = 256 * 1024**2, 2 * 1024**3
 #: Unused images are removed to keep a fifth of the inodes free, within these limits, but never more than half of all.
-FREE_INODES_MIN, FREE_INODES_MAX = 100_000, 500_000
+FREE_INODES_MIN = 100_000
+FREE_INODES_MAX = 500_000
 #: A pull is aborted when less than this is free, and it has taken half of what was.
 PULL_FREE_BYTES_MIN = 128 * 1024**2
 

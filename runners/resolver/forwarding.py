@@ -21,7 +21,8 @@ REREAD_S = 1.0
 #: Seconds after which a query over UDP is sent again: a server drops a part of a large burst.
 RESEND_S = 1.0
 #: Queries that are forwarded at once, for the machine and for one application; each has a socket for every server.
-FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX = 2_048, 512
+FORWARDS_MAX = 2_048
+FORWARDS_PER_CLIENT_MAX = 512
 #: Queries that each container may have under way, whatever the others do.
 GUARANTEED_QUERIES = 16
 

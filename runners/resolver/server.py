@@ -19,8 +19,10 @@ from .quota import Asker, Quota
 QUERY_BYTES_MAX, BURST_MAX = 1_232, 64
 #: Queries over UDP that wait for an answer, and TCP connections, for the machine and for one application.  Further
 #: ones are dropped.
-WAITING_MAX, WAITING_PER_CLIENT_MAX = 12_288, 4_096
-CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX = 512, 128
+WAITING_MAX = 12_288
+WAITING_PER_CLIENT_MAX = 4_096
+CONNECTIONS_MAX = 512
+CONNECTIONS_PER_CLIENT_MAX = 128
 #: The TCP connections that each container may have, whatever the others do.
 GUARANTEED_CONNECTIONS = 4
 #: Seconds that a TCP connection may take for one query, including the wait for it.

@@ -16,7 +16,8 @@ RATE_LIMITED = "toomanyrequests: pull rate limit reached"
 _UNKNOWN = "manifest unknown"
 IMAGE_BYTES = 500 * 1024**2
 #: Virtual seconds until a registry or an engine answers, and the number of steps in which a download advances.
-_ANSWER_S, _STEPS = 0.05, 4
+_ANSWER_S = 0.05
+_STEPS = 4
 
 
 @dataclass
@@ -84,7 +85,8 @@ class SimPull:
         self._timer.cancel()
 
     def _attempt(self, failures: int) -> None:
-        store, source = self._store, self._source
+        store = self._store
+        source = self._source
         if store.has(source.image):
             self._done("")
             return
@@ -101,7 +103,8 @@ class SimPull:
             self._timer = store.machine.later(source.retry_delay * 2**failures, lambda: self._attempt(failures + 1))
 
     def _download(self, step: int) -> None:
-        store, image = self._store, self._source.image
+        store = self._store
+        image = self._source.image
         if step == _STEPS or store.has(image):
             store.add(image)
             self._done("")

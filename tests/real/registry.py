@@ -90,7 +90,9 @@ class _Handler(BaseHTTPRequestHandler):
         kind, data = self.server.served.get(self.path, ("application/json", unknown))
         status = 200 if self.path in self.server.served else 404
         if self.server.is_limited and "/manifests/" in self.path:
-            status, kind, data = 429, "application/json", _LIMITED
+            status = 429
+            kind = "application/json"
+            data = _LIMITED
         self.send_response(status)
         self.send_header("Docker-Distribution-Api-Version", "registry/2.0")
         self.send_header("Docker-Content-Digest", _digest(data))

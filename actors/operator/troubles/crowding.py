@@ -74,7 +74,8 @@ async def unevenness(call: Call) -> list[Problem]:
             await pace.count(len(counts))
     if len(moves) < _MOVES_MIN:
         return []
-    fullest, emptiest = moves[0].source, moves[0].target
+    fullest = moves[0].source
+    emptiest = moves[0].target
     problem = Problem(
         check=Check.MACHINES,
         id="uneven",

@@ -9,7 +9,9 @@ from fleet.container.host_names import HostName, Naming, Store, Traces, choose
 from fleet.unitfile import dialect, parser
 from fleet.unitfile.spec import UnitSpec
 
-OLD, NEW, DEFAULT = "0123456789ab", "ba9876543210", "a00000000000"
+OLD = "0123456789ab"
+NEW = "ba9876543210"
+DEFAULT = "a00000000000"
 WANTED = HostName(DEFAULT, (Store("shop.data", "queue@1"),))
 VOLUME = "Volume=shop.data:/data"
 

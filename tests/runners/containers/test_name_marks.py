@@ -11,7 +11,8 @@ from runners.containers.engine import Engine
 from runners.containers.host_names import Namer
 from runners.volumes.mounted import mirror
 
-NAME, OTHER = "0123456789ab", "ba9876543210"
+NAME = "0123456789ab"
+OTHER = "ba9876543210"
 
 
 def start(unit_folder: Path, default: str, *sources: Path) -> str:

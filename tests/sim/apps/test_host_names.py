@@ -11,7 +11,8 @@ from runners.sim.volumes import SimVolumes
 from .test_host_paths import MOUNT, PATH, Site, shop
 
 __all__ = ["shop"]
-NAME, OTHER = "0123456789ab", "ba9876543210"
+NAME = "0123456789ab"
+OTHER = "ba9876543210"
 
 
 def shim_of(shop: Site, service: str):

@@ -24,7 +24,8 @@ from ..shell import in_front_of
 from ..updates.test_reboots import SimDistribution
 from .yard import Yard
 
-IMAGE, UNIT = "r.test/web:1", "shop-web.service"
+IMAGE = "r.test/web:1"
+UNIT = "shop-web.service"
 WEB = f"""\
 [Service]
 Restart=always
