@@ -114,6 +114,8 @@ NESTS_PATHS = Feature("0.7.0", Scope.ALL, "turning nested host paths into one vo
 SERVES_METRICS = Feature("0.7.0", Scope.ALL, "the metrics listener")
 REPORTS_RISKS = Feature("0.8.0", Scope.VOTERS, "a notification about the new kinds of problems of this version")
 RETIRES_MACHINES = Feature("0.8.0", Scope.ALL, "'machine retire'")
+JUDGES_UPDATES = Feature("0.8.0", Scope.ALL, "judging an update by what still works")
+KNOWS_SITES = Feature("0.8.0", Scope.ALL, "spreading votes, data and traffic by site")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -1,0 +1,29 @@
+"""Sites: groups of machines that can be lost together, such as a data centre or a cloud's zone."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+SITE_LABEL = "site"
+PROVIDER_LABEL = "provider"
+#: Cloud machines get these labels by themselves.  Together they name the site of a machine without the label ``site``.
+CLOUD_LABELS = (PROVIDER_LABEL, "region", "zone")
+#: Machines without any of the labels form one site.
+UNLABELLED = ""
+#: Two sites are near each other if a round trip between them takes no longer.
+NEAR_S = 0.002
+
+
+def site_of(labels: Mapping[str, str]) -> str:
+    """Return the name of a machine's site, such as ``home`` or ``aws/eu-central-1/eu-central-1a``."""
+    return labels.get(SITE_LABEL) or "/".join(labels[name] for name in CLOUD_LABELS if labels.get(name))
+
+
+def provider_of(labels: Mapping[str, str]) -> str:
+    """Return the name of a machine's provider, or an empty string if it is unknown."""
+    return labels.get(PROVIDER_LABEL, "")
+
+
+def describe_site(site: str) -> str:
+    """Return the words for a site in a message."""
+    return "the unlabelled site" if site == UNLABELLED else f"site {site}"
