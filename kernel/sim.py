@@ -17,9 +17,10 @@ import heapq
 import math
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
+from itertools import permutations, product
 from typing import Any
 
 from mypy_extensions import mypyc_attr
@@ -33,6 +34,8 @@ from .ports import KNOCK_S, Disk, DiskError, Net, Operations
 _Done = Callable[[DiskError | None], None]
 
 SECTOR = 512
+#: No frame arrives sooner.
+_WIRE_S = 0.0001
 
 
 @dataclass(slots=True)
@@ -95,6 +98,7 @@ class World:
         self.log: deque[str] = deque(maxlen=400)
         self.machines: dict[str, SimMachine] = {}
         self.cut: set[tuple[str, str]] = set()
+        self._distances_s: dict[tuple[str, str], float] = {}
         self.healed = False
         self.on_step: Callable[[], None] | None = None
 
@@ -200,6 +204,16 @@ class World:
         self.cut = set()
         self.note("healed")
 
+    def set_distance(self, *groups: Collection[str], round_trip_s: float) -> None:
+        """Add this time to each round trip between machines of different groups.  Healing does not undo it."""
+        for sources, targets in permutations(groups, 2):
+            for pair in product(sources, targets):
+                self._distances_s[pair] = round_trip_s / 2
+
+    def distance_s(self, source: str, target: str) -> float:
+        """Return the time that distance adds to a frame, in one direction."""
+        return self.faults.distance_s + self._distances_s.get((source, target), 0.0)
+
     def carry(self, source: SimMachine, target: str, lane: int, frame: bytes) -> None:
         """Take a frame across a link, with this run's faults."""
         faults, draw = self.faults, self.random.random
@@ -207,7 +221,7 @@ class World:
             return
         copies = 2 if not self.healed and draw() < faults.duplicate else 1
         for _ in range(copies):
-            arrives = self.now + 0.0001 + faults.distance_s + draw() * faults.delay_s_max
+            arrives = self.now + _WIRE_S + self.distance_s(source.name, target) + draw() * faults.delay_s_max
             key = (source.name, target, lane)
             if self.healed or draw() >= faults.reorder:
                 arrives = max(arrives, source.last_arrival.get(key, 0.0))
@@ -413,8 +427,8 @@ class SimNet(Net):
         self._peers = dict(addresses)
 
     def round_trip_s(self, machine: str) -> float:
-        faults = self._machine.world.faults
-        return 2 * faults.distance_s + faults.delay_s_max  # twice the mean delay
+        world = self._machine.world
+        return 2 * world.distance_s(self._machine.name, machine) + world.faults.delay_s_max  # twice the mean delay
 
     def silent_s(self, machine: str) -> float:
         """A link is probed once a second, and a probe's fate is drawn when somebody asks."""
