@@ -11,27 +11,23 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from msgspec.structs import replace as changed
 
-from brain import commands, locks
-from brain.commands import Compare
-from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, Orders, UpdateResult, UpdateStatus, key_of
-from fleet.records.machines import DrainImages
+from brain import commands
+from fleet.records import ORDERS, UPDATES, Orders, UpdateResult, UpdateStatus, key_of
 from fleet.updates import states, turns, waves
 from fleet.updates.release import Statement
 from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Decision, Facts, State, Step
-from fleet.volumes.movable import SETTLE_S
-from fleet.withdrawal import CONFIRM_S_MAX
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref, handles
 from kernel.boot_record import BootRecord
 from metrics.sample import Sample
 from transport.router import Router
 
-from ..lock_manager import Acquire, Claim, ClaimsOf, Release, SetPhase
+from ..lock_manager import Claim
 from ..machine import Identity
 from ..ports import Ports
 from ..replica.messages import ReplicaError, TransferLeadership
@@ -42,6 +38,8 @@ from .download import Download
 from .health import Health
 from .lost_secrets import LostSecrets
 from .mirror import UpdateMirror, updates_of
+from .own_drain import OwnDrain
+from .own_lock import BY, OwnLock
 from .releases import Releases, Target
 from .turn import OwnTurn
 
@@ -51,26 +49,14 @@ T = TypeVar("T")
 _Steps = dict[Step, Callable[[Facts], Awaitable[None]]]
 #: Seconds between two polls of the facts.
 POLL_S = 0.5
-#: Seconds to wait in the queue of the lock, before asking again.
-WAIT_S = 3600.0
-#: Timeouts in seconds for the lock manager: for what it knows locally, and for what needs the cluster.
-LOCAL_S, LOCK_S = 2.0, 10.0
-#: Seconds until a drain that did not finish is tried again, and until an unreadable boot record is.
-DRAIN_RETRY_S, READ_RETRY_S = 300.0, 5.0
-#: Seconds that units have to leave the traffic and stop, once the drain limit is reached.
-STOP_S = CONFIRM_S_MAX + 30.0
-#: Seconds after which the quorum is asked again whether it can spare this machine.
-NO_QUORUM_S = 15.0
-#: Seconds between two extensions of the lock's phase while a drain waits for images.
-_EXTEND_S = 30.0
+#: Seconds until an unreadable boot record is read again.
+READ_RETRY_S = 5.0
 #: The number of update results that a machine publishes.
 RESULTS_MAX = 10
 #: How versions are found to be bad: by the launcher, or by this actor.
 FOUND_BAD = ("damaged", "crashed", "hung", "unwell")
 #: Seconds for which a machine without slots still polls after its turn: the lock may be granted late.
 LINGER_S = 30.0
-#: The name under which this actor holds the reboot lock.
-BY = "updater"
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,14 +81,8 @@ class Updater(StoreClient):
             self._slots = ports.slots
             self._download = Download(self, ports.slots, router, sum(identity.id.encode()))
         self._steps: set[Step] = set()  # in progress
-        self._group = ""  # of the reboot lock
-        self._started = self._drain_began = 0.0
-        self._again_at = 0.0  # Unix time of the next attempt after a drain that did not finish
-        self._extend_at = 0.0
-        self._last_pull_failure = ""
-        self._no_quorum = ""
+        self._started = 0.0
         self._publishing = False
-        self._last_units: tuple[tuple[str, ...], float] = (), 0.0  # on this machine, and when they were seen
         self._watch: DistributionWatch | None = None
         self._turn: OwnTurn | None = None
         self._is_running = False
@@ -158,7 +138,9 @@ class Updater(StoreClient):
         specifiers = self.identity.specifiers(self._ports.processes.boot_id)
         self._secrets = LostSecrets(self, self.system, self._stored, specifiers)
         self._releases = Releases(self._product, self._stored.items)
-        self._started = self._drain_began = self.now()
+        self._lock = OwnLock(self, self.identity, self._stored)
+        self._drain = OwnDrain(self, self._stored, self._lock)
+        self._started = self.now()
         self.start_task(self._run())
 
     async def _run(self) -> None:
@@ -207,7 +189,7 @@ class Updater(StoreClient):
         if not self._is_polling or not self._stored.is_ready or (self._watch and not self._watch.is_ready):
             return
         try:
-            claims = await self._ask_lock(ClaimsOf(self.identity.name), LOCAL_S)
+            claims = await self._lock.claims()
         except Exception as error:  # the lock manager is being restarted
             logger.debug("the reboot lock is not known: %s", error)
             return
@@ -215,7 +197,7 @@ class Updater(StoreClient):
         if keys is not None:
             self.start_task(self._save_keys(keys.dump()))
         turn = self._follow_turn()
-        facts = self._facts(self._claim(claims))
+        facts = self._facts(self._lock.choose(claims, is_busy=bool(self._steps)))
         self.decision = states.decide(facts) if turn is None else turns.decide(facts, turn.facts(facts))
         if self.has_slots and turn is None:
             self._publish()
@@ -232,9 +214,9 @@ class Updater(StoreClient):
             self._turn = None
         elif self._turn is None or self._turn.number != turn.round:
             boot_id = self._ports.processes.boot_id
-            self._turn = OwnTurn(turn.round, self, self._stored, self._watch, boot_id, self._change_orders)
+            self._turn = OwnTurn(turn.round, self, self._stored, self._watch, boot_id, self._lock.change_orders)
             self._health = Health(self, self._ports.processes, self.raft_ref)  # its results may be old
-            self._again_at = 0.0
+            self._drain.again_at = 0.0
         return self._turn
 
     @property
@@ -251,33 +233,9 @@ class Updater(StoreClient):
         except OSError as error:
             logger.error("the trusted keys cannot be saved: %s", error)
 
-    def _claim(self, claims: list[Claim]) -> Claim:
-        """This machine's claim to the reboot lock.
-
-        The group is the one that its metadata name, unless the updater still holds or awaits another one.
-        """
-        held = [claim.group for claim in claims if claim.token and claim.by == BY]
-        if held:
-            self._group = held[0]
-        elif not self._steps:
-            self._group = self._stored.subscription().group
-        return next((claim for claim in claims if claim.group == self._group), Claim(self._group, "", ""))
-
-    def _units_left(self) -> tuple[str, ...]:
-        if left := self._stored.units_left():
-            self._last_units = left, self.now()
-        units, seen = self._last_units
-        return units if self._stored.has_volumes and self.now() - seen < SETTLE_S else left
-
     def _facts(self, claim: Claim) -> Facts:
         now, policy, (orders, _) = self._ports.clock.wall(), self._stored.policy(), self._stored.orders()
         target, running, last = self._target(), self._running, self._boot.last
-        left = self._units_left()
-        images = DrainImages()
-        if left and orders.drain is not None and orders.drain.images is not None:
-            images = orders.drain.images
-        if orders.drain is None or not claim.token or images.waiting:
-            self._drain_began = self.now()
         facts = Facts(
             now,
             refused=target.refused,
@@ -287,21 +245,12 @@ class Updater(StoreClient):
             or ("the machine is retiring" if orders.is_retiring else "")
             or (self._secrets.blocker if self._is_automatic else "")
             or self._health.blocker(policy.blockers()),
-            no_quorum=self._no_quorum,
-            again_at=self._again_at,
-            last_pull_failure=self._last_pull_failure,
+            no_quorum=self._lock.no_quorum,
             token=claim.token if claim.by == BY else 0,
             lock=claim.place,
             foreign=f"the lock is held for this machine by {claim.by or 'somebody else'}: {claim.reason}"
             if claim.token and claim.by != BY
             else "",
-            draining=orders.drain is not None,
-            drained_by_operator=orders.drain is not None and orders.drain.by != BY_UPDATER,
-            left=left,
-            awaited_image=images.summary,
-            has_pull_failed=bool(images.failed),
-            drained_for=self.now() - self._drain_began,
-            drain_limit=policy.drain_limit + STOP_S,
             leads=self._health.leads,
             trial=bool(running) and self._boot.trial == running,
             trial_for=self.now() - self._started,
@@ -311,6 +260,7 @@ class Updater(StoreClient):
             commit_after=policy.commit_after,
             returning=last is not None and not last.returned,
         )
+        facts = self._drain.add_facts(facts)
         if target.release is None:
             return facts
         halted, permit = self._permit(target.release, now)
@@ -355,9 +305,9 @@ class Updater(StoreClient):
         steps: _Steps = {
             Step.STAGE: self._stage,
             Step.ACQUIRE: self._acquire,
-            Step.LEAVE_QUEUE: self._leave_queue,
-            Step.DRAIN: self._drain,
-            Step.AWAIT_IMAGES: self._await_images,
+            Step.LEAVE_QUEUE: self._lock.leave_queue,
+            Step.DRAIN: self._begin_drain,
+            Step.AWAIT_IMAGES: self._drain.await_images,
             Step.GIVE_UP: self._give_up,
             Step.TRANSFER: self._transfer,
             Step.REBOOT: self._reboot,
@@ -384,58 +334,26 @@ class Updater(StoreClient):
     async def _acquire(self, facts: Facts) -> None:
         """Wait for the reboot lock, then continue while holding it."""
         try:
-            await self._ask_lock(
-                Acquire(self._group, self.identity.name, self._purpose(facts), WAIT_S, BY), WAIT_S + LOCK_S
-            )
+            await self._lock.acquire(self._purpose(facts))
         except ReplicaError:  # this machine left the queue, or there is no leader
             return
         await self._poll()
 
-    async def _leave_queue(self, facts: Facts) -> None:
-        if facts.lock:
-            await self._release(0)
-
-    async def _drain(self, facts: Facts) -> None:
-        if self._is_automatic and not await self._secrets.allow_drain():
-            return
-        limit = self._stored.policy().drain_limit
-        await self._set_phase(facts, "draining", limit + STOP_S + 30)
-        drain = Drain(round(facts.now, 3), round(facts.now + limit, 3), self._purpose(facts), BY_UPDATER)
-        await self._change_orders({"drain": drain})
-
-    async def _await_images(self, facts: Facts) -> None:
-        if self.now() >= self._extend_at:
-            await self._set_phase(facts, "draining", facts.drain_limit + 2 * _EXTEND_S)
-            self._extend_at = self.now() + _EXTEND_S
+    async def _begin_drain(self, facts: Facts) -> None:
+        if not self._is_automatic or await self._secrets.allow_drain():
+            await self._drain.begin(facts, self._purpose(facts))
 
     async def _give_up(self, facts: Facts) -> None:
-        if facts.draining and facts.left:
-            self._again_at = facts.now + DRAIN_RETRY_S
-            self._last_pull_failure = facts.awaited_image if facts.has_pull_failed else ""
+        self._drain.postpone(facts)
         await self._return(facts)
 
     async def _transfer(self, _: Facts) -> None:
         self.raft_ref.tell(TransferLeadership())
 
-    async def _announce_reboot(self, facts: Facts, seconds: float, changes: dict[str, Any]) -> bool:
-        """Change the orders, if this machine still holds the lock and the quorum can spare it."""
-        answer = await self._set_phase(facts, locks.REBOOTING, seconds)
-        if "quorum" in answer:
-            self._no_quorum = answer["quorum"]
-            self.after(NO_QUORUM_S, self._forget_quorum)
-            return False
-        since = answer["revision"] + 1
-        guards = [
-            commands.compare(key, "mod", "<", since)
-            for key in (key_of(LOCKS, self._group), locks.semaphore_key(self._group))
-        ]
-        await self._change_orders(changes, guards)
-        return True
-
     async def _reboot(self, facts: Facts) -> None:
         """Reboot into the inactive slot."""
         limit = self._stored.policy().trial_limit
-        if not await self._announce_reboot(facts, limit + 120, {"rebooting": facts.target}):
+        if not await self._lock.announce_reboot(facts, limit + 120, {"rebooting": facts.target}):
             return
         try:
             await self._change_record(lambda record: record.begin_trial(record.other, limit + 60))
@@ -444,9 +362,6 @@ class Updater(StoreClient):
             raise
         logger.warning("rebooting into version %s", facts.target)
         await self._end_host()
-
-    def _forget_quorum(self) -> None:
-        self._no_quorum = ""
 
     async def _end_host(self) -> None:
         """Reboot.  This never returns, so that no other step starts before the process exits."""
@@ -462,18 +377,10 @@ class Updater(StoreClient):
 
     async def _return(self, facts: Facts) -> None:
         """End the drain, so that units may come back, then release the lock."""
-        await self._undrain(facts)
-        if facts.token:
-            await self._release(facts.token)
+        await self._drain.end(facts)
+        await self._lock.release(facts)
         if self.has_slots:
             await self._change_record(BootRecord.end_update)
-
-    async def _undrain(self, facts: Facts) -> None:
-        orders, _ = self._stored.orders()
-        if facts.draining and not facts.drained_by_operator:
-            await self._change_orders({"drain": None, "rebooting": None})
-        elif orders.rebooting is not None:
-            await self._change_orders({"rebooting": None})
 
     # -- the steps of a turn --------------------------------------------------------------------------
 
@@ -485,7 +392,7 @@ class Updater(StoreClient):
             Step.GIVE_UP: partial(self._call_off, turn),
             Step.INSTALL: partial(self._install, turn),
             Step.REBOOT: partial(self._reboot_machine, turn),
-            Step.UNDRAIN: self._undrain,
+            Step.UNDRAIN: self._drain.end,
             Step.FINISH: partial(self._finish, turn),
         }
 
@@ -499,44 +406,18 @@ class Updater(StoreClient):
             await self._return(facts)
 
     async def _install(self, turn: OwnTurn, facts: Facts) -> None:
-        await self._set_phase(facts, "installing", INSTALL_S)
+        await self._lock.set_phase(facts, "installing", INSTALL_S)
         await turn.install(facts)
-        self._drain_began = self.now()
+        self._drain.restart_clock()
 
     async def _reboot_machine(self, turn: OwnTurn, facts: Facts) -> None:
         away = changed(turn.record, boot_id=self._ports.processes.boot_id, deadline=round(facts.now + RETURN_S, 3))
-        if await self._announce_reboot(facts, RETURN_S, {"rebooting": self.identity.version, "turn": away}):
+        if await self._lock.announce_reboot(facts, RETURN_S, {"rebooting": self.identity.version, "turn": away}):
             await self.outcome(lambda done: turn.watch.port.reboot())  # never returns
 
     async def _finish(self, turn: OwnTurn, facts: Facts) -> None:
-        if facts.token:
-            await self._release(facts.token)
-        await self._change_orders({"rebooting": None, "turn": changed(turn.record, is_over=True)})
-
-    # -- the store and the lock -----------------------------------------------------------------------
-
-    async def _change_orders(self, changes: dict[str, Any], guards: list[Compare] | None = None) -> None:
-        """Change fields of this machine's orders, unless they, or what ``guards`` compares, have changed meanwhile."""
-        orders, revision = self._stored.orders()
-        key = key_of(ORDERS, self.identity.id)
-        unchanged = [commands.modified_at(key, revision), *(guards or [])]
-        result = await self.change(commands.txn(unchanged, [commands.put(key, changed(orders, **changes).dump())]))
-        if not result["succeeded"]:
-            raise ReplicaError(
-                "failed", "an operator is changing this machine's update instructions or its reboot lock"
-            )
-
-    async def _ask_lock(self, message: Any, seconds: float = LOCK_S) -> Any:
-        manager = self.system.find("lock-manager")
-        if manager is None:
-            raise ReplicaError("failed", "the lock manager is being restarted")
-        return await self.ask(manager, message, seconds)
-
-    async def _release(self, token: int) -> None:
-        await self._ask_lock(Release(self._group, self.identity.name, token, False, BY))
-
-    async def _set_phase(self, facts: Facts, phase: str, seconds: float) -> Any:
-        return await self._ask_lock(SetPhase(self._group, self.identity.name, facts.token, phase, max(1, int(seconds))))
+        await self._lock.release(facts)
+        await self._lock.change_orders({"rebooting": None, "turn": changed(turn.record, is_over=True)})
 
     # -- publishing ---------------------------------------------------------------------------------
 

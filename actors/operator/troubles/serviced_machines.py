@@ -8,7 +8,7 @@ from fleet.troubles import planned
 from fleet.troubles.excuses import DEGRADED_S
 
 from ...pace import Pace
-from ...update.updater import BY
+from ...update.own_lock import BY
 from ..fleet_mirror import FleetMirror
 
 
