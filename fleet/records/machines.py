@@ -140,6 +140,8 @@ class Turn(Record, frozen=True, omit_defaults=True):
     boot_id: str = ""  # the one in which it began to reboot
     failure: str = ""
     is_over: bool = False
+    packages: tuple[str, ...] = ()  # what it installs, as alerts name it
+    suspects: tuple[str, ...] = ()  # the ids of the updated machines that its failure is blamed on
 
     @property
     def purpose(self) -> str:
