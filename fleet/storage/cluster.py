@@ -17,6 +17,7 @@ CLIENT_KEY, SERVER_SEED = "storage/client", "storage/servers"
 
 #: The copies of all data, and how many of them a write needs.
 COPIES, COPIES_MIN = 3, 2
+MONITORS = 3
 MONITOR_PORT = 3300
 #: Bytes of each disk that Ceph needs for itself, and the share of the rest that volumes and snapshots may have.
 OVERHEAD_BYTES, USABLE_SHARE = 512 * 1024**2, 0.8
@@ -28,6 +29,21 @@ class Phase(StrEnum):
     CREATING = "creating"
     READY = "ready"
     REMOVING = "removing"
+
+
+class Spread(StrEnum):
+    """The failure domains of the storage. No two copies of any data are in the same one."""
+
+    MACHINES = "machines"
+    SITES = "sites"
+    PROVIDERS = "providers"
+
+
+class Distance(Record, frozen=True):
+    """The round trip between two members, as it was when the later one joined."""
+
+    machines: tuple[str, str]  # their ids
+    round_trip_s: float
 
 
 class Member(Record, frozen=True):
@@ -42,6 +58,9 @@ class Member(Record, frozen=True):
     is_monitor: bool = False  # it also runs a monitor and a metadata server
     phase: Phase = Phase.CREATING
     is_emptying: bool = False  # it still serves, while its data is copied to the others
+    domain: str = ""  # its site or provider, if the copies are spread over those; it does not follow the labels
+    is_resigning: bool = False  # its monitor is being removed, because another member has taken over
+    resignations: int = 0  # a monitor that was removed cannot rejoin, so each needs a new database
 
     @property
     def daemon(self) -> str:
@@ -71,6 +90,19 @@ class StorageCluster(Record, frozen=True):
     failure: str = ""  # why that change was rolled back
     #: whether new block volumes are mounted with ``sync``; None: nobody has chosen, so they are, as in 0.4.0
     default_sync: bool | None = None
+    #: None: nobody has chosen, or an earlier version has dropped the choice, so Ceph's rule is left as it is.
+    spread: Spread | None = None
+    distances: tuple[Distance, ...] = ()
+
+    @property
+    def is_spread(self) -> bool:
+        """Whether the copies belong in different sites, or at different providers."""
+        return self.spread in (Spread.SITES, Spread.PROVIDERS)
+
+    @property
+    def staying(self) -> list[Member]:
+        """The members that are not being removed."""
+        return [member for member in self.members if member.phase is not Phase.REMOVING]
 
     @property
     def is_ready(self) -> bool:

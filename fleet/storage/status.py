@@ -30,6 +30,7 @@ class MemberStatus(Record, frozen=True):
     size: int = 0
     used: int = 0  # bytes, to a hundredth of the size
     problem: str = ""
+    domain: str | None = None  # its site or provider, once no data has two copies in the same one
 
 
 class Notice(Record, frozen=True):
