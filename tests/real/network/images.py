@@ -21,12 +21,16 @@ _SOURCE = Path(__file__).with_name("probe.c")
 
 def probe(image: str = MUSL) -> Path:
     """The program of an image, which also runs outside containers."""
-    compiler = COMPILERS[image]
-    program = ROOT / ".cache" / f"probe-{compiler}-{hashlib.sha256(_SOURCE.read_bytes()).hexdigest()[:12]}"
+    return compiled(_SOURCE, COMPILERS[image])
+
+
+def compiled(source: Path, compiler: str) -> Path:
+    """Return the static program for a file of C, which is compiled once."""
+    program = ROOT / ".cache" / f"{source.stem}-{compiler}-{hashlib.sha256(source.read_bytes()).hexdigest()[:12]}"
     if not program.exists():
         program.parent.mkdir(exist_ok=True)
         draft = program.with_suffix(f".{os.getpid()}")
-        subprocess.run([compiler, "-O1", "-static", "-s", "-o", draft, _SOURCE], check=True, capture_output=True)
+        subprocess.run([compiler, "-O1", "-static", "-s", "-o", draft, source], check=True, capture_output=True)
         draft.rename(program)
     return program
 

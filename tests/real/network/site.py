@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import TypeVar
 
 from runners.units.shipped_files import root_of
 
@@ -23,6 +24,7 @@ from ..namespaces import Apart, Network
 from . import images
 from .machine import CURRENT, INSTALLED, Machine, child_of
 
+SiteT = TypeVar("SiteT", bound="Site")
 #: The engine of sites that name none.
 ENGINE = os.environ.get("TEST_ENGINE", INSTALLED)
 ENGINES = (INSTALLED, CURRENT)
@@ -186,12 +188,18 @@ class Site(Apart):
 @contextmanager
 def running_site(folder: Path, voters: int = 1, agents: int = 1, engine: str | None = ENGINE) -> Iterator[Site]:
     """A site whose hosts are ready, voters first; with ``engine=None`` its machines have no Docker."""
-    site = Site(folder, voters + agents, engine)
+    with founded(Site(folder, voters + agents, engine), voters, agents) as site:
+        yield site
+
+
+@contextmanager
+def founded(site: SiteT, voters: int, agents: int = 0) -> Iterator[SiteT]:
+    """Start all machines, and hosts on the first ones. Everything is removed afterwards."""
     try:
         site.open()
         site.found(voters, agents)
         yield site
     finally:
         site.stop()
-        for host in folder.glob("h*"):  # a later site in this folder would get what these services have written
+        for host in site.folder.glob("h*"):  # a later site in this folder would get what these services have written
             shutil.rmtree(f"{root_of(host)}-written", ignore_errors=True)
