@@ -1,4 +1,4 @@
-"""Promotes machines to voters and replaces lost voters, on the Raft leader.
+"""Promotes machines to voters, replaces lost voters and spreads votes over sites, on the Raft leader.
 
 ``fleet/cluster/voters.py`` decides what to change, from what the leader knows of its followers.  A new leader starts
 the wait for lost voters again.
@@ -13,13 +13,16 @@ from typing import Any, ClassVar
 
 from brain.store import Item
 from fleet.cluster import voters
+from fleet.cluster.vote_spread import Location
 from fleet.cluster.voters import Change, Member
-from fleet.records import ELECTORATE, MACHINES, MachineRecord, VoterCount, key_of
+from fleet.records import BY_UPDATER, ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
 from fleet.retirement.records import RETIREMENT, Phase
+from fleet.version import KNOWS_SITES, lacking
 
 from ..ports import Ports
 from ..replica.membership import CAUGHT_UP_ENTRIES
 from ..replica.messages import ChangeConfig, ReplicaStatus, Status
+from .inventory import orders
 from .leader_actor import LeaderActor, Round
 from .retirements import running_retirement
 
@@ -37,21 +40,29 @@ def size_of(items: Mapping[bytes, Item]) -> int:
     return VoterCount.load(item.value).voters if item is not None else voters.VOTERS
 
 
+def _is_dependable(record: MachineRecord, order: Orders) -> bool:
+    """Return whether a machine stores entries, and is not about to reboot or retire."""
+    is_updating = order.rebooting is not None or (order.drain is not None and order.drain.by == BY_UPDATER)
+    return not (record.cannot_write or record.shuts_down or order.is_retiring or is_updating)
+
+
 class VoterManager(LeaderActor):
     """Promotes and demotes machines, so that the cluster keeps its number of voters."""
 
     reported_as = "Electorate"
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES, RETIREMENT)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES, ORDERS, RETIREMENT)
     gather_s = POLL_S
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
         self._silent_since: dict[str, float] = {}
+        self._heard_since: dict[str, float] = {}
         self.changes = Counter[str]()  # by verb
 
     def on_lead(self) -> None:
         """Forget which members were silent in the previous term."""
         self._silent_since = {}
+        self._heard_since = {}
 
     async def reconcile(self) -> Round:
         """Make the next change, if there is one.  It polls: a member that falls silent changes no key."""
@@ -75,23 +86,47 @@ class VoterManager(LeaderActor):
             await self.sleep(AGAIN_S - POLL_S)
         else:
             self.changes[change.verb] += 1
+            self._heard_since.pop(change.member, None)  # It needs the keys, and agents its address, before a swap.
             logger.info("votes: %s", about)
 
     def _members(self, status: ReplicaStatus) -> list[Member]:
         """The members, with how long each has been silent and whether it may get a vote."""
-        now, heard = self.now(), {*status.active, status.id}
-        self._silent_since = {m: since for m, since in self._silent_since.items() if m not in heard}
+        now = self.now()
+        heard = {*status.active, status.id}
+        self._silent_since = {member: since for member, since in self._silent_since.items() if member not in heard}
+        self._heard_since = {member: self._heard_since.get(member, now) for member in heard}
+        records = self._records(status)
+        knows_sites = not lacking(KNOWS_SITES, records.values())
+        leaving = self._leaving_member()
         members = []
         for member in (*status.voters, *status.learners):
-            silent = 0.0 if member in heard else max(now - self._silent_since.setdefault(member, now), 1e-3)
-            item = self.items(MACHINES).get(key_of(MACHINES, member))
+            silent_s = 0.0 if member in heard else max(now - self._silent_since.setdefault(member, now), 1e-3)
+            votes = member in status.voters
+            record = records.get(member)
+            if record is None or record.role != "voter":
+                if votes:
+                    members.append(Member(member, votes, silent_s, is_steady=False))
+                continue
+            order = orders(self.items(ORDERS).get(key_of(ORDERS, member)))
             index = status.match.get(member, 0)
             has_log = index > 0 and status.commit_index - index <= CAUGHT_UP_ENTRIES
-            record = MachineRecord.load(item.value) if item is not None else None
-            is_ready = has_log and record is not None and record.role == "voter" and not record.cannot_write
-            members.append(Member(member, member in status.voters, silent, is_ready))
-        leaving = self._leaving_member()
+            heard_s = now - self._heard_since.get(member, now)
+            members.append(
+                Member(
+                    id=member,
+                    votes=votes,
+                    silent_s=silent_s,
+                    is_ready=has_log and not record.cannot_write,
+                    location=Location.of(order.merged(record.metadata)) if knows_sites else Location(),
+                    is_steady=heard_s >= voters.STEADY_S and not leaving and _is_dependable(record, order),
+                )
+            )
         return [member for member in members if member.id != leaving]
+
+    def _records(self, status: ReplicaStatus) -> dict[str, MachineRecord]:
+        stored = self.items(MACHINES)
+        items = {member: stored.get(key_of(MACHINES, member)) for member in (*status.voters, *status.learners)}
+        return {member: MachineRecord.load(item.value) for member, item in items.items() if item is not None}
 
     def _leaving_member(self) -> str:
         """Return the machine that is about to retire, if any. It is not counted, so that a standby takes its place."""

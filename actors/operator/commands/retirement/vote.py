@@ -109,6 +109,8 @@ async def _awaits_successor(call: Call, status: ReplicaStatus, machine: str) -> 
         return size_of(dict(store.range(ELECTORATE, ELECTORATE + b"\0")))
 
     members = [voters.Member(voter, votes=True) for voter in status.voters if voter != machine]
+    if len(members) >= voters.FIRST_VOTERS and len(members) % 2:
+        return False  # Whether their number grows depends on the sites, and no vote is missing.
     members += [voters.Member(standby, votes=False, is_ready=True) for standby in _standbys(call.fleet, status)]
     return not status.external and voters.next_change(members, status.leader, await call.read(read_size)) is not None
 
