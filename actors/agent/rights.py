@@ -379,7 +379,7 @@ def _with_stored_fields(store: Store, write: Operation) -> Operation:
     """An agent's write, in which the fields that it may not decide are taken from the store.
 
     These are its role; its metadata once it has joined, since units with secrets may be placed by them; and what an
-    operator ordered.
+    operator or the leader ordered.
     """
     if not _has_stored_fields(write):
         return write
@@ -393,6 +393,9 @@ def _with_stored_fields(store: Store, write: Operation) -> Operation:
     else:
         known = Orders.load(item.value) if item is not None else Orders()
         record["metadata"] = known.metadata
+        record.pop("clearance", None)
+        if known.clearance:
+            record["clearance"] = to_builtins(known.clearance)
         if known.drain is not None and known.drain.by != BY_UPDATER:
             record["drain"] = to_builtins(known.drain)
     return commands.with_value(write, to_json(record))

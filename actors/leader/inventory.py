@@ -30,6 +30,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.records.clearances import update_name
 from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Candidate, Placements
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
@@ -141,9 +142,18 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         ingress_ports=about.ingress_ports,
         lacks_emulator=about.lacks_emulator,
         engine_is_slow=verdict.engine_is_slow,
+        updates=_updates(about, order),
+        awaits_reboot=order.request.waits_for_work if order.request else False,
         engine_waited_s=about.engine_waited_s,
         addresses=0 if is_loopback(host_of(about.address)) else ADDRESSES_MAX,  # locally, Docker assigns them
     )
+
+
+def _updates(about: MachineRecord, order: Orders) -> tuple[str, ...]:
+    names = [update_name(version=about.version)]
+    if order.turn is not None and order.turn.is_over and not order.turn.failure:
+        names.append(update_name(order.turn.round))
+    return tuple(names)
 
 
 def note_platforms(state: Placements, key: bytes, item: Item | None) -> None:

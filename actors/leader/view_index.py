@@ -27,6 +27,7 @@ from fleet.records import (
     VOLUMES,
     Desired,
     Move,
+    Orders,
     StateRecord,
     UnitRecord,
     VolumeCopy,
@@ -35,6 +36,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.availability import Availability
+from fleet.scheduling.departures import Departures
 from fleet.scheduling.dependencies import Graph, started_after
 from fleet.scheduling.dependency_index import DependencyIndex
 from fleet.scheduling.host_ports import fixed_ports
@@ -51,7 +53,7 @@ from fleet.volumes.usage import asked_for
 from ..replica.window import scan
 from ..stored_units import StoredUnits, template_of, unit_record
 from .handovers import Handovers
-from .inventory import Items, Setbacks, candidate, note_platforms, placements, volume_operations
+from .inventory import Items, Setbacks, candidate, note_platforms, orders, placements, volume_operations
 
 #: Seconds between two searches for machines to avoid: those that were lost repeatedly, or on which a unit failed.
 AVOIDED_POLL_S = 1.0
@@ -147,6 +149,9 @@ class ViewIndex:
         self.shutting_down = {m for m, known in self.placements.machines.items() if known.shuts_down}
         #: live machines without their engine or the storage
         self.impaired = {m for m, known in self.placements.machines.items() if _is_impaired(known)}
+        self.departures = Departures(self.placements)
+        for machine in self.alive:
+            self._note_departure(machine)
         #: by live machine, when this view learned of its lease; and the machines that the next pass adds
         self._seen_since: dict[str, float] = {}
         self._arrived = set(self.alive)
@@ -405,7 +410,12 @@ class ViewIndex:
                 self._settle(machine, unit)
             if was_alive:
                 self.placements.forget(machine)
+        self._note_departure(machine)
         return units | self.globals
+
+    def _note_departure(self, machine: str) -> None:
+        order = orders(self._items(ORDERS).get(key_of(ORDERS, machine))) if machine in self.alive else Orders()
+        self.departures.update(machine, order, self.by_machine.get(machine, ()))
 
     def _settle_stale(self) -> None:
         stale, self._stale = self._stale, {}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET, UnsetType
 
 from .base import Record
+from .clearances import Clearance, DrainRequest
 
 
 class DistributionState(Record, frozen=True):
@@ -156,6 +157,15 @@ class Orders(Record, frozen=True):
     drain: Drain | None = None
     rebooting: str | None = None  # the version that it reboots into
     turn: Turn | None = None  # the current or last one
+    request: DrainRequest | None = None  # of its updater
+    clearance: Clearance | None = None  # only the leader changes it
+
+    @property
+    def is_drain_held(self) -> bool:
+        """Whether its updater's drain moves nothing, because there is work, or its services are not listed yet."""
+        if self.drain is None or self.drain.by != BY_UPDATER or not self.request or not self.clearance:
+            return False
+        return bool(self.clearance.work) or self.clearance.drain_since != self.drain.since
 
     @property
     def is_retiring(self) -> bool:

@@ -44,6 +44,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return rules_refusal(spec, machine, state)
     is_here = spec.name.full in state.on.get(machine.id, ())
     reason = condition_refusal(spec, machine, state, is_here) or rules_refusal(spec, machine, state)
+    if not reason and state.recalled:
+        reason = _recall_refusal(spec, machine, state)
     if reason or is_here:
         return reason or _pod_departure(spec, machine, state)
     return (
@@ -98,6 +100,16 @@ def ingress_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> st
         return ""
     taken = first_conflict(fixed_ports(spec), [HostPort(number) for number in machine.ingress_ports])
     return f"port {taken} is used by the ingress" if taken is not None else ""
+
+
+def _recall_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """Refuse all other machines for a unit that its former machine takes back, provided that it still can."""
+    former = state.machines.get(state.recalled.get(spec.name.full, ""))
+    if former is None or former.id == machine.id:
+        return ""
+    if condition_refusal(spec, former, state) or room_refusal(spec, former, state):
+        return ""
+    return f"it returns to {former.name}, whose drain has failed"
 
 
 def _pod_departure(spec: UnitSpec, machine: Candidate, state: Placements) -> str:

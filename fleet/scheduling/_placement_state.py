@@ -99,6 +99,10 @@ class Candidate:
     engine_is_slow: bool = False
     #: The seconds for which an engine that is down had already counted as slow.
     engine_waited_s: float = 0.0
+    #: The names of its system release, and of the last round that it has completed.
+    updates: tuple[str, ...] = ()
+    #: Whether its automatic reboot waits for work, so that other machines are preferred for jobs.
+    awaits_reboot: bool = False
 
     @property
     def facts(self) -> dict[str, str]:
@@ -172,6 +176,11 @@ class Placements:
     _detours: dict[str, int] = field(default_factory=dict)
     #: The estimated memory of the units on each machine.
     _footprints: dict[str, Footprint] = field(default_factory=dict)
+    #: The update for which machines are being drained, and the units that this displaces.
+    update: str = ""
+    evacuees: set[str] = field(default_factory=set)
+    #: By unit, the machine that takes it back after a failed drain.
+    recalled: dict[str, str] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """Return a unit's spec for reading its rules, or None if it has none.
@@ -244,6 +253,12 @@ class Placements:
         self._domains = {}
         self._spreads = {}
         self._note_resized(candidate.id)
+
+    def set_update(self, update: str) -> None:
+        """Name the update for which machines are being drained. Those that have it form size classes of their own."""
+        if update != self.update:
+            self.update = update
+            self._orders = {}
 
     def drop_machine(self, machine: str) -> None:
         """Remove a machine from the candidates. The caller removes its units separately."""
@@ -356,7 +371,7 @@ class Placements:
             self.figure(figure, candidate),
             len(self.on.get(machine, ())),
             machine,
-            size_class(candidate.memory),
+            2 * size_class(candidate.memory) + int(self.update in candidate.updates),
         )
 
     def note_detour(self, template: str) -> None:

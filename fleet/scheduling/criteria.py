@@ -56,6 +56,8 @@ class Rank(NamedTuple):
     replicas: int
     #: The fit if limits count too. They are often generous, so they must not bring replicas together.
     claims: int
+    #: Whether the round that displaces the unit has yet to drain the machine.
+    is_outdated: bool
     lacks_image: bool
     share: float
     units: int
@@ -76,7 +78,7 @@ EXPLANATIONS = {
     BY_RULES: "the other machines that were tried refused the unit",
     BY_PACKING: "it was the fullest, and the unit has Placement=pack",
     "has_failed": "the unit or its pull had failed on the next best one",
-    "is_avoided": "the next best one was lost repeatedly, or had a slow container engine",
+    "is_avoided": "the next best one was lost repeatedly, had a slow container engine, or was about to reboot",
     "missed_affinity": "it met more of the unit's affinities",
     "spread": "its failure domain had fewer replicas of the service",
     "changes_architecture": "it has the architecture that wrote the unit's data",
@@ -84,6 +86,7 @@ EXPLANATIONS = {
     "prolongs_outage": "it had the image, and the service was down",
     "replicas": "it had fewer replicas of the service",
     "claims": "limits and reservations exceeded the memory of the next best one",
+    "is_outdated": "it had had its turn in the round of updates or reboots",
     "lacks_image": "it had the image",
     "share": "it had the smallest share of its capacity reserved or in use",
     "units": "it had the fewest units",

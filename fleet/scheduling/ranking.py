@@ -50,7 +50,9 @@ class Ranking:
         self._spec = spec
         self._state = state
         self._architecture = occasion.architecture
-        self._is_service_down = occasion.outage is Outage.SERVICE
+        self._is_evacuee = spec.name.full in state.evacuees
+        # A drain fetches the image before it stops the service.
+        self._is_service_down = occasion.outage is Outage.SERVICE and not self._is_evacuee
         self._packs = spec.placement == "pack"
         group = [spec, *state.in_pod(spec), *occasion.companions]
         self._need = state.need(group)
@@ -98,6 +100,7 @@ class Ranking:
             prolongs_outage=lacks_image and self._is_service_down,
             replicas=replicas,
             claims=self._fit_of_claims(candidate),
+            is_outdated=self._is_outdated(candidate),
             lacks_image=lacks_image,
             share=share,
             units=units,
@@ -115,13 +118,18 @@ class Ranking:
         """Yield all machines by their rank, but rank only about as many as the caller consumes."""
         if self._packs:
             return iter(sorted(self._state.machines, key=self.rank))
-        if self._is_sized or self._architecture or has_preferences(self._spec):
+        if self._is_sized or self._is_evacuee or self._architecture or has_preferences(self._spec):
             return self._search()
         return self._emptiest_first()
 
     # -- single criteria ---------------------------------------------------------------------
 
+    def _is_outdated(self, machine: Candidate) -> bool:
+        return self._is_evacuee and self._state.update not in machine.updates
+
     def _is_avoided(self, machine: Candidate) -> bool:
+        if machine.awaits_reboot and self._spec.type == "oneshot":
+            return True
         return machine.flapping or (machine.engine_is_slow and self._spec.container is not None)
 
     def _missed_affinity(self, machine: Candidate) -> int:
@@ -267,6 +275,7 @@ class Ranking:
             prolongs_outage=lacks_image and self._is_service_down,
             replicas=replicas,
             claims=fits[1],
+            is_outdated=self._is_outdated(self._state.machines[machine]),
             lacks_image=lacks_image,
             share=share,
             units=units,

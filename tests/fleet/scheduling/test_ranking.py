@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from dataclasses import fields
+from dataclasses import fields, replace
 
 import pytest
 
@@ -62,6 +62,8 @@ def test_the_order_is_that_of_ranking_all_machines(seed):
             zone = (("zone", rng.choice("abc")),)
             memory = 2 ** rng.randrange(30, 33)
             state.set_machine(Candidate(machine, machine, zone, cpus=8, memory=memory, flapping=rng.random() < 0.1))
+            state.set_machine(replace(state.machines[machine], updates=(rng.choice(["round 1", "round 2"]),)))
+            state.set_update(rng.choice(["round 1", "round 1", "round 2"]))
         elif action == "drop":
             state.drop_machine(machine)
         elif action == "remove":
@@ -79,6 +81,7 @@ def test_the_order_is_that_of_ranking_all_machines(seed):
         elif unit not in state.where:
             state.set_spec(unit, spec)
             state.place(unit, machine)
+        state.evacuees = rng.choice([set(), {unit}])
         occasion = Occasion(rng.choice(list(Outage)))
         assert placement.ranked(spec, state, occasion) == _all_ranked(spec, state, occasion)
 
