@@ -219,7 +219,11 @@ class HostProcess:
             return self._host_ports.for_store(rng, self.net)
         ports, is_service = self._host_ports.for_actors(rng, self.net, keyring), is_system_service()
         if command := self.config.reboot_command or ("systemctl reboot" if is_service else ""):
-            distribution = HostDistribution(lambda: self._run(reboot(command)), is_service and not self.config.efi)
+            distribution = HostDistribution(
+                lambda: self._run(reboot(command)),
+                may_install=is_service and not self.config.efi,
+                is_image=bool(self.config.efi),
+            )
             return replace(ports, distribution=distribution)
         return ports
 

@@ -19,6 +19,11 @@ class PrepareProxy:
 
 
 @dataclass(frozen=True, slots=True)
+class ReloadProxy:
+    """Let HAProxy execute its updated program.  The answer comes when it has, or is the error that prevents it."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReleaseProxy:
     """The program has stopped, and is not restarted: delete its files, and stop following the store."""
 

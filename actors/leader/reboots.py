@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, key_of, name_in
+from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, Turn, key_of, name_in
 from fleet.updates import rounds
 from fleet.updates.policy import Policy
 from fleet.updates.rounds import ROUND, Cluster, RebootRound
 from fleet.version import REBOOTS_MACHINES, lacking
 
+from ..operator.verbs.machine import REBOOT_OUTAGE_HERE
 from .inventory import orders
 from .leader_actor import LeaderActor, Round
 
+logger = logging.getLogger("argosy.leader")
+
 #: Seconds between two looks at the deadlines.
 LOOK_S = 15.0
+#: Seconds to wait for the list of what a reboot would stop.
+_OUTAGE_S = 60.0
 
 
 def round_of(item: Item | None) -> RebootRound:
@@ -65,6 +71,9 @@ class Reboots(LeaderActor):
         is_held_back = following.number != current.number and lacking(REBOOTS_MACHINES, cluster.machines.values())
         if is_held_back or (following == current and not turns):
             return Round(again_s=LOOK_S)
+        for machine, turn in turns.items():
+            if turn.installs and not turn.is_canceled:
+                turns[machine] = await self._with_outage(machine, turn)
         guards = [commands.modified_at(ROUND, item.mod if item is not None else 0)]
         changes = [commands.put(ROUND, following.dump())]
         for machine, turn in turns.items():
@@ -72,3 +81,14 @@ class Reboots(LeaderActor):
             guards.append(commands.modified_at(key, stored.mod if stored is not None else 0))
             changes.append(commands.put(key, replace(orders(stored), turn=turn).dump()))
         return Round([(guards, changes)])
+
+    async def _with_outage(self, machine: str, turn: Turn) -> Turn:
+        """Tell a machine what its reboot would stop.  If that is unknown, replaced files wait for a later round."""
+        query = REBOOT_OUTAGE_HERE.query(machine)
+        try:
+            return replace(
+                turn, outage=query.read(await self.ask(self.system.find("control"), query.command, _OUTAGE_S))
+            )
+        except Exception as error:  # The control actor is starting, or the machine has been removed.
+            logger.warning("the services that cannot leave %s are not known: %r", machine, error)
+            return turn

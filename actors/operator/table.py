@@ -294,6 +294,7 @@ _ROWS = (
     _define(machine.METADATA, ADMINISTER, machines.set_metadata),
     _define(machine.REBOOT, ADMINISTER, reboots.reboot),
     _define(machine.OUTAGES, LOOK, reboots.outages),
+    _define(machine.REBOOT_OUTAGE_HERE, LOOK, reboots.outage_of),
     _define(machine.CANCEL_REBOOTS, ADMINISTER, reboots.cancel),
     _define(machine.UPDATES, LOOK, reboots.show_updates),
     _define(machine.REMOVE, ADMINISTER, machines.remove),

@@ -4,20 +4,27 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
+from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import UPDATE_POLICY, DistributionState
 from fleet.updates.distribution import Distribution
 from fleet.updates.policy import Policy
+from fleet.updates.restarts import HOST_SERVICES
 
+from ..ingress.messages import INGRESS, ReloadProxy
 from ..store_client import StoreClient
 
 logger = logging.getLogger("argosy.updater")
 
 #: Seconds between two looks at the machine, between two searches for updates, and until one that failed is repeated.
 LOOK_S, SEARCH_S, SEARCH_AGAIN_S = 60.0, 6 * 3600.0, 900.0
+#: The first failed searches are repeated at the next look, so that a mirror's short outage raises no alarm.
+_QUICK_RETRIES = 3
+#: Seconds to wait for a reload of the ingress.
+_RELOAD_S = 300.0
 
 
 class DistributionWatch:
@@ -30,6 +37,8 @@ class DistributionWatch:
         self.searched_at = -math.inf
         self._actor = actor
         self._problem = ""
+        self._failures = 0  # consecutive searches
+        self._searched_digest = ""
         self._is_looking = False
         self._policy = actor.mirror(UPDATE_POLICY, self._look_soon, self._look_soon)
         actor.every(LOOK_S, self._look_soon)
@@ -46,22 +55,49 @@ class DistributionWatch:
             self._problem, self.searched_at = "", -math.inf
         self._problem = await self._run(lambda: self.port.manage(is_enabled)) or self._problem
         await self._refresh()
-        pause = SEARCH_AGAIN_S if self._problem else SEARCH_S
-        if self.state.is_managed and self._actor.now() >= self.searched_at + pause:
+        if self.state.is_managed and self._actor.now() >= self.searched_at + self._pause_s():
             await self.search()
         self._is_looking = False
+
+    def _pause_s(self) -> float:
+        if self.state.problem:
+            return LOOK_S / 2 if self._failures <= _QUICK_RETRIES else SEARCH_AGAIN_S
+        if self.state.skipped and self.state.digest != self._searched_digest:
+            return 0.0  # Somebody may have installed them.
+        return SEARCH_S
 
     async def search(self) -> None:
         """Look for updates; the state names a failure."""
         self._problem = await self._run(self.port.search)
         await self._refresh()
         self.searched_at = self._actor.now()
+        self._searched_digest = self.state.digest
+        self._failures = self._failures + 1 if self.state.problem else 0
 
     async def install(self) -> str:
         """Install the updates; returns why that has failed."""
         failure = await self._run(self.port.install)
         await self._refresh()
+        self._searched_digest = self.state.digest
         return failure
+
+    async def restart(self, services: Collection[str]) -> str:
+        """Reload the ingress and restart Argosy, if they are among the services.  Return why that has failed."""
+        failure = await self._reload_ingress() if INGRESS_UNIT in services else ""
+        own = [service for service in HOST_SERVICES if service in services]
+        if own and not failure:
+            logger.warning("restarting %s, because an update has replaced its files", " and ".join(own))
+            failure = await self._run(lambda: self.port.restart(own))
+        await self._run(self.port.rescan)
+        await self._refresh()
+        return failure
+
+    async def _reload_ingress(self) -> str:
+        try:
+            await self._actor.ask(self._actor.system.find(INGRESS), ReloadProxy(), _RELOAD_S)
+        except Exception as error:
+            return f"the ingress could not be reloaded: {error}"
+        return ""
 
     async def _run(self, work: Callable[[], None]) -> str:
         try:
@@ -76,5 +112,6 @@ class DistributionWatch:
             state = await self._actor.outcome(lambda done: self.port.call(self.port.state, done))
         except OSError as error:
             state, self._problem = self.state, str(error)
-        self.state, self.is_ready = replace(state, problem=self._problem), True
+        self.state = replace(state, problem=self._problem or state.problem)
+        self.is_ready = True
         self._actor.system.publish(self.state)

@@ -8,13 +8,14 @@ from typing import Any
 from msgspec.structs import replace
 
 from fleet.records import Turn
+from fleet.updates import restarts, versions
 from fleet.updates.fitness import fitness, regression
-from fleet.updates.rounds import INSTALL_S
+from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Facts
 from fleet.updates.turns import TurnFacts
-from kernel.turns import Turns
 
 from ..replica.messages import ReplicaError
+from ..store_client import StoreClient
 from .distribution import DistributionWatch
 from .mirror import UpdateMirror
 
@@ -28,7 +29,7 @@ class OwnTurn:
     def __init__(
         self,
         number: int,
-        actor: Turns,
+        actor: StoreClient,
         stored: UpdateMirror,
         watch: DistributionWatch,
         boot_id: str,
@@ -58,7 +59,9 @@ class OwnTurn:
             self._fit_since = now
         has_searched = self.watch.searched_at >= (now - FRESH_S if facts.token else self._began)
         has_rebooted = turn.boot_id not in ("", self._boot_id)
-        return TurnFacts(turn, self.watch.state, has_searched, has_rebooted, worse, now - self._fit_since)
+        needs_reboot = restarts.needs_reboot(self.watch.state, turn, self._stored.policy())
+        system = replace(self.watch.state, needs_reboot=needs_reboot)
+        return TurnFacts(turn, system, has_searched, has_rebooted, worse, now - self._fit_since)
 
     async def change(self, **fields: object) -> None:
         """Change fields of the stored turn."""
@@ -70,7 +73,23 @@ class OwnTurn:
 
     async def install(self, facts: Facts) -> None:
         """Install the updates."""
-        await self.change(deadline=round(facts.now + INSTALL_S + facts.drain_limit, 3))
+        packages = self.record.packages or self.watch.state.packages  # An interrupted attempt has installed some.
+        await self.change(deadline=round(facts.now + INSTALL_S + facts.drain_limit, 3), packages=packages)
         failure = await self.watch.install()
         self._fit_since = self._actor.now()
         await self.change(is_installed=True, failure=failure)
+
+    async def refer(self, _: Facts) -> None:
+        """End the turn, so that the canary gets the new versions first."""
+        await self.change(untested=versions.untested(self.watch.state, self.record))
+
+    async def restart(self, facts: Facts) -> None:
+        """Reload the ingress and restart Argosy, as needed.  The next host process continues the turn."""
+        services = restarts.in_place(self.watch.state, self.record)
+        deadline = max(self.record.deadline, round(facts.now + RETURN_S + facts.drain_limit, 3))
+        await self.change(is_installed=True, is_restarted=True, deadline=deadline)
+        failure = await self.watch.restart(services)
+        self._fit_since = self._actor.now()
+        if failure:
+            await self._actor.events_taken()
+            await self.change(failure=failure)

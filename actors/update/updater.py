@@ -200,7 +200,7 @@ class Updater(StoreClient):
         facts = self._facts(self._lock.choose(claims, is_busy=bool(self._steps)))
         self.decision = states.decide(facts) if turn is None else turns.decide(facts, turn.facts(facts))
         if self.has_slots and turn is None:
-            self._publish()
+            self._publish(facts)
         step = self.decision.step
         # another step may be taken while this machine waits for the lock
         if step is not None and step not in self._steps and self._steps <= {Step.ACQUIRE}:
@@ -391,6 +391,8 @@ class Updater(StoreClient):
             Step.BEGIN: turn.begin,
             Step.GIVE_UP: partial(self._call_off, turn),
             Step.INSTALL: partial(self._install, turn),
+            Step.REFER: turn.refer,
+            Step.RESTART: turn.restart,
             Step.REBOOT: partial(self._reboot_machine, turn),
             Step.UNDRAIN: self._drain.end,
             Step.FINISH: partial(self._finish, turn),
@@ -421,7 +423,7 @@ class Updater(StoreClient):
 
     # -- publishing ---------------------------------------------------------------------------------
 
-    def _publish(self) -> None:
+    def _publish(self, facts: Facts) -> None:
         """Store this machine's status when it has changed."""
         known, running = self._stored.status(), self._slots.running
         image = self._boot.image(running)
@@ -434,6 +436,7 @@ class Updater(StoreClient):
             state=self.decision.state,
             reason=self.decision.reason,
             results=self._results(known.results if known is not None else {}),
+            drain_failure=facts.last_pull_failure if facts.target else "",
         )
         if status != known and not self._publishing:
             self._publishing = True

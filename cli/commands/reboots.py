@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import click
 import msgspec
 
@@ -9,6 +11,7 @@ from actors.operator.verb import Query
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import release as release_verbs
 from actors.operator.verbs.machine import RoundStatus, Updates
+from fleet.troubles.report import some
 from fleet.unitfile import syntax
 from fleet.updates.rounds import CANCEL, RETURN_S
 
@@ -29,6 +32,7 @@ _COLUMNS: show.Columns = [
     ("UPDATED BY", lambda row: "timer" if row.get("has_timer") else "Argosy" if row.get("is_managed") else ""),
     ("PENDING", lambda row: row.get("updates")),
     ("REBOOT", lambda row: "required" if row.get("needs_reboot") else ""),
+    ("PACKAGES", lambda row: row.get("digest")),
 ]
 
 
@@ -115,8 +119,8 @@ def _describe(status: RoundStatus) -> str:
 def machine_updates(session: ClientSession, choice: str | None, soak: str | None) -> Answer:
     """Show, enable or disable the distribution's security updates.
 
-    Machines install them with unattended-upgrades, one at a time, and reboot when that is required. The maintenance
-    windows and blockers of `release policy` apply.
+    Machines install them with unattended-upgrades, one at a time, and reload, restart or reboot what still runs
+    the old files. Packages are not rolled back. The maintenance windows and blockers of `release policy` apply.
     """
     changes: dict[str, object] = {"security_updates": choice == "enable"} if choice else {}
     try:
@@ -129,7 +133,33 @@ def machine_updates(session: ClientSession, choice: str | None, soak: str | None
     updates = session.fetch(machine_verbs.UPDATES.query())
     found = msgspec.to_builtins(updates)
     rows = [row | (row["distribution"] or {}) for row in found["machines"]]
-    warnings += [f"{row['machine']}: {row['problem']}" for row in rows if row.get("problem")][: show.PROBLEMS_SHOWN]
-    lines = [f"security updates are {'enabled' if updates.enabled else 'disabled'}"]
+    warnings += map(show.cell, list(_unpatched(updates))[: show.PROBLEMS_SHOWN])
+    lines = [*_likeness(updates), f"security updates are {'enabled' if updates.enabled else 'disabled'}"]
     lines += [_describe(updates.round)] if updates.round.number else []
     return Answer(found, Table(rows, _COLUMNS), *lines, warnings=warnings)
+
+
+def _unpatched(updates: Updates) -> Iterator[str]:
+    """Say what the updates do not reach, the most serious first."""
+    systems = {row.machine: row.distribution for row in updates.machines if row.distribution is not None}
+    images = [machine for machine, system in systems.items() if system.is_image]
+    if images and updates.enabled:
+        yield f"{some(images)}: the system image gets security updates only with a release; see 'argosy os build'"
+    yield from (f"{machine}: {system.problem}" for machine, system in systems.items() if system.problem)
+    for machine, system in systems.items():
+        yield from (f"{machine}: the update of {name} is skipped: {why}" for name, why in system.skipped.items())
+    for machine, system in systems.items():
+        if system.outdated:
+            yield f"{machine}: still running replaced files: {', '.join(system.outdated)}"
+
+
+def _likeness(updates: Updates) -> Iterator[str]:
+    """Say whether the machines have the same packages, as far as that is known."""
+    known = [machine for group in updates.alike for machine in group]
+    if len(updates.alike) > 1:
+        usual = updates.alike[0]
+        yield show.cell(f"the packages of {some(known[len(usual) :])} differ from those of {some(usual)}")
+    elif len(known) == len(updates.machines) > 1:
+        yield "the machines are alike: they have the same versions of the same packages"
+    elif len(known) > 1:
+        yield show.cell(f"{some(known)} have the same packages; those of the other machines are not known")

@@ -20,6 +20,12 @@ class DistributionState(Record, frozen=True):
     is_disruptive: bool = False  # they restart the engine or the storage
     problem: str = ""  # why the last search has failed
     programs: dict[str, str] = {}  # by name, the versions of those in fleet/programs.py that are installed
+    packages: tuple[str, ...] = ()  # the pending ones with their versions; see fleet/updates/versions.py
+    skipped: dict[str, str] = {}  # by package, why its update is left out
+    outdated: tuple[str, ...] = ()  # the services that run replaced files, and the kernel if it has been replaced
+    has_booted_since_update: bool = False
+    digest: str = ""  # of the names and versions of all installed packages
+    is_image: bool = False  # it boots Argosy's system image, which only a release updates
 
 
 class Devices(Record, frozen=True, omit_defaults=True):
@@ -143,6 +149,10 @@ class Turn(Record, frozen=True, omit_defaults=True):
     is_over: bool = False
     packages: tuple[str, ...] = ()  # what it installs, as alerts name it
     suspects: tuple[str, ...] = ()  # the ids of the updated machines that its failure is blamed on
+    allowed: tuple[str, ...] | None = None  # the packages that the leader lets it install; None for a canary
+    untested: tuple[str, ...] = ()  # the other packages that it has found, and left to the canary
+    outage: str | None = None  # what a reboot would stop, as the leader has found; None if that is not known
+    is_restarted: bool = False  # it has reloaded the ingress or restarted Argosy
 
     @property
     def purpose(self) -> str:

@@ -16,7 +16,7 @@ class UpdateResult(Record, frozen=True):
     at: float
 
 
-class UpdateStatus(Record, frozen=True):
+class UpdateStatus(Record, frozen=True, omit_defaults=True):
     """The state of a machine's updater."""
 
     name: str  # the machine's
@@ -27,6 +27,7 @@ class UpdateStatus(Record, frozen=True):
     state: str
     reason: str
     results: dict[str, UpdateResult]  # by manifest
+    drain_failure: str = ""  # why its last drain was called off, if an image could not be pulled
 
 
 class ReleaseRollout(Record, frozen=True, omit_defaults=True):

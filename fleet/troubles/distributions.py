@@ -8,7 +8,8 @@ from collections.abc import Collection, Iterator, Sequence
 from ..programs import Program, unsupported
 from ..records import MachineRecord
 from ..updates.rounds import CANCEL, RebootRound
-from .report import Check, Problem, some
+from . import unpatched
+from .report import Check, Problem, as_problem, some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
 _DETAILS, _ENABLE = argosy("machine", "updates"), argosy("machine", "updates", "enable")
@@ -41,9 +42,8 @@ def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
             argosy("machine", "reboot", *due[:FIXED_MAX]),
         )
         yield _problem("reboot-required", "machines need a reboot", reason, "Reboot them, one at a time", fix)
-    if failing := [f"{name}: {state.problem}" for name, state in states.items() if state.problem]:
-        remedy = "Repair apt on those machines. They check again every 15 minutes; to see the result"
-        yield _problem("updates-failing", "machines cannot check for updates", some(failing), remedy, _DETAILS)
+    if problems := {name: state.problem for name, state in states.items() if state.problem}:
+        yield as_problem(unpatched.failing("", problems))  # An older leader does not list it among its troubles.
     if len(timed := [name for name, state in states.items() if state.has_timer]) > 1:
         reason = f"{some(timed)}: the unattended-upgrades timer may restart Docker or Ceph on several machines at once"
         yield _problem(

@@ -20,6 +20,8 @@ SETTLE_S = 30.0
 OUTAGE_S = 45.0
 #: Seconds before an alarm about a level that may be only a peak.
 LASTING_S = 300.0
+#: Seconds before an alarm about updates, in which a machine tries again or finishes its step.
+_RETRIED_S = 210.0
 
 
 class Check(StrEnum):
@@ -181,6 +183,28 @@ KINDS = {
         Check.MACHINES,
         ("halted reboots in", "halted rounds of reboots"),
         "A machine fails during a rolling reboot or a round of security updates.",
+    ),
+    Kind.ROLLOUT_HALTED: Row(
+        Check.VERSIONS,
+        ("halted system release in", "halted system releases"),
+        "The [rollout of a system release](../advanced/updates.md#rollouts) has halted.",
+        needs=REPORTS_RISKS,
+    ),
+    Kind.UPDATES_FAILING: Row(
+        Check.VERSIONS,
+        ("failing search for updates in", "failing searches for updates"),
+        "A machine cannot check for security updates.",
+        delay_s=_RETRIED_S,
+        needs=REPORTS_RISKS,
+    ),
+    Kind.UPDATES_OVERDUE: Row(
+        Check.VERSIONS,
+        ("overdue update of", "overdue updates"),
+        "A security update is skipped, or needs a reboot that no round will do. A round or a system release has not "
+        "advanced for a whole window, or for six hours in which it was allowed to. An image cannot be pulled for a "
+        "system release's drain. A rolled-out system image is 60 days old.",
+        delay_s=_RETRIED_S,
+        needs=REPORTS_RISKS,
     ),
     Kind.HEARTBEAT: Row(
         Check.NOTIFICATIONS,

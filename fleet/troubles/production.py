@@ -83,6 +83,18 @@ def no_security_updates(machines: Iterable[str]) -> Problem:
     )
 
 
+def no_system_release(machines: Iterable[str]) -> Problem:
+    """These machines boot the system image, and have never been given a release."""
+    return Problem(
+        check=Check.VERSIONS,
+        id="no-security-updates/image",
+        summary=f"no system release has been rolled out to {some(machines)}",
+        reason="machines that boot the system image get security updates only with a new release",
+        remedy="Build one regularly with 'argosy os build', sign and publish it, and roll it out",
+        fix=argosy("release", "rollout", "VERSION"),
+    )
+
+
 def unverified_backups(application: str) -> Problem:
     """An application has scheduled backups, and nothing tests them."""
     return Problem(

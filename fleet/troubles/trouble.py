@@ -36,6 +36,9 @@ class Kind(StrEnum):
     CERTIFICATE = "certificate"  # of a host or of the ingress: it cannot be renewed, or has expired
     LOCK_OVERDUE = "lock-overdue"
     REBOOTS_HALTED = "reboots-halted"  # or security updates
+    ROLLOUT_HALTED = "rollout-halted"  # of a system release
+    UPDATES_FAILING = "updates-failing"
+    UPDATES_OVERDUE = "updates-overdue"
     HEARTBEAT = "heartbeat"
 
 

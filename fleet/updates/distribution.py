@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol, TypeVar
 
 from ..records import DistributionState
@@ -38,3 +38,9 @@ class Distribution(Protocol):
 
     def install(self) -> None:
         """Install them.  This continues if the host process ends."""
+
+    def rescan(self) -> None:
+        """Let the next :meth:`state` look again for programs that run replaced files."""
+
+    def restart(self, services: Sequence[str]) -> None:
+        """Restart services of the machine.  This does not return if the host process is one of them."""

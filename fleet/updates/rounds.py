@@ -10,9 +10,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from ..records import MachineRecord, Record, Turn
+from ..records import DistributionState, MachineRecord, Record, Turn
+from . import restarts
 from .fitness import regression
 from .policy import Policy
+from .versions import PACKAGES_MAX, platform_of
 
 ROUND = b"/_argosy/reboot-round"  # RebootRound
 #: Seconds that a machine has to return healthy from a reboot, and to install updates.
@@ -20,6 +22,15 @@ RETURN_S, INSTALL_S = 900.0, 3600.0
 #: Seconds from the end of a round until the next may begin by itself.
 REST_S = 3600.0
 CANCEL = "argosy machine reboot --cancel"
+#: The most packages that a round remembers for each platform.
+_TESTED_MAX = 3 * PACKAGES_MAX
+
+
+class Canary(Record, frozen=True):
+    """The first machine of a platform that a round has updated, and the packages that have run on that platform."""
+
+    machine: str
+    packages: tuple[str, ...] = ()
 
 
 class RebootRound(Record, frozen=True):
@@ -29,10 +40,11 @@ class RebootRound(Record, frozen=True):
     left: tuple[str, ...] = ()  # ids of machines; it is the turn of the first
     installs: bool = False  # it is one of security updates, not an operator's
     has_canary: bool = False  # a machine has been updated
-    canary: str = ""  # that machine, until it has run for the policy's ``soak``
+    canary: str = ""  # the last machine that has installed new versions, until it has run for the policy's ``soak``
     since: float = 0.0  # the end of the last turn
     failure: str = ""  # why it has halted
     is_canceled: bool = False
+    canaries: dict[str, Canary] = {}  # by distribution and architecture
 
     @property
     def subject(self) -> str:
@@ -76,7 +88,7 @@ def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[s
         return current, {}
     if current.canary:
         return _judge_canary(current, cluster), {}
-    return current, {machine: Turn(current.number, current.installs)}
+    return current, {machine: Turn(current.number, current.installs, allowed=_allowed(current, cluster))}
 
 
 def canceled(current: RebootRound, now: float) -> RebootRound:
@@ -101,8 +113,8 @@ def _begin(last: RebootRound, cluster: Cluster) -> RebootRound:
         return last
     is_due = {
         machine: bool(state.updates or state.needs_reboot)
-        for machine, record in cluster.machines.items()
-        if (state := record.distribution) is not None and state.is_managed and machine in cluster.alive
+        or restarts.is_due(state, cluster.turns.get(machine), cluster.policy)
+        for machine, state in _managed(cluster).items()
     }
     if not any(is_due.values()):
         return last
@@ -116,13 +128,66 @@ def _follow(current: RebootRound, turn: Turn, cluster: Cluster) -> RebootRound:
     if turn.failure:
         return replace(current, failure=f"{name}: {turn.failure}")
     if turn.is_over:
-        if current.installs and turn.before is not None and not current.has_canary:
-            current = replace(current, has_canary=True, canary=machine if left else "")
-        return replace(current, left=left, since=cluster.now)
+        following = replace(current, left=left, since=cluster.now)
+        if turn.untested:
+            return _back_to_canary(following, machine, cluster)
+        if current.installs and turn.before is not None:
+            return _after_update(following, machine, turn, cluster)
+        return following
     if turn.deadline and cluster.now > turn.deadline:
         why = f"has not finished in time: {turn.reason}" if is_alive else "has not returned"
         return replace(current, failure=f"{name} {why}")
     return current
+
+
+def _canary_of(current: RebootRound, machine: str, cluster: Cluster) -> Canary | None:
+    """Return the canary of a machine's platform, unless that has been removed."""
+    canary = current.canaries.get(platform_of(cluster.machines[machine]))
+    return canary if canary is not None and canary.machine in cluster.machines else None
+
+
+def _allowed(current: RebootRound, cluster: Cluster) -> tuple[str, ...] | None:
+    """Return what the next machine may install.  That includes what it has left to a canary that had no use for it."""
+    machine = current.left[0]
+    canary = _canary_of(current, machine, cluster)
+    if canary is None or canary.machine == machine:
+        return None
+    last = cluster.turns.get(machine)
+    return canary.packages + (last.untested if last is not None else ())
+
+
+def _back_to_canary(current: RebootRound, machine: str, cluster: Cluster) -> RebootRound:
+    """Begin a new round with the canary, because a machine has found versions that the canary has not run."""
+    canary = _canary_of(current, machine, cluster)
+    first = (canary.machine, machine) if canary is not None else (machine,)
+    return replace(current, number=current.number + 1, left=tuple(dict.fromkeys(first + current.left)))
+
+
+def _after_update(current: RebootRound, machine: str, turn: Turn, cluster: Cluster) -> RebootRound:
+    """Let a machine soak if it is the first of its platform, or the first with one of its packages."""
+    known = _canary_of(current, machine, cluster)
+    if known is not None and set(turn.packages) <= set(known.packages):
+        return current
+    platform = platform_of(cluster.machines[machine])
+    canary = known or Canary(machine)
+    packages = tuple(dict.fromkeys(canary.packages + turn.packages))[-_TESTED_MAX:]
+    left = current.left
+    if known is not None and known.machine == machine:  # Those that have had their turn lack the new versions, too.
+        peers = sorted(
+            peer for peer in _managed(cluster) if peer != machine and platform_of(cluster.machines[peer]) == platform
+        )
+        left = tuple(dict.fromkeys((*left, *peers)))
+    canaries = current.canaries | {platform: replace(canary, packages=packages)}
+    return replace(current, left=left, has_canary=True, canary=machine if left else "", canaries=canaries)
+
+
+def _managed(cluster: Cluster) -> dict[str, DistributionState]:
+    """Return the systems of the live machines whose updates Argosy installs."""
+    return {
+        machine: record.distribution
+        for machine, record in cluster.machines.items()
+        if record.distribution is not None and record.distribution.is_managed and machine in cluster.alive
+    }
 
 
 def _judge_canary(current: RebootRound, cluster: Cluster) -> RebootRound:

@@ -46,7 +46,9 @@ class Step(StrEnum):
     REPORT = "report"
     SEARCH = "search"
     BEGIN = "begin"
+    REFER = "refer"  # leave new versions to the canary
     INSTALL = "install"
+    RESTART = "restart"  # what runs replaced files, and needs no reboot
     UNDRAIN = "undrain"
     FINISH = "finish"
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from ..records import DistributionState, Turn
-from . import states
+from . import restarts, states, versions
 from .states import Decision, Facts, State, Step
 
 
@@ -34,13 +34,16 @@ def decide(facts: Facts, own: TurnFacts) -> Decision:
 
 def _decide(facts: Facts, own: TurnFacts) -> Decision:
     turn, system = own.turn, own.system
-    if own.has_rebooted or turn.is_canceled or turn.failure:
+    if own.has_rebooted or turn.is_canceled or turn.failure or turn.untested:
         return _ending(facts, own)
     may_install = turn.installs and not turn.is_installed
     if may_install and not own.has_searched:
         return Decision(State.DOWNLOADING, "looking for updates", Step.SEARCH)
     must_install = may_install and bool(system.updates)
-    if turn.installs and not must_install and not system.needs_reboot:
+    if must_install and versions.untested(system, turn):
+        return Decision(State.WAIT_PERMIT, "leaving new versions to the canary", Step.REFER)
+    must_restart = not must_install and bool(restarts.in_place(system, turn))
+    if turn.installs and not must_install and not must_restart and not system.needs_reboot:
         return _ending(facts, own)
     window = facts.window if turn.installs else ""
     decision = states.decide(replace(facts, target=turn.purpose, staged=True, window=window))
@@ -50,6 +53,8 @@ def _decide(facts: Facts, own: TurnFacts) -> Decision:
         return Decision(State.WAIT_LOCK, "has the lock", Step.BEGIN)
     if must_install and (not system.is_disruptive or decision.state is State.REBOOTING):
         return Decision(State.VERIFYING, "installing updates", Step.INSTALL)
+    if must_restart and not (facts.draining and system.needs_reboot):
+        return Decision(State.VERIFYING, "restarting what runs replaced files", Step.RESTART)
     return replace(decision, reason="rebooting") if decision.step is Step.REBOOT else decision
 
 

@@ -5,6 +5,8 @@ Which packages are upgraded is up to the machine's configuration of unattended-u
 
 from __future__ import annotations
 
+import json
+import math
 import os
 import re
 import shutil
@@ -12,25 +14,33 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
 
 from fleet.programs import PROGRAMS
 from fleet.records import DistributionState
+from fleet.updates import versions
 from fleet.updates.distribution import Distribution, is_disruptive
 
+from . import needrestart
 from .facts import os_release
 from .programs import version_of
 
 T = TypeVar("T")
 #: Seconds to wait for other users of apt, and between two attempts.
 LOCK_S, AGAIN_S = 600.0, 10.0
+#: Seconds after which outdated programs are looked for again, since somebody may have restarted them.
+_RESCAN_S = 900.0
+#: The most skipped packages that a machine reports.
+_SKIPPED_MAX = 20
+_DPKG_STATUS = Path("/var/lib/dpkg/status")
 _PROGRAM = "unattended-upgrade"
 _REBOOT_REQUIRED = Path("/run/reboot-required")
 _SETTINGS_FILE = Path("/etc/apt/apt.conf.d/99argosy")
 _SETTINGS = """// Argosy runs unattended-upgrades on one machine at a time, until 'argosy machine updates disable'.
 APT::Periodic::Unattended-Upgrade "0";
+APT::Periodic::Update-Package-Lists "0";
 Unattended-Upgrade::Automatic-Reboot "false";
 Unattended-Upgrade::InstallOnShutdown "false";
 """
@@ -39,6 +49,18 @@ _SET_UP = """
 echo unattended-upgrades unattended-upgrades/enable_auto_updates boolean false | debconf-set-selections
 apt-get install -qy --no-install-recommends --no-remove unattended-upgrades
 """
+#: Prints each update from the allowed origins, with its version and whether it is on hold.  A dry run names neither the
+#: versions nor what it leaves out.  This runs in the distribution's Python.
+_LIST_UPDATES = """
+import apt_pkg, json, runpy, shutil
+cache = runpy.run_path(shutil.which("unattended-upgrade"))["UnattendedUpgradesCache"](rootdir="/")
+for package in cache:
+    if newer := cache.find_better_version(package):
+        is_held = package._pkg.selected_state == apt_pkg.SELSTATE_HOLD
+        print("update:", json.dumps([package.name, newer.version, is_held]))
+"""
+_UPDATE = re.compile(r"^update: (.*)$", re.MULTILINE)
+_EDITED = re.compile(r"^Package (\S+) has conffile prompt", re.MULTILINE)
 _LOCKED = re.compile(r"Could not get lock|Lock could not be acquired|Lock file is already taken")
 _PENDING = re.compile(r"^Packages that will be upgraded:(.*)$", re.MULTILINE)
 
@@ -52,11 +74,19 @@ def is_system_service() -> bool:
 class HostDistribution(Distribution):
     """Works in daemon threads, so that apt never delays the end of the host process."""
 
-    def __init__(self, reboot: Callable[[], None], may_install: bool) -> None:
+    def __init__(self, reboot: Callable[[], None], may_install: bool, is_image: bool = False) -> None:
         self._reboot = reboot
         self._has_apt = may_install and shutil.which("apt-get") is not None
         self._busy = threading.Lock()
-        self._pending: list[str] | None = None  # None until a search has succeeded
+        self._is_image = is_image
+        self._pending: dict[str, str] | None = None  # versions by package; None until a search has succeeded
+        self._skipped: dict[str, str] = {}
+        self._listing_problem = ""
+        self._changed_at = 0.0  # when dpkg last ran, in seconds since 1970
+        self._digest = ""
+        self._outdated: tuple[str, ...] = ()
+        self._scan_problem = ""
+        self._scan_at = -math.inf
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         def run() -> None:
@@ -75,16 +105,52 @@ class HostDistribution(Distribution):
 
     def state(self) -> DistributionState:
         release = dict(os_release())
+        is_managed = self._has_apt and _SETTINGS_FILE.exists()
+        if self._has_apt:
+            self._read_packages()
+        if is_managed and time.monotonic() >= self._scan_at and shutil.which(needrestart.PROGRAM):
+            self._scan()
         return DistributionState(
             name=f"{release['ID']} {release.get('VERSION_ID', '')}".strip(),
             kernel=os.uname().release,
             needs_reboot=_REBOOT_REQUIRED.exists(),
-            is_managed=self._has_apt and _SETTINGS_FILE.exists(),
+            is_managed=is_managed,
             has_timer=self._has_apt and _has_timer(),
             updates=len(self._pending) if self._pending is not None else None,
             is_disruptive=is_disruptive(self._pending or ()),
             programs={one.name: version for one in PROGRAMS if (version := version_of(one))},
+            problem=self._listing_problem or self._scan_problem,
+            packages=versions.listed(self._pending or {}),
+            skipped=self._skipped,
+            outdated=self._outdated,
+            has_booted_since_update=self._has_apt and self._changed_at < needrestart.booted_at(),
+            digest=self._digest,
+            is_image=self._is_image,
         )
+
+    def _read_packages(self) -> None:
+        changed_at = _DPKG_STATUS.stat().st_mtime
+        if changed_at == self._changed_at:
+            return
+        installed = _installed()
+        self._changed_at = changed_at
+        self._digest = versions.digest(installed) if installed else ""
+        self.rescan()
+
+    def _scan(self) -> None:
+        done = _run(*needrestart.LIST)
+        self._scan_problem = _failure(needrestart.PROGRAM, done)
+        self._outdated = needrestart.outdated_in(done.stdout)
+        self._scan_at = time.monotonic() + _RESCAN_S if self._outdated or self._scan_problem else math.inf
+
+    def rescan(self) -> None:
+        self._scan_at = -math.inf
+
+    def restart(self, services: Sequence[str]) -> None:
+        for service in services:
+            command = ["systemctl", "try-restart", service]
+            done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+            _check(f"the restart of {service}", done)
 
     def manage(self, is_managed: bool) -> None:
         if not self._has_apt:
@@ -92,6 +158,10 @@ class HostDistribution(Distribution):
         if not is_managed:
             _SETTINGS_FILE.unlink(missing_ok=True)
             self._pending = None
+            self._skipped = {}
+            self._outdated = ()
+            self._listing_problem = ""
+            self._scan_problem = ""
         elif not _SETTINGS_FILE.exists() or _SETTINGS_FILE.read_text() != _SETTINGS:
             _SETTINGS_FILE.write_text(_SETTINGS)
 
@@ -100,7 +170,13 @@ class HostDistribution(Distribution):
         _check("apt-get update", _run("apt-get", "update", "-q", "--error-on=any"))
         if shutil.which(_PROGRAM) is None:
             _check("the installation of unattended-upgrades", _run("sh", "-ec", _SET_UP))
-        self._pending = _pending()
+        self.rescan()
+        try:
+            if shutil.which(needrestart.PROGRAM) is None:
+                needrestart.only_list()
+                _check("the installation of needrestart", _run(*needrestart.INSTALL))
+        finally:  # Updates do not wait for needrestart.
+            self._find_updates()
 
     def install(self) -> None:
         if is_disruptive(self._pending or ()):  # first: the next host process would not know
@@ -108,7 +184,28 @@ class HostDistribution(Distribution):
         done = _run(_PROGRAM, "--verbose")
         if "All upgrades installed" not in done.stdout:  # it also fails if it has left out a package
             _check(_PROGRAM, done)
-        self._pending = _pending()
+        self._find_updates()
+
+    def _find_updates(self) -> None:
+        trial = _run(_PROGRAM, "--dry-run", "--verbose", "--no-minimal-upgrade-steps")
+        found = _PENDING.search(trial.stdout)
+        if found is None:
+            _check(_PROGRAM, trial)
+        self._pending = dict.fromkeys(found[1].split() if found else (), "")
+        listing = _run("/usr/bin/python3", "-I", "-c", _LIST_UPDATES)
+        self._listing_problem = _failure("the search for skipped updates", listing)
+        edited = _EDITED.findall(trial.stdout)
+        skipped = {}
+        for name, version, is_held in map(json.loads, _UPDATE.findall(listing.stdout)):
+            if name in self._pending:
+                self._pending[name] = version
+            elif is_held:
+                skipped[name] = "it is on hold"
+            elif name in edited:
+                skipped[name] = "its configuration file was edited"
+            else:
+                skipped[name] = "unattended-upgrades excludes it, or a package that it needs"
+        self._skipped = dict(sorted(skipped.items())[:_SKIPPED_MAX])
 
 
 def _has_timer() -> bool:
@@ -119,17 +216,20 @@ def _has_timer() -> bool:
     return subprocess.run(query, capture_output=True, text=True, check=False).stdout.strip() not in ("", "0")
 
 
-def _pending() -> list[str]:
-    done = _run(_PROGRAM, "--dry-run", "--verbose", "--no-minimal-upgrade-steps")
-    if found := _PENDING.search(done.stdout):
-        return found[1].split()
-    _check(_PROGRAM, done)
-    return []
+def _installed() -> list[str]:
+    """Return a line for each installed package, with its version."""
+    query = ["dpkg-query", "--show", "--showformat=${db:Status-Status} ${binary:Package} ${Version}\\n"]
+    lines = subprocess.run(query, capture_output=True, text=True, check=False).stdout.splitlines()
+    return [line for line in lines if not line.startswith(("config-files ", "not-installed "))]
+
+
+def _failure(what: str, done: subprocess.CompletedProcess[str]) -> str:
+    return f"{what} has failed: {' '.join(done.stdout.strip().splitlines()[-3:])[-300:]}" if done.returncode else ""
 
 
 def _check(what: str, done: subprocess.CompletedProcess[str]) -> None:
-    if done.returncode:
-        raise OSError(f"{what} has failed: {' '.join(done.stdout.strip().splitlines()[-3:])[-300:]}")
+    if failure := _failure(what, done):
+        raise OSError(failure)
 
 
 def _run(*command: str) -> subprocess.CompletedProcess[str]:
@@ -140,6 +240,7 @@ def _run(*command: str) -> subprocess.CompletedProcess[str]:
             service = ["systemd-run", "--wait", "--collect", "--quiet", f"--property=StandardOutput=append:{log.name}"]
             service += ["--property=KillMode=process", "--property=TimeoutStopSec=900"]  # let dpkg finish
             service += ["--setenv=LC_ALL=C.UTF-8", "--setenv=LANGUAGE=", "--setenv=DEBIAN_FRONTEND=noninteractive"]
+            service += ["--setenv=NEEDRESTART_SUSPEND=1"]  # On Ubuntu, apt would let it restart services.
             done = subprocess.run([*service, *command], capture_output=True, text=True, check=False)
             done.stdout = log.read() + done.stderr
         if not done.returncode or not _LOCKED.search(done.stdout) or time.monotonic() > until:

@@ -26,6 +26,7 @@ from fleet.records import (
     FormerVolume,
     MachineRecord,
     Orders,
+    ReleaseRollout,
     RolloutKind,
     RolloutPhase,
     RolloutPolicy,
@@ -50,6 +51,7 @@ from fleet.troubles import (
     releases,
     storage,
     units,
+    unpatched,
 )
 from fleet.troubles.links import Reading
 from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
@@ -139,6 +141,14 @@ def everything() -> Iterator[Any]:
     yield distributions.halted("c", RebootRound(failure="m1 has not returned"))
     systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
     yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])
+    yield unpatched.failing("c", {"m1": "apt"})
+    yield unpatched.skipped("c", "ssh", {"m1": "it is on hold"})
+    yield unpatched.not_restarted("m1", ["kernel"], "no window")
+    yield unpatched.stalled_round("c", "m1: is down")
+    system_release = ReleaseRollout(2, "2.0", {}, "running", "", NOW)
+    yield unpatched.halted_rollout("c", "stable", system_release, "m1 has failed")
+    yield unpatched.blocked_rollout("c", "stable", system_release, {"m1": "db.service runs here"})
+    yield unpatched.old_image("c", "stable", system_release)
     yield advice.slow_default()
     yield advice.draws_requests("tls:a.test", "a.service", "shop", ["b.test"])
     yield ingress.unreachable("shop.test", Copy("a.service", "shop"), ["m1"])

@@ -10,7 +10,7 @@ from fleet.apps.rehearsals.records import Purpose
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.notify.heartbeat import HEARTBEAT
 from fleet.notify.records import REPORTED
-from fleet.records import SECRETS, key_of, name_in
+from fleet.records import SECRETS, UPDATES, UpdateStatus, key_of, name_in
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import production
 from fleet.troubles.report import PROBLEMS_MAX, Problem
@@ -45,15 +45,30 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
     if HEARTBEAT not in present and not fleet.lacking(REPORTS_OUTAGES):
         found.append(production.NO_HEARTBEAT)
     await call.actor.sleep(0)  # The checks above have read all machines, and so does the next.
-    states = ((machine.name, machine.distribution) for machine in fleet.machines().values())
-    if stale := [name for name, state in states if state is not None and not (state.is_managed or state.has_timer)]:
-        found.append(production.no_security_updates(stale))
+    found += _without_updates(call)
     if not fleet.items(CLUSTER) and len((await call.status()).voters) >= FIRST_VOTERS:
         if unreplicated := await survival.unreplicated(call, services.application):
             preparations = await equipment.before_storage(call)
             found.append(production.no_storage((problem.app for problem in unreplicated), preparations))
     found += services.without_restart[:PROBLEMS_MAX] + services.weak_checks[:PROBLEMS_MAX]
     return found + await _unverified(call, saved)
+
+
+def _without_updates(call: Call) -> list[Problem]:
+    stock = []
+    images = []
+    for machine, record in call.fleet.machines().items():
+        system = record.distribution
+        if system is None or system.is_managed or system.has_timer:
+            continue
+        if not system.is_image:
+            stock.append(record.name)
+        elif (status := call.fleet.find(UpdateStatus, UPDATES, machine)) is None or not status.results:
+            images.append(record.name)
+    found = [production.no_security_updates(stock)] if stock else []
+    if images:
+        found.append(production.no_system_release(images))
+    return found
 
 
 def _repository(call: Call, applications: list[str]) -> str:

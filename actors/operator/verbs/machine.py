@@ -74,6 +74,7 @@ class Updates(Struct):
     enabled: bool
     round: RoundStatus
     machines: list[SystemRow]
+    alike: list[list[str]] = []  # the groups of machines with the same packages, the largest first
 
 
 LIST = Verb("machine.list", Arguments)
@@ -85,6 +86,7 @@ END_GRACE = Verb("machine.end-grace", EndGraceArguments)
 METADATA = Verb("machine.metadata", MetadataArguments)
 REBOOT = Verb("machine.reboot", RebootArguments).answering(RoundStatus)
 OUTAGES = Verb("machine.outages", RebootArguments)
+REBOOT_OUTAGE_HERE = Verb("host.reboot-outage", MachineArguments).answering(str)
 CANCEL_REBOOTS = Verb("machine.cancel-reboots", Arguments).answering(RoundStatus)
 UPDATES = Verb("machine.updates", Arguments).answering(Updates)
 REMOVE = Verb("machine.remove", RemoveArguments)

@@ -32,10 +32,10 @@ PAUSE_S = 0.1
 
 
 @contextmanager
-def serving_site(folder: Path, package: Path | None = None) -> Iterator[StockSite]:
+def serving_site(folder: Path, package: Path | None = None, docker: bool = False) -> Iterator[StockSite]:
     """Each machine runs the ingress, and an instance of :data:`WEB`."""
     suites = dict.fromkeys(("m1", "m2", "m3"), "bookworm")
-    with stock_site(folder, suites, available=["unattended-upgrades"]) as site:
+    with stock_site(folder, suites, docker=docker) as site:
         site.ok(
             "machine",
             "add",

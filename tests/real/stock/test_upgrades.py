@@ -12,26 +12,13 @@ from cli.provision.package import describe
 from fleet.version import VERSION
 
 from ...waiting import PATIENCE_S, wait_until
-from . import StockSite, missing, packages
+from . import StockSite, missing, packages, security_updates
 from .serving import await_site, serving_site, under_load
 
 pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600)]
 INSTALLED = """dpkg-query --show --showformat='${Status} ${Version} ${Argosy-Build}' argosy; dpkg --audit
 cksum /opt/argosy/bin/argosy /lib/systemd/system/argosy.service /etc/argosy/host.toml; ls /opt /opt/argosy/lib
 find /etc/systemd/system -name 'argosy-upgrade*' -o -name trial.conf"""
-#: Installs version 1 of a package, and offers version 2 as a security update.
-OFFER = """mkdir -p /srv/security/tree/DEBIAN; cd /srv/security
-build() {
-    printf 'Package: %s\\nVersion: %s\\nArchitecture: all\\nMaintainer: none\\nDescription: none\\n' "$0" $1 >tree/DEBIAN/control
-    dpkg-deb --build tree update.deb
-}
-build 1; dpkg --install update.deb; build 2
-sum() { sha256sum <$1 | cut -c-64; }
-{ cat tree/DEBIAN/control; printf 'Filename: ./update.deb\\nSize: %s\\nSHA256: %s\\n' $(wc -c <update.deb) $(sum update.deb); } >Packages
-printf 'Origin: Debian\\nLabel: Debian-Security\\nCodename: bookworm-security\\nDate: %s\\nSHA256:\\n %s %s Packages\\n' \
-    "$(date -Ru)" $(sum Packages) $(wc -c <Packages) >Release
-echo 'deb [trusted=yes] file:/srv/security ./' >/etc/apt/sources.list.d/security.list
-"""
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 #: An upgrade is refused if a machine needs half of the start timeout to load Argosy, as a busy one may.
 PATIENT = "--start-timeout=300"
@@ -96,8 +83,9 @@ def test_a_host_that_freezes_after_it_has_taken_its_lease_is_rolled_back(site: S
 
 
 def test_machines_install_security_updates_and_reboot_after_those_of_the_engine(site: StockSite) -> None:
-    site.machines["m1"].ok("sh", "-ec", OFFER, "library")
-    site.machines["m2"].ok("sh", "-ec", OFFER, "docker-ce")
+    for name, package in {"m1": "library", "m2": "docker-ce"}.items():
+        security_updates.install(site.machines[name], package)
+        security_updates.offer(site.machines[name], package, 2)
     boots = on_each(site, BOOT_ID)
     site.ok("release", "policy", "--commit-after=2s")
     site.ok("machine", "updates", "enable", "--soak=1s")

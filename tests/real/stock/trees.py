@@ -96,7 +96,7 @@ def tree(suite: str, *packages: str) -> Path:
 def repository(suite: str, *more: str) -> Path:
     """What `machine add --docker` installs and these further packages, with all that a fresh machine lacks for them."""
     wanted, status = (
-        (*RECOMMENDED_PACKAGES, *ENGINE[suite], "unattended-upgrades", *more),
+        (*RECOMMENDED_PACKAGES, *ENGINE[suite], "unattended-upgrades", "needrestart", *more),
         tree(suite) / "var/lib/dpkg/status",
     )
     with _locked(f"{suite}-repository") as folder:

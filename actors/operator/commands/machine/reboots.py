@@ -7,13 +7,13 @@ from brain.locks import GUARDED_VOTERS_MIN
 from fleet.conflicts import Claim, Kind, Request
 from fleet.records import UPDATE_POLICY
 from fleet.troubles.report import some
-from fleet.updates import rounds
+from fleet.updates import rounds, versions
 from fleet.updates.rounds import CANCEL, ROUND, Cluster, RebootRound
 from fleet.version import REBOOTS_MACHINES
 from kernel.errors import BadRequest, Failed
 
 from ....leader.reboots import cluster_of, policy_of, round_of
-from ...arguments import Arguments
+from ...arguments import Arguments, MachineArguments
 from ...call import Call
 from ...verbs.ingress import OutagesArguments
 from ...verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
@@ -67,6 +67,24 @@ async def outages(call: Call, args: RebootArguments) -> list[str]:
     return found
 
 
+async def outage_of(call: Call, args: MachineArguments) -> str:
+    """Say which running services a machine's reboot would stop.  The answer is empty if all can move."""
+    fleet = call.fleet
+    await fleet.wait_until_ready()
+    machine = fleet.find_machine(args.machine)
+    running = [
+        unit
+        for unit in await stranded(call, machine)
+        if any(state.active not in ("inactive", "failed") for state in fleet.states_of(unit, on=machine).values())
+    ]
+    if running:
+        return f"a reboot would stop {some(running)}, which cannot move"
+    voters = (await call.status()).voters
+    if machine in voters and len(voters) < GUARDED_VOTERS_MIN:
+        return "a reboot would leave the cluster without a quorum"
+    return ""
+
+
 async def cancel(call: Call, _: Arguments) -> RoundStatus:
     """End the round, also one that has halted."""
     current, revision, cluster = await _read(call)
@@ -80,7 +98,9 @@ async def show_updates(call: Call, _: Arguments) -> Updates:
     current, _revision, cluster = await _read(call)
     rows = [SystemRow(one.name, one.engine_version or "", one.distribution) for one in cluster.machines.values()]
     rows.sort(key=lambda row: row.machine)
-    return Updates(cluster.policy.security_updates, _status(current, cluster), rows)
+    return Updates(
+        cluster.policy.security_updates, _status(current, cluster), rows, versions.alike(cluster.machines.values())
+    )
 
 
 def _chosen(call: Call, args: RebootArguments) -> list[str]:

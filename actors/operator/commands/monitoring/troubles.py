@@ -40,6 +40,8 @@ from ...troubles.index import TroubleIndex
 from ...troubles.ingress import IngressTroubles
 from ...troubles.losses import with_lost_volumes
 from ...troubles.relapses import with_relapses
+from ...troubles.system_releases import of_rollouts
+from ...troubles.unpatched import UnpatchedMachines
 from ...verbs import trouble as trouble_verbs
 from ...verbs.trouble import LIMIT_MAX, TroublesArguments
 from . import heartbeat
@@ -49,6 +51,8 @@ LEADER_S, INDEX_S, ACTOR_S = 4.0, 1.5, 1.0
 #: Troubles that are put into words in one turn, and machines whose disks are looked at.
 TURN_TROUBLES, TURN_MACHINES = 100, 500
 _OF_INGRESS = (Kind.ROUTE_DOWN, Kind.CERTIFICATE)
+_OF_PACKAGES = (Kind.UPDATES_FAILING, Kind.UPDATES_OVERDUE)
+_OF_UPDATES = (*_OF_PACKAGES, Kind.ROLLOUT_HALTED)
 
 
 async def list_troubles(call: Call, args: TroublesArguments) -> Troubles:
@@ -138,6 +142,8 @@ class _Survey:
         retirement = fleet.find(Retirement, RETIREMENT, "")
         if retirement is not None and key_of(MACHINES, retirement.machine) in fleet.items(MACHINES):
             self._found += of_retirement(retirement, call.wall())
+        if any(kind in self._kinds for kind in _OF_UPDATES):
+            await self._check_updates()
         if Kind.DISK_LOW in self._kinds:
             self._found += (await low_disks(call, self._found))[0]
         if Kind.MEMORY_LOW in self._kinds:
@@ -207,6 +213,16 @@ class _Survey:
             return
         if item is not None:
             self._found += reclaimed.of_reclaimed(Reclaimed.load(item.value), self._call.wall())
+
+    async def _check_updates(self) -> None:
+        unpatched = self._call.fleet.index(UnpatchedMachines)
+        try:
+            self._found += await unpatched.find(self._call)
+            self._found += await of_rollouts(self._call)
+        except ArgosyError as error:
+            self._skip(_OF_UPDATES, f"the store could not be read: {error}")
+        if unpatched.is_searching:
+            self._skip(_OF_PACKAGES, "a machine is looking for updates")
 
     async def _check_heartbeat(self) -> None:
         try:

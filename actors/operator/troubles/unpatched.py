@@ -1,0 +1,104 @@
+"""Finds machines that stay without their distribution's updates; see ``fleet/troubles/unpatched.py``."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from fleet.records import MACHINES, UPDATE_POLICY, DistributionState, MachineRecord, name_in
+from fleet.troubles import unpatched
+from fleet.troubles.trouble import Trouble
+from fleet.updates import restarts
+from fleet.updates.policy import Policy
+from fleet.updates.rounds import ROUND, RebootRound
+
+from ...leader.reboots import policy_of, round_of
+from ...pace import Pace
+from ..call import Call
+from ..fleet_mirror import FleetMirror
+
+
+class UnpatchedMachines:
+    """Follows the machines that have something to report, so that a survey need not read the others."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self.reset()
+
+    def reset(self) -> None:
+        """Read all machines at the next survey."""
+        self._changed = dict.fromkeys(self._fleet.items(MACHINES))
+        self._systems: dict[str, DistributionState] = {}
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """Note a machine whose record has changed."""
+        if prefix == MACHINES:
+            self._changed[key] = None
+
+    @property
+    def is_searching(self) -> bool:
+        """Whether a host has yet to finish its first search, so that its earlier troubles may still exist."""
+        return any(
+            system.updates is None and not system.problem and self._fleet.is_alive(machine)
+            for machine, system in self._systems.items()
+        )
+
+    async def find(self, call: Call) -> list[Trouble]:
+        """Return failing searches, skipped packages, outdated programs, and a round that does not advance."""
+        pace = Pace(call.actor)
+        await self._catch_up(pace)
+        current = round_of(self._fleet.items(ROUND).get(ROUND))
+        if not self._systems and current.state != "running":
+            return []
+        policy = policy_of(await call.read(lambda store: store.live.get(UPDATE_POLICY), linearizable=False))
+        if not policy.security_updates:
+            return []
+        return _of_round(call, current, policy) + await self._of_machines(call.host.cluster, policy, pace)
+
+    async def _catch_up(self, pace: Pace) -> None:
+        while self._changed:
+            machine = name_in(MACHINES, self._changed.popitem()[0])
+            record = self._fleet.find(MachineRecord, MACHINES, machine)
+            if record is not None and record.distribution is not None and _is_notable(record.distribution):
+                self._systems[machine] = record.distribution
+            else:
+                self._systems.pop(machine, None)
+            await pace.count()
+
+    async def _of_machines(self, cluster: str, policy: Policy, pace: Pace) -> list[Trouble]:
+        found = []
+        problems = {}
+        skipped = defaultdict[str, dict[str, str]](dict)
+        for machine, system in list(self._systems.items()):
+            name = self._fleet.machine_name(machine)
+            if system.problem:
+                problems[name] = system.problem
+            for package, reason in system.skipped.items():
+                skipped[package][name] = reason
+            programs = restarts.essential(system.outdated)
+            if programs and (obstacle := restarts.obstacle(system, self._fleet.orders(machine).turn, policy)):
+                found.append(unpatched.not_restarted(name, programs, obstacle))
+            await pace.count(1 + len(system.skipped))
+        if problems:
+            found.append(unpatched.failing(cluster, problems))
+        return found + [unpatched.skipped(cluster, package, reasons) for package, reasons in skipped.items()]
+
+
+def _is_notable(system: DistributionState) -> bool:
+    is_unknown = system.is_managed and system.updates is None
+    return is_unknown or bool(system.problem or system.skipped or restarts.essential(system.outdated))
+
+
+def _of_round(call: Call, current: RebootRound, policy: Policy) -> list[Trouble]:
+    """Report a round that is stuck.  One of reboots counts too, because updates wait for its end."""
+    since = current.since + (policy.soak if current.canary else 0.0)
+    if current.state != "running" or call.wall() < unpatched.overdue_at(since, policy):
+        return []
+    machine = current.left[0]
+    turn = call.fleet.orders(machine).turn
+    if not call.fleet.is_alive(machine):
+        reason = "is down"
+    elif turn is None or turn.round != current.number:
+        reason = "another machine has not finished its turn"
+    else:
+        reason = turn.reason
+    return [unpatched.stalled_round(call.host.cluster, f"{call.fleet.machine_name(machine)}: {reason}")]

@@ -1,0 +1,164 @@
+"""Describes machines that stay without their updates, and says how long they may wait."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Collection, Mapping
+
+from ..records import ReleaseRollout
+from ..updates.policy import DAY_S, Policy, window
+from .report import some
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+
+#: Seconds without progress after which updates are overdue: while they are allowed, and whatever the windows are.
+_STALLED_S = 6 * 3600.0
+_STALLED_S_MAX = 35 * DAY_S
+#: The age in days at which a system image is reported.
+IMAGE_DAYS_MAX = 60
+_DETAILS = argosy("machine", "updates")
+
+
+def overdue_at(since: float, policy: Policy) -> float:
+    """Return when updates that last advanced at ``since`` have missed a whole window, or six hours of one."""
+    if not policy.windows:
+        return since + _STALLED_S
+    end = min(period.opens(since) + min(period.length, _STALLED_S) for period in map(window, policy.windows))
+    return since + _STALLED_S if end == math.inf else min(end, since + _STALLED_S_MAX)
+
+
+def failing(cluster: str, problems: Mapping[str, str]) -> Trouble:
+    """The search for updates fails.  ``problems`` has the error of each machine."""
+    return _trouble(
+        Kind.UPDATES_FAILING,
+        name=cluster,
+        summary="machines cannot check for updates",
+        reason=some(f"{machine}: {problem}" for machine, problem in problems.items()),
+        alert_reason=f"the check fails on {some(problems)}",  # The URL of a mirror may contain a token.
+        remedy="Repair apt on those machines. They check again within 15 minutes; to see the result",
+        fix=_DETAILS,
+    )
+
+
+def skipped(cluster: str, package: str, reasons: Mapping[str, str]) -> Trouble:
+    """A package is left at its old version.  ``reasons`` has the cause on each machine."""
+    return _trouble(
+        Kind.UPDATES_OVERDUE,
+        "skipped",
+        package,
+        name=cluster,
+        summary=f"the update of {package} is skipped",
+        reason=some(f"{machine}: {reason}" for machine, reason in reasons.items()),
+        remedy="Install it by hand, on one machine at a time, and answer apt's questions",
+        fix=shlex.join(("apt-get", "install", "--only-upgrade", "--", package)),
+        fix_on=some(reasons),
+    )
+
+
+def not_restarted(machine: str, programs: Collection[str], obstacle: str) -> Trouble:
+    """Updates are installed, and no round will make them take effect."""
+    return _trouble(
+        Kind.UPDATES_OVERDUE,
+        "restart",
+        machine,
+        name=machine,
+        subject=Subject.MACHINE,
+        summary=f"{machine} still runs the old files of {some(programs)}",
+        reason=obstacle,
+        remedy="Allow such reboots with 'argosy release policy --window', or reboot it at a quiet time",
+        fix=argosy("machine", "reboot", machine),
+    )
+
+
+def stalled_round(cluster: str, reason: str) -> Trouble:
+    """A round has not advanced in time."""
+    return _trouble(
+        Kind.UPDATES_OVERDUE,
+        "round",
+        name=cluster,
+        summary="security updates are overdue",
+        reason=reason,
+        remedy="Remove what the round is waiting for. To see the windows and the blockers",
+        fix=argosy("release", "policy"),
+    )
+
+
+def halted_rollout(cluster: str, channel: str, rollout: ReleaseRollout, reason: str) -> Trouble:
+    """No further machine gets a system release."""
+    remedy = "Roll out a corrected release. If this one is good, continue"
+    fix = _release("resume", channel)
+    if rollout.state == "running":  # Its failures have stopped it, and only a stored halt can be resumed.
+        fix = f"{_release('halt', channel)} && {fix}"
+    return _trouble(
+        Kind.ROLLOUT_HALTED,
+        channel,
+        name=cluster,
+        summary=f"the rollout of system release {rollout.version} has halted",
+        reason=reason,
+        remedy=remedy,
+        fix=fix,
+        details=_release("status", channel),
+    )
+
+
+def blocked_rollout(cluster: str, channel: str, rollout: ReleaseRollout, reasons: Mapping[str, str]) -> Trouble:
+    """Machines do not get a system release.  ``reasons`` says what each is waiting for."""
+    return _trouble(
+        Kind.UPDATES_OVERDUE,
+        "release",
+        channel,
+        name=cluster,
+        summary=f"the rollout of system release {rollout.version} is blocked",
+        reason=some(f"{machine}: {reason}" for machine, reason in reasons.items()),
+        remedy="Remove what the machines are waiting for. To see the windows and the blockers",
+        fix=argosy("release", "policy"),
+        details=_release("status", channel),
+    )
+
+
+def old_image(cluster: str, channel: str, rollout: ReleaseRollout) -> Trouble:
+    """Nobody has rolled out a newer system image for a long time."""
+    return _trouble(
+        Kind.UPDATES_OVERDUE,
+        "image",
+        channel,
+        name=cluster,
+        summary=f"system release {rollout.version} is more than {IMAGE_DAYS_MAX} days old",
+        reason="machines that boot the system image get security updates only with a new release",
+        remedy="Build one with 'argosy os build', sign and publish it, and roll it out",
+        fix=f"{_release('rollout', channel)} VERSION",
+        details=_release("status", channel),
+    )
+
+
+def _release(command: str, channel: str) -> str:
+    return argosy("release", command, "--channel", channel)
+
+
+def _trouble(
+    kind: Kind,
+    *names: str,
+    name: str,
+    summary: str,
+    reason: str,
+    remedy: str,
+    fix: str,
+    subject: Subject = Subject.CLUSTER,
+    fix_on: str = "",
+    details: str = _DETAILS,
+    alert_reason: str = "",
+) -> Trouble:
+    return Trouble(
+        id=id_of(kind, *names),
+        kind=kind,
+        severity=Severity.WARNING,
+        subject=subject,
+        name=name,
+        summary=summary,
+        reason=reason,
+        remedy=remedy,
+        fix=fix,
+        fix_on=fix_on,
+        details=details,
+        alert_reason=alert_reason,
+    )

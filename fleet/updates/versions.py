@@ -1,0 +1,44 @@
+"""Names and compares the versions of the machines' packages.  Pure."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+
+from ..records import DistributionState, MachineRecord, Turn
+
+#: The most packages that a record names.
+PACKAGES_MAX = 100
+
+
+def digest(lines: Iterable[str]) -> str:
+    """Return a short hash that does not depend on the order of the lines."""
+    return hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest()[:8]
+
+
+def listed(versions: Mapping[str, str]) -> tuple[str, ...]:
+    """Return each package as ``NAME VERSION``.  One digest stands for all beyond the limit."""
+    packages = sorted(f"{name} {version}".strip() for name, version in versions.items())
+    if rest := packages[PACKAGES_MAX:]:
+        return (*packages[:PACKAGES_MAX], f"{len(rest)} further packages ({digest(rest)})")
+    return tuple(packages)
+
+
+def untested(system: DistributionState, turn: Turn) -> tuple[str, ...]:
+    """Return the pending packages that must go to the canary first."""
+    return () if turn.allowed is None else tuple(sorted(set(system.packages).difference(turn.allowed)))
+
+
+def platform_of(machine: MachineRecord) -> str:
+    """Return the distribution and the architecture.  Only machines that share both get the same packages."""
+    name = machine.distribution.name if machine.distribution is not None else ""
+    return f"{name} {machine.architecture}".strip()
+
+
+def alike(machines: Iterable[MachineRecord]) -> list[list[str]]:
+    """Group the names of the machines by their packages, the largest group first.  Unknown ones are left out."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for machine in machines:
+        if machine.distribution is not None and (contents := machine.distribution.digest or machine.system):
+            groups.setdefault((platform_of(machine), contents), []).append(machine.name)
+    return sorted(map(sorted, groups.values()), key=lambda names: (-len(names), names))
