@@ -247,7 +247,9 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     """Start the actors that run units and install updates, on a machine with a vote or without."""
     system, raft = actors.system, actors.raft
     if ports.proxy is not None:  # before the machine, whose units look for it
-        system.spawn(Ingress, identity, ports.proxy, raft, ports.local_addresses, name=INGRESS, limit=LIMIT)
+        system.spawn(
+            Ingress, identity, ports.proxy, raft, ports.local_addresses, ports.clock.wall, name=INGRESS, limit=LIMIT
+        )
     if ports.announcer is not None:  # likewise
         system.spawn(FloatingAddress, identity, ports.announcer, raft, name=FLOATING_ADDRESS, limit=LIMIT)
     if ports.storage_servers is not None:  # likewise

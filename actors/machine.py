@@ -38,7 +38,7 @@ from metrics.sample import Sample
 
 from .agent.agent import Voters
 from .agent.messages import LeaseRests
-from .local.confirmations import Confirmations
+from .local.confirmations import Confirmations, await_pause
 from .local.engine import EngineWatch
 from .local.identity import Identity
 from .local.lease import MachineLease
@@ -56,6 +56,7 @@ from .store_client import StoreClient
 from .unit.messages import (
     Assign,
     AwaitConfirmed,
+    AwaitPaused,
     AwaitPod,
     AwaitWithdrawn,
     EngineDown,
@@ -519,6 +520,11 @@ class Machine(StoreClient):
         placement = self._placements.get(state.unit)
         if placement is not None and placement.hash == state.hash:
             self._volumes.on_current(placement)
+
+    @handles(AwaitPaused)
+    async def _on_await_paused(self, message: AwaitPaused) -> str:
+        """Wait until the routes that depend on a moving unit are quiet. The reply says what is still missing."""
+        return await await_pause(self, message.endpoint, is_shutdown=self._shutdown.has_begun)
 
     @handles(AwaitWithdrawn)
     async def _on_await_withdrawn(self, message: AwaitWithdrawn) -> str:

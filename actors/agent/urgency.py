@@ -6,6 +6,7 @@ from brain import commands
 from brain.commands import Operation, PutView, TxnView
 from brain.store import Change, Event
 from fleet.cluster.stalls import STALLS
+from fleet.ingress.pauses import PAUSES
 from fleet.ingress.records import CONFIRMATIONS, SERVING
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import MEMBERS
@@ -27,7 +28,7 @@ def is_urgent_read(agent: str, key: bytes) -> bool:
     """Return whether an agent needs a range for its placements, its orders, its lease, or a withdrawal."""
     if key in (key_of(ALIVE, agent), SERVING) or is_own_endpoint(agent, key):
         return True
-    return key.startswith((PLACES, ORDERS, key_of(CONFIRMATIONS, agent, "")))
+    return key.startswith((PLACES, ORDERS, PAUSES, key_of(CONFIRMATIONS, agent, "")))
 
 
 def serves_stop(txn: TxnView) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -39,6 +39,7 @@ from .messages import (
     ReleaseProxy,
     ShowAnswers,
 )
+from .paused_routes import Order
 from .presence import Presence
 from .sources import Sources
 from .stalled_instances import StalledInstances
@@ -62,10 +63,16 @@ class Ingress(StoreClient):
     """Applies each change of the store to the proxy, one at a time; changes that arrive meanwhile are combined."""
 
     def __init__(
-        self, identity: Identity, proxy: Proxy, raft_ref: Ref, addresses: LocalAddresses | None = None
+        self,
+        identity: Identity,
+        proxy: Proxy,
+        raft_ref: Ref,
+        addresses: LocalAddresses | None = None,
+        wall: Callable[[], float] | None = None,
     ) -> None:
         super().__init__(raft_ref)
         self._addresses = addresses
+        self._wall = wall
         self._steered: SteeredMachine | None = None
         self._identity = identity
         self._proxy = proxy
@@ -95,7 +102,7 @@ class Ingress(StoreClient):
             self.system.subscribe(FleetSize, self.actor_ref, replay=True)
         if self._sources is None:
             table = RouteTable(self._identity.id, self._identity.host)
-            self._sources = Sources(self, table, key_of(PLACES, self._identity.id, UNIT), self._on_change)
+            self._sources = Sources(self, table, key_of(PLACES, self._identity.id, UNIT), self._on_change, self._wall)
             self._stalled = StalledInstances(self, table, self._proxy, self._on_change)
             self._steered = SteeredMachine(self, self._identity.id, self._addresses)
             self.start_task(self._count(self._sources))
@@ -183,6 +190,7 @@ class Ingress(StoreClient):
             return False
         if self._stalled is not None and (remaining := self._stalled.remaining(wanted.servers)):
             wanted = replace(wanted, servers={**wanted.servers, **remaining})
+        pauses = sources.awaited_pauses()
         began = self.now()
         try:
             applied: Applied = await self.outcome(partial(self._proxy.apply, wanted))
@@ -196,12 +204,20 @@ class Ingress(StoreClient):
             self._in_maintenance = frozenset(wanted.layout.maintenance)
         self._report(applied.problem or sources.problem)
         confirmations = self._confirmations(withdrawn, applied)
-        self._presence.set(applied.is_running, confirmations, self._is_large)
+        of_pauses = self._pause_confirmations(pauses, applied)
+        self._presence.set(applied.is_running, of_pauses | confirmations, self._is_large)
         if not applied.is_running:
             if sources.is_unplaced and self.now() > self._prepared_at + START_S:
                 self._on_release(ReleaseProxy())  # the unit was removed while the host was down
             return self.now() < self._expected_until
-        return applied.is_pending or len(confirmations) < len(withdrawn)
+        return applied.is_pending or len(confirmations) < len(withdrawn) or len(of_pauses) < len(pauses)
+
+    def _pause_confirmations(self, orders: list[Order], applied: Applied) -> dict[bytes, bytes]:
+        return {
+            confirmation_key(order.pause.machine, order.unit, self._identity.id): Confirmation(order.revision).dump()
+            for order in orders
+            if applied.busy_routes.isdisjoint(order.pause.routes)
+        }
 
     def _confirmations(self, withdrawn: Mapping[bytes, EndpointRecord], applied: Applied) -> dict[bytes, bytes]:
         return {

@@ -19,6 +19,7 @@ from ..store_client import StoreClient
 from .certificate_mirror import CertificateMirror
 from .lost_instances import LostInstances
 from .password_mirror import PasswordMirror
+from .paused_routes import Order, PausedRoutes
 from .stop_notice import StopNotice
 
 #: What the stored form of an endpoint with routes contains; the others are not decoded.
@@ -28,8 +29,15 @@ _HAS_ROUTES = b'"routes":{"'
 class Sources:
     """One watch brings the endpoints of all services, so changes arrive in the order of the store."""
 
-    def __init__(self, owner: StoreClient, table: RouteTable, place: bytes, on_change: Callable[[], None]) -> None:
-        """``place``: the key of the placement of HAProxy's unit on this machine."""
+    def __init__(
+        self,
+        owner: StoreClient,
+        table: RouteTable,
+        place: bytes,
+        on_change: Callable[[], None],
+        wall: Callable[[], float] | None = None,
+    ) -> None:
+        """``place``: the key of the placement of HAProxy's unit on this machine.  ``wall`` reads the wall clock."""
         self.table = table
         self.notice = StopNotice(owner)
         self._handovers = Handovers(table)
@@ -39,6 +47,7 @@ class Sources:
         self._layout: Layout | None = None
         self._pems: Mapping[str, bytes] | None = None
         self._is_outdated = True  # the two above
+        self._pauses = PausedRoutes(owner, wall, on_change)
         self._routes = owner.mirror(ROUTES, self._on_routes, self._on_route)
         self._endpoints = owner.mirror(ENDPOINTS, self._on_endpoints, self._on_endpoint)
         self._place = owner.mirror(place, is_single=True)
@@ -56,6 +65,7 @@ class Sources:
         self._certificates.stop()
         self._passwords.follow(set())
         self._lost.stop()
+        self._pauses.stop()
         self.notice.stop()
 
     @property
@@ -84,7 +94,21 @@ class Sources:
         now, handovers = self._owner.now(), self._handovers
         held, stopping = handovers.held(now), handovers.stopping(now)
         servers, required = {**self.table.servers(), **self._closed}, self.table.protections()
-        return Wanted(self._layout, servers, self._pems, held, stopping, self.notice.is_given, required, shares_checks)
+        return Wanted(
+            layout=self._layout,
+            servers=servers,
+            certificates=self._pems,
+            held=held,
+            stopping=stopping,
+            is_leaving=self.notice.is_given,
+            required=required,
+            shares_checks=shares_checks,
+            paused=self._pauses.routes(),
+        )
+
+    def awaited_pauses(self) -> list[Order]:
+        """Return the pauses that this ingress must confirm."""
+        return list(self._pauses.awaited(self._endpoints.items))
 
     def _update(self, front: Front) -> None:
         routes = self.table.routes.items()
@@ -135,6 +159,8 @@ class Sources:
             self._handovers.note(key, before, after, self._owner.now())
             self._lost.note(before, after)
             self._on_change()
+        elif item is None and self._pauses.routes():
+            self._on_change()  # A confirmation may have become obsolete.
 
     def _on_lost(self, expecting: list[str]) -> None:
         for route in expecting:

@@ -15,8 +15,10 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
+from fleet.ingress.pauses import PAUSES
 from fleet.records import ALIVE, PLACES, STATES, key_of
 
+from . import pauses
 from .inventory import LOST
 from .leader_actor import Transaction
 from .losses import Losses
@@ -120,9 +122,16 @@ class Pass:
         """
         logger.info("%s leaves %s: %s", unit, self.view.placements.machines[machine].name, why)
         conditions = [commands.absent(key_of(STATES, machine, unit))] if if_unclaimed else []
-        self._delete_place(unit, machine, conditions, self.view.moved(unit, machine, "", why, reason))
+        records = self.view.moved(unit, machine, "", why, reason) + pauses.begin(self.view, unit, machine)
+        self._delete_place(unit, machine, conditions, records)
         self.view.unplace(unit, machine)
         self.moved[reason] += 1
+
+    def update_pauses(self) -> None:
+        """Resume the routes whose services are back, and pause those that a shutdown is about to affect."""
+        self.is_pending = self.is_pending or bool(self.view.items(PAUSES))
+        for conditions, changes in pauses.upkeep(self.view, self.refused):
+            self.steps.add(conditions, changes, is_independent=True)
 
     def remove(self, unit: str, machine: str, *more: Operation) -> None:
         """Delete a unit's placement; ``more``: further operations of the same transaction."""

@@ -28,6 +28,8 @@ from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_lar
 from fleet.cluster.stalls import STALLS
 from fleet.figures.board import Board
 from fleet.images.holders import HOLDERS
+from fleet.ingress.pauses import PAUSES
+from fleet.ingress.records import ROUTES
 from fleet.records import (
     ALIVE,
     DONE,
@@ -175,6 +177,8 @@ class Scheduler(LeaderActor):
         APPS,
         PAST_STALLS,
         HOLDERS,
+        ROUTES,
+        PAUSES,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -337,6 +341,8 @@ class Scheduler(LeaderActor):
             return
         if key.startswith(HOLDERS):
             return  # The next forecast queues the units that have waited for the image.
+        if key.startswith(ROUTES):
+            return  # They matter only when a unit leaves its machine.
         self._recent.extend(touched)
         if item is not None and key.startswith(ALIVE):
             self._note_return(name_in(ALIVE, key), item, before)
@@ -537,6 +543,7 @@ class Scheduler(LeaderActor):
         place_globals(turn, machines_changed)
         place_missing(turn, len(self.unplaced))
         move_volumes(turn)
+        turn.update_pauses()
 
         # Act on units that have ended or were destroyed.
         react(turn, self._upheld)

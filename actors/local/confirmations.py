@@ -1,18 +1,36 @@
-"""Waits until every ingress has confirmed that it has no more requests for a withdrawn instance."""
+"""Waits until every ingress has confirmed that it has no more requests for a withdrawn instance or a paused route."""
 
 from __future__ import annotations
 
 import msgspec
 
 from brain.store import Item
-from fleet.ingress.records import SERVING, Confirmation, confirmation_key, confirmations_prefix
-from fleet.records import EndpointRecord, name_in
+from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause
+from fleet.ingress.records import CONFIG, SERVING, Confirmation, confirmation_key, confirmations_prefix
+from fleet.records import EndpointRecord, key_of, name_in
 from kernel.mailbox import Promise
 
 from ..store_client import StoreClient
+from .store import StoreAccess
 
 #: Machines that the warning about missing confirmations names.
 NAMED_MAX = 5
+#: Seconds in which the scheduler notices that a shutdown has reached a unit.
+_NOTICE_S = 1.0
+
+
+async def await_pause(owner: StoreClient, endpoint: EndpointRecord, is_shutdown: bool) -> str:
+    """Wait for the confirmations of a unit's pause, if it has one, and return what is still missing."""
+    store = StoreAccess(owner, owner.raft_ref)
+    try:
+        if is_shutdown and await store.get(CONFIG) is not None:
+            await owner.sleep(_NOTICE_S)
+        item = await store.get(key_of(PAUSES, endpoint.unit))
+    except Exception:  # There is no quorum, or a voter of an earlier version refuses that key to agents.
+        return ""
+    if item is None or Pause.load(item.value).fence != endpoint.fence:
+        return ""
+    return await Confirmations(owner, msgspec.structs.replace(endpoint, withdrawal=item.mod)).wait(IN_FLIGHT_S)
 
 
 class Confirmations:

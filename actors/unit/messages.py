@@ -106,6 +106,13 @@ class Report:
 
 
 @dataclass(frozen=True, slots=True)
+class AwaitPaused:
+    """Ask the machine: if routes pause for this unit's move, answer once their requests in flight have ended."""
+
+    endpoint: EndpointRecord
+
+
+@dataclass(frozen=True, slots=True)
 class AwaitWithdrawn:
     """Ask the machine: answer once the store has this withdrawal; after ``seconds``, with what is missing."""
 

@@ -2,6 +2,8 @@
 
 The unit's state marks its endpoint record and drops its announcement.  The stop follows once the store has that, the
 ingresses have confirmed it, and the delay is over, or else at the limit.  The fence does not pass through here.
+
+A unit that moves first keeps serving while the routes that depend on it finish their requests in flight.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ from collections.abc import Callable
 
 from fleet import withdrawal
 from fleet.ingress.front import Front
+from fleet.ingress.pauses import IN_FLIGHT_S
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import EndpointRecord
 from fleet.unitfile.spec import UnitSpec
@@ -18,7 +21,7 @@ from fleet.unitfile.values import WITHDRAW_DELAY_S_MAX
 
 from ..ingress.messages import INGRESS, AnnounceStop
 from .context import UnitContext
-from .messages import AwaitConfirmed, AwaitPod, AwaitWithdrawn, WithdrawsInPod
+from .messages import AwaitConfirmed, AwaitPaused, AwaitPod, AwaitWithdrawn, WithdrawsInPod
 from .status import Status
 
 logger = logging.getLogger("argosy.machine")
@@ -35,16 +38,17 @@ class Withdrawal:
     """The withdrawal of one unit; at most one is in progress."""
 
     def __init__(self, context: UnitContext, status: Status, on_end: Callable[[], None]) -> None:
-        """``on_end``: the unit may be stopped now."""
+        """``on_end`` is called when a wait has ended: the status must be reported, or the unit may be stopped."""
         self._context = context
         self._turns = context.turns
         self._status = status
         self._on_end = on_end
+        self._number = 0  # of the withdrawal in progress
 
     @property
     def is_active(self) -> bool:
-        """Whether the unit is out of the traffic, and waits for its stop."""
-        return self._status.withdrawal != 0
+        """Whether the unit is leaving the traffic, and waits for its stop."""
+        return self._number != 0
 
     def begin(self, spec: UnitSpec, is_awaited: bool, is_final: bool = False) -> bool:
         """Mark the next reports of a unit that is up; False if it waits for nothing, and may be stopped at once.
@@ -62,26 +66,43 @@ class Withdrawal:
         endpoint, delay = self._status.endpoint(spec) if has_traffic else None, withdrawal.delay_of(spec, has_network)
         if pod and has_traffic:
             self._context.machine.offer(WithdrawsInPod(pod, self._context.unit, delay + withdrawal.CONFIRM_S_MAX))
+        self._number = number
+        if endpoint is not None and is_final:
+            self._status.withdrawal = 0  # It may be moving, and then serves until its pause is confirmed.
         self._turns.start_task(self._wait(number, endpoint, delay, pod, gives_notice))
         return True
 
     def end(self) -> None:
         """Stop waiting."""
-        self._status.withdrawal, self._status.is_withdrawn = 0, False
+        self._number = 0
+        self._status.withdrawal = 0
+        self._status.is_withdrawn = False
 
     async def _wait(
         self, number: int, endpoint: EndpointRecord | None, delay: float, pod: str, gives_notice: bool
     ) -> None:
         unit = self._context.unit
+        began = self._turns.now()
+        if endpoint is not None and not self._status.withdrawal:
+            await self._await_pause(endpoint)
         if gives_notice:
             await self._await_balancers(number)
-        missing = await self._await_requests(endpoint, delay) if endpoint is not None else ""
+        missing = ""
+        if endpoint is not None and self._number == number:
+            missing = await self._await_requests(endpoint, delay, began + delay + withdrawal.CONFIRM_S_MAX)
         if pod:
             missing = await self._ask(AwaitPod(pod, unit), POD_S_MAX) or missing
         if self._status.withdrawal == number:
             if missing:
                 logger.warning("%s is stopped, though it may still have requests: %s", unit, missing)
             self._status.is_withdrawn = True
+            self._on_end()
+
+    async def _await_pause(self, endpoint: EndpointRecord) -> None:
+        if missing := await self._ask(AwaitPaused(endpoint), IN_FLIGHT_S + ANSWER_S):
+            logger.info("%s leaves the traffic, though its clients may still have requests: %s", endpoint.unit, missing)
+        if self._number == endpoint.withdrawal:
+            self._status.withdrawal = self._number
             self._on_end()
 
     async def _await_balancers(self, number: int) -> None:
@@ -96,9 +117,8 @@ class Withdrawal:
                 return
             await turns.sleep(ANNOUNCE_S)
 
-    async def _await_requests(self, endpoint: EndpointRecord, delay: float) -> str:
+    async def _await_requests(self, endpoint: EndpointRecord, delay: float, deadline: float) -> str:
         turns = self._turns
-        deadline = turns.now() + delay + withdrawal.CONFIRM_S_MAX
         left = deadline - turns.now()
         missing = await self._ask(AwaitWithdrawn(endpoint, left), left)
         earliest = min(turns.now() + delay, deadline)
@@ -108,7 +128,7 @@ class Withdrawal:
         await turns.sleep(max(0.0, earliest - turns.now()))
         return missing
 
-    async def _ask(self, request: AwaitWithdrawn | AwaitConfirmed | AwaitPod, seconds: float) -> str:
+    async def _ask(self, request: AwaitPaused | AwaitWithdrawn | AwaitConfirmed | AwaitPod, seconds: float) -> str:
         """What the machine has waited for in vain; empty if it has happened."""
         try:
             return str(await self._turns.ask(self._context.machine, request, max(0.0, seconds) + ANSWER_S))

@@ -44,7 +44,8 @@ OLD_WORKERS_MAX = 100
 HTTPS_PORT = 443
 _SUCCESSOR_SOCKET, _WAITING_SOCKET = "successor.sock", "waiting.sock"
 #: The backup server of each route, and its id.  While enabled, it leads requests that find no instance to their wait.
-HOLD, HOLD_ID = "hold", 1
+HOLD = waiting_room.SERVER
+HOLD_ID = 1
 _NO_INSTANCE = 'content-type text/plain string "503 Service Unavailable: this route has no healthy instance\\n"'
 #: The table that counts the open WebSockets and event streams by :func:`stream_key`.
 STREAMS = "streams"
@@ -195,6 +196,7 @@ def maps(layout: Layout) -> dict[str, str]:
             secure |= challenges
     files = {HTTP_MAP: plain, HTTPS_MAP: secure, route_rules.PATHS_MAP: route_rules.paths(layout), _FLAGS: {}}
     files[passthrough.MAP] = passthrough.entries(layout, backend_name)
+    files[waiting_room.PAUSES_MAP] = {}
     files[relay.MAP] = relay.entries(layout, backend_name)
     return {response_times.MAP: response_times.MAP_TEXT} | {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))

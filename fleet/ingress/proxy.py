@@ -82,6 +82,8 @@ class Wanted:
     required: Mapping[str, frozenset[Protection]] = field(default_factory=dict)
     #: the fleet is large, so the instances of a route share a fixed rate of checks; it applies to new servers and files
     shares_checks: bool = False
+    #: routes whose new requests wait although they have servers; this lapses unless it is applied every few seconds
+    paused: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,8 @@ class Applied:
     reloads: int = 0  # since the proxy started
     #: whether new requests meet the wanted layout
     has_layout: bool = True
+    #: paused routes whose servers still have requests; streams do not count
+    busy_routes: frozenset[str] = frozenset()
 
 
 class RouteCounts(NamedTuple):

@@ -127,6 +127,9 @@ def http_rules(layout: Layout, route: str) -> Iterator[str]:
             target = f"""%[req.hdr(x-forwarded-proto)]://{target}'%[req.hdr(host),regsub("^[^:]*",)]'"""
         yield f"http-request redirect code 308 location {target}%[pathq]"
     if options.is_sticky:
+        yield f"http-request set-var(txn.server) req.cook({_cookie(route)})"
+    yield from waiting_room.pause_rules(options.timeout_s)  # The first use-server that applies wins.
+    if options.is_sticky:
         yield from _stickiness(route, layout.routes[route])
     yield abort_option(options.aborts_on_close)
     if options.timeout_s:
@@ -200,14 +203,17 @@ def _login(route: str, users: str) -> Iterator[str]:
     yield from _refuse("password", "!is_user", f"www-authenticate {challenge}")
 
 
+def _cookie(route: str) -> str:
+    return f"argosy-{short_digest(route.encode())[:8]}"
+
+
 def _stickiness(route: str, has_tls: bool) -> Iterator[str]:
     """The cookie names a server, alike on all machines.  HAProxy's own cookies would keep a draining one in use."""
     digest = short_digest(route.encode())
-    cookie = f"argosy-{digest[:8]}"
+    cookie = _cookie(route)
     attributes = "Path=/; HttpOnly; SameSite=Lax"
     if has_tls:
         attributes += "; Secure"
-    yield f"http-request set-var(txn.server) req.cook({cookie})"
     yield f"acl is_draining var(txn.server),concat(:{digest}) -m str -f {FLAGS}"
     yield "use-server %[var(txn.server)] if { var(txn.server) -m sub : } !is_draining"
     is_new = "{ srv_name -m sub : } !{ srv_name,strcmp(txn.server) eq 0 }"

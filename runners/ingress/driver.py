@@ -16,7 +16,7 @@ from fleet.ingress import enforcement, haproxy, listeners, waiting_room
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Wanted
 from fleet.ingress.records import UNIT
 
-from . import logged_requests, requirements, trial
+from . import logged_requests, open_requests, requirements, trial
 from .addresses import Addresses
 from .control import Control, NotRunning, Processes
 from .files import Files
@@ -56,6 +56,7 @@ class Driver:
         self._refused: list[str] = []
         self._servers: Servers = {}
         self._held: frozenset[str] = frozenset()  # backends
+        self._lapses: dict[str, int] = {}  # the entries of the map of pauses
         self._save_at = self._save_by = math.inf  # if nothing else changes, and at the latest
         self._needs_reload = False
         self._reload_at = 0.0
@@ -68,6 +69,7 @@ class Driver:
         self._worker = None
         if wanted is not None and wanted.layout is not None and wanted.certificates is not None:
             self._shares_checks = wanted.shares_checks
+            self._note_holds(wanted)
             self._files.create()
             self._pems = None
             self._save_certificates(wanted.certificates)
@@ -101,10 +103,11 @@ class Driver:
         is_due = time.monotonic() >= self._reload_at
         layout = self._note_layout(wanted.layout, worker.frontends) if wanted.layout is not None else None
         servers, withheld = self._permitted(wanted, worker.markers)
-        self._held = frozenset(map(haproxy.backend_name, wanted.held))
+        self._note_holds(wanted)
         expects_reload = worker.identity != self._identity and not (processes.has_failed or self._objection)
         try:
             worker.set_held(self._held | withheld if expects_reload else self._held)  # before the last server leaves
+            worker.set_paused(self._lapses)
             worker.set_servers(servers, self._shares_checks)
         except ProxyError as error:
             if wanted.layout is None or not is_due:
@@ -131,7 +134,26 @@ class Driver:
         is_pending = is_stale and not (processes.has_failed or self._objection)
         instances = frozenset(map(haproxy.instance_of, busy))
         has_layout = layout is not None and worker.identity == self._identity
-        return Applied(True, instances, is_pending, self._problem(processes), processes.reloads, has_layout)
+        return Applied(
+            is_running=True,
+            busy=instances,
+            is_pending=is_pending,
+            problem=self._problem(processes),
+            reloads=processes.reloads,
+            has_layout=has_layout,
+            busy_routes=self._busy_routes(wanted.paused, processes),
+        )
+
+    def _note_holds(self, wanted: Wanted) -> None:
+        self._held = frozenset(map(haproxy.backend_name, wanted.held | wanted.paused))
+        lapse = (int(time.time()) + waiting_room.LAPSE_S) * 1000
+        self._lapses = dict.fromkeys(map(haproxy.backend_name, wanted.paused), lapse)
+
+    def _busy_routes(self, routes: Collection[str], processes: Processes) -> frozenset[str]:
+        """Return those of these routes for which any worker still has a request at an instance."""
+        by_backend = {haproxy.backend_name(route): route for route in routes}
+        found = (open_requests.read(self._control, by_backend, worker) for worker in (0, *processes.old_workers))
+        return frozenset(by_backend[backend] for requests in found for backend, _ in requests.busy)
 
     def _current(self, processes: Processes) -> CurrentWorker:
         if self._worker is None or self._worker.pid != processes.worker:
@@ -228,6 +250,7 @@ class Driver:
         listed = {name: found.values() for name, found in servers.items()}
         text = haproxy.configuration(self._machine, layout, listed, self._held, self._shares_checks)
         files = {**haproxy.maps(layout), waiting_room.SCRIPT: waiting_room.script(), haproxy.CONFIG: text}
+        files[waiting_room.PAUSES_MAP] = "".join(f"{backend} {lapse}\n" for backend, lapse in self._lapses.items())
         return {name: text.encode() for name, text in (listeners.files(layout.front, self._is_leaving) | files).items()}
 
     def _write(self, contents: Mapping[str, bytes], servers: Servers) -> None:

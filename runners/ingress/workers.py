@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Mapping
 
-from fleet.ingress import enforcement, haproxy, listeners
+from fleet.ingress import enforcement, haproxy, listeners, waiting_room
 from fleet.ingress.proxy import ProxyError, Server
 
 from . import open_requests
@@ -71,6 +71,8 @@ class CurrentWorker:
         listed = control.ask(f"show ssl crt-list {haproxy.CERTIFICATE_LIST}").split()
         self._certificates = {word for word in listed if word.startswith("certificate-")}
         self._is_leaving: bool | None = None
+        entries = (line.split() for line in control.ask(f"show map {waiting_room.PAUSES_MAP}").splitlines())
+        self._lapses = {entry[1]: int(entry[2]) for entry in entries if entry and entry[0].startswith("0x")}
 
     def set_leaving(self, is_leaving: bool) -> None:
         """Let the health path fail or pass; the configuration of an earlier version has none."""
@@ -84,6 +86,15 @@ class CurrentWorker:
             if was_held != (backend in backends):
                 self._control.run(f"set server {backend}/{haproxy.HOLD} state {'maint' if was_held else 'ready'}")
                 self._is_held[backend] = not was_held
+
+    def set_paused(self, lapses: Mapping[str, int]) -> None:
+        """Pause exactly these held backends, each until its time.  The configuration of an earlier version cannot."""
+        for backend, lapse in lapses.items() - self._lapses.items():
+            verb = "set" if backend in self._lapses else "add"
+            self._control.run(f"{verb} map {waiting_room.PAUSES_MAP} {backend} {lapse}", "Unknown map")
+        for backend in self._lapses.keys() - lapses.keys():
+            self._control.run(f"del map {waiting_room.PAUSES_MAP} {backend}", "Unknown map")
+        self._lapses = dict(lapses)
 
     def set_servers(self, wanted: Servers, shares_checks: bool = False) -> None:
         """Add and drain servers; those of backends that this worker lacks have to wait for a reload."""

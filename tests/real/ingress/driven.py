@@ -48,6 +48,7 @@ class Ingress:
         self.shares_checks = False
         self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
+        self.paused: set[str] = set()
         self.stopping: set[str] = set()
         self._folder, self._stack = folder, stack
         self._backends: dict[str, Backend] = {}
@@ -118,6 +119,7 @@ class Ingress:
             self.is_leaving,
             dict(self.required),
             self.shares_checks,
+            frozenset(self.paused),
         )
 
     @staticmethod

@@ -1,4 +1,4 @@
-"""Real HAProxy, 2.6 and 3, while a route's only instance is replaced: held requests, and open streams."""
+"""Real HAProxy, 2.6 and 3, while a route's only instance is replaced or its database moves: held requests, and open streams."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ import pytest
 
 from fleet.ingress import haproxy, waiting_room
 from fleet.ingress.proxy import Server
+from fleet.ingress.route_options import RouteOptions
 from fleet.unitfile.execution import SEARCH_PATH
 from runners.ingress.control import BACKENDS, SERVERS, Control
 from runners.machine.interfaces import unused_port
@@ -89,6 +90,56 @@ def test_a_held_request_outlives_reloads(ingress: Ingress) -> None:
     ingress.route("reloaded.test", "reloaded")
     assert reply.result(PATIENCE_S).seen["headers"]["x-forwarded-for"] == ["127.0.0.1"]
     assert ingress.backend("reloaded").bodies == [ORDER]
+
+
+def await_room(ingress: Ingress, host: str, count: int) -> None:
+    """Wait until so many requests of a route are in the waiting room."""
+    control = Control(Path(ingress.port.directory))
+    row = [haproxy.HOLD, str(count)]
+    wait_until("held requests", lambda: row in control.table(SERVERS, ("svname", "scur"), haproxy.backend_name(host)))
+
+
+def test_a_paused_route_finishes_its_requests_and_forwards_each_new_one_once(
+    ingress: Ingress, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(waiting_room, "LAPSE_S", 3600)
+    host = "paused.test"
+    ingress.options[host] = RouteOptions(is_sticky=True, timeout_s=600)
+    ingress.route(host, "healthy")
+    (server,) = ingress.servers[host]
+    cookie = f"argosy-{haproxy.backend_name(host)[-16:-8]}={haproxy.server_name(server)}"
+    in_flight = hold(ingress.http, host)
+    with websocket(ingress.http, host), ThreadPoolExecutor() as threads:
+        ingress.paused.add(host)
+        assert ingress.apply().busy_routes == {host}
+        replies = [threads.submit(post, ingress, host, ORDER), threads.submit(get, ingress.http, host, Cookie=cookie)]
+        await_room(ingress, host, 2)
+        assert ingress.route("unpaused.test", "unpaused").busy_routes == {host}, "the old worker has the request"
+        assert get(ingress.http, "unpaused.test").status == 200
+        finish(in_flight)
+        wait_until("a quiet route", lambda: not ingress.apply().busy_routes)
+        await_room(ingress, host, 2)
+        assert ingress.backend("healthy").bodies == [b"x"]
+        ingress.restart_host()
+        ingress.paused.clear()
+        ingress.apply()
+        assert [reply.result(PATIENCE_S).status for reply in replies] == [200, 200]
+    assert sorted(ingress.backend("healthy").bodies) == [b"", ORDER, b"x"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("limit", "value"), [("HOLD_S", 3), ("LAPSE_S", 3), ("HELD_MAX", 0)])
+def test_a_paused_request_is_forwarded_at_each_limit_without_the_host(
+    tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
+) -> None:
+    for name, setting in {"HOLD_S": 3600, "LAPSE_S": 3600, limit: value}.items():
+        monkeypatch.setattr(waiting_room, name, setting)
+    with ExitStack() as stack:
+        alone = Ingress(tmp_path, stack, search_path)
+        alone.paused.add("limit.test")
+        alone.route("limit.test", "healthy")
+        assert post(alone, "limit.test").status == 200
+        assert alone.backend("healthy").bodies == [b"order"]
 
 
 def test_a_post_that_an_instance_has_read_is_not_repeated(ingress: Ingress) -> None:

@@ -62,6 +62,7 @@ class SimProxy:
     def __init__(self) -> None:
         self.wanted: Wanted | None = None
         self.busy: frozenset[str] = frozenset()
+        self.busy_routes: frozenset[str] = frozenset()
         self.error = ""
         self.can_connect = True
         self.has_exited = False
@@ -92,7 +93,7 @@ class SimProxy:
         if self.wanted is not None:
             self.wanted = wanted
             self.history.append({route: len(servers) for route, servers in wanted.servers.items()})
-        done(Applied(self.wanted is not None and not self.has_exited, self.busy), None)
+        done(Applied(self.wanted is not None and not self.has_exited, self.busy, busy_routes=self.busy_routes), None)
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         servers = self.wanted.servers if self.wanted is not None else {}

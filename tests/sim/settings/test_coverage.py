@@ -57,7 +57,7 @@ KEYS = {
         alive audit done endpoints last-file-offer last-volume-operation machines moves past-clones past-stalls place
         reacted recovery-key-saved refusals removed stalls state timers updates volume-reclaimed
         routes last-claim serving confirmations peers subnets members tests notices reported waiting failure clients usage
-        services addresses aliases doubts testimonies snapshots status lineage image-holders app-failure-logs
+        services addresses aliases doubts testimonies snapshots status lineage image-holders app-failure-logs pauses
     """,
 }
 #: By record: the section that exports it, its fields that have other names there, and those that are left out.

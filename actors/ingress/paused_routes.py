@@ -1,0 +1,80 @@
+"""Follows the pauses that the scheduler orders, and ends them in time even if the store falls silent."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterator
+from typing import NamedTuple
+
+from brain.store import Item
+from fleet.ingress.pauses import PAUSES, Pause
+from fleet.ingress.proxy import HOLD_S
+from fleet.records import endpoint_key, name_in
+from fleet.withdrawal import DELAY_S
+
+from ..store_client import StoreClient
+
+#: The age in seconds of a record that a leader of an earlier version has left behind.  It allows for wrong clocks.
+_ABANDONED_S = 300.0
+
+
+class Order(NamedTuple):
+    """One stored version of a unit's pause."""
+
+    unit: str
+    revision: int
+    pause: Pause
+
+
+class PausedRoutes:
+    """Each order counts for at most :data:`HOLD_S` seconds by this machine's clock."""
+
+    def __init__(self, owner: StoreClient, wall: Callable[[], float] | None, on_change: Callable[[], None]) -> None:
+        self._owner = owner
+        self._wall = wall
+        self._on_change = on_change
+        self._stored: dict[bytes, Order] = {}
+        self._in_force: set[Order] = set()
+        self._mirror = owner.mirror(PAUSES, self._on_pauses, self._on_pause)
+
+    def stop(self) -> None:
+        """Stop following the store."""
+        self._owner.drop_mirror(self._mirror)
+        self._in_force.clear()
+
+    def routes(self) -> frozenset[str]:
+        """Return the routes whose new requests must wait."""
+        return frozenset(route for order in self._in_force for route in order.pause.routes)
+
+    def awaited(self, endpoints: Container[bytes]) -> Iterator[Order]:
+        """Yield the orders whose units still serve on their old machines, and so may be waiting for a confirmation."""
+        for order in self._stored.values():
+            if endpoint_key(order.pause.service, order.pause.machine, order.unit) in endpoints:
+                yield order
+
+    def _on_pauses(self, items: dict[bytes, Item]) -> None:
+        for key in sorted({*self._stored, *items}):
+            self._on_pause(key, items.get(key), None)
+
+    def _on_pause(self, key: bytes, item: Item | None, _: Item | None) -> None:
+        known = self._stored.get(key)
+        if known is not None:
+            if item is not None and item.mod == known.revision:
+                return
+            del self._stored[key]
+            self._end_after(DELAY_S, known)  # The machines of the clients must learn the new address first.
+        if item is None:
+            return
+        order = Order(name_in(PAUSES, key), item.mod, Pause.load(item.value))
+        if self._wall is None or self._wall() - order.pause.since < _ABANDONED_S:
+            self._stored[key] = order
+            self._in_force.add(order)
+            self._end_after(HOLD_S, order)
+            self._on_change()
+
+    def _end_after(self, seconds: float, order: Order) -> None:
+        def end() -> None:
+            if order in self._in_force:
+                self._in_force.remove(order)
+                self._on_change()
+
+        self._owner.after(seconds, end)

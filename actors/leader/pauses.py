@@ -1,0 +1,149 @@
+"""Decides which routes pause while the only instance of a service moves, and when they resume."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Iterator
+
+from brain import commands
+from brain.commands import Operation
+from fleet.ingress.pauses import PAUSES, Pause
+from fleet.ingress.proxy import HOLD_S
+from fleet.ingress.records import ROUTES, RouteRecord
+from fleet.ingress.routes import is_stream
+from fleet.records import MACHINES, Desired, MachineRecord, key_of, name_in
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import JUDGES_UPDATES, lacking
+from fleet.volumes import databases
+
+from .leader_actor import Transaction
+from .view import View
+
+#: Seconds that a service without a health check is given to open its port.
+UNCHECKED_START_S = 10.0
+
+
+def begin(view: View, unit: str, machine: str) -> list[Operation]:
+    """Return the write that pauses the routes which need a unit that is about to leave a machine, if there are any."""
+    spec = view.specs.get(unit)
+    if not view.items(ROUTES) or spec is None or spec.is_global or spec.type == "oneshot":
+        return []
+    state = view.states(unit).get(machine)
+    if state is None or state.endpoint is None or not view.is_well(unit) or _is_paused(view, unit, state.fence):
+        return []
+    if view.placements.volumes.fixed(spec) and not _is_being_copied(view, spec):
+        return []  # It only stops.
+    if _is_served(view, (other for other in _instances(view, spec) if other != unit)):
+        return []
+    clients = _routed_clients(view, unit)
+    routes = {route.name for client in clients.values() for route in client.routes}
+    if not routes and spec.application and databases.written(spec):
+        routes = set(_other_routes_of_application(view, spec))
+    held = sorted(route for route in routes if not is_stream(route))
+    machines = (MachineRecord.load(item.value) for item in view.items(MACHINES).values())
+    if not held or lacking(JUDGES_UPDATES, machines):
+        return []
+    pause = Pause(
+        service=spec.service,
+        machine=machine,
+        fence=state.fence,
+        since=round(view.now, 3),
+        routes=tuple(held),
+        clients=tuple(sorted(name for name, client in clients.items() if _is_served(view, _instances(view, client)))),
+    )
+    return [commands.put(key_of(PAUSES, unit), pause.dump())]
+
+
+def upkeep(view: View, refused: Container[str]) -> Iterator[Transaction]:
+    """Yield the ends of pauses, and the pauses for machines that shut down, which stop their units unasked.
+
+    ``refused`` has the units that no machine takes.
+    """
+    for key, item in view.items(PAUSES).items():
+        if _is_over(view, name_in(PAUSES, key), Pause.load(item.value), refused):
+            yield [commands.modified_at(key, item.mod)], [commands.delete(key)]
+    for machine in sorted(view.shutting_down) if view.items(ROUTES) else ():
+        for unit in sorted(view.placements.on.get(machine, ())):
+            if not any(_runs_on(view, client, machine) for client in _clients(view, unit)):  # They stop first.
+                yield [], begin(view, unit, machine)
+
+
+def _is_paused(view: View, unit: str, fence: int) -> bool:
+    item = view.kept(PAUSES, unit)
+    return item is not None and Pause.load(item.value).fence == fence
+
+
+def _is_over(view: View, unit: str, pause: Pause, refused: Container[str]) -> bool:
+    spec = view.specs.get(unit)
+    if spec is None or view.units[unit].desired is not Desired.LAUNCHED:
+        return True
+    if pause.machine in view.shutting_down and _runs_on(view, unit, pause.machine):
+        return False  # The record must not be written a second time.  The ingresses keep the limit themselves.
+    if abs(view.now - pause.since) >= HOLD_S or (unit in refused and not _is_being_copied(view, spec)):
+        return True
+    states = view.states(unit).values()
+    is_ready = any(state.health == "passing" or view.now - state.since >= UNCHECKED_START_S for state in states)
+    if not (is_ready and view.is_well(unit)):
+        return False
+    return all(_is_served(view, view.dependencies.members(client)) for client in pause.clients)
+
+
+def _runs_on(view: View, unit: str, machine: str) -> bool:
+    state = view.states(unit).get(machine)
+    return state is not None and state.is_busy and not state.is_halted and state.sub != "exited"
+
+
+def _is_being_copied(view: View, spec: UnitSpec) -> bool:
+    """Return whether a volume of a unit is on its way to another machine."""
+    operations = (operation for volume in spec.volumes for operation in view.placements.volumes.operations(volume))
+    return any(operation.kind == "move" and not operation.phase.is_over for operation in operations)
+
+
+def _instances(view: View, spec: UnitSpec) -> Iterable[str]:
+    """Return all instances of a unit's template, or else the unit itself."""
+    return view.stored.scan_instances(spec.name.template) if spec.name.template else [spec.name.full]
+
+
+def _is_served(view: View, units: Iterable[str]) -> bool:
+    return any(unit in view.units and view.is_well(unit) for unit in units)
+
+
+def _clients(view: View, unit: str) -> Iterator[str]:
+    """Yield the started units that start after a unit, which is how ``depends_on`` is translated."""
+    for service in view.dependencies.services_of(unit):
+        for client in view.dependencies.clients(service):
+            if view.units[client].desired is Desired.LAUNCHED:
+                yield client
+
+
+def _routed_clients(view: View, unit: str) -> dict[str, UnitSpec]:
+    """Return the services on all chains of dependencies from a route to a unit, each with one of its instances."""
+    specs: dict[str, UnitSpec] = {}
+    needs: dict[str, set[str]] = {}
+    queue = [unit]
+    while queue:
+        needed = queue.pop()
+        for client in sorted(_clients(view, needed)):
+            name = _service_name(view, client)
+            needs.setdefault(name, set()).add(_service_name(view, needed))
+            if name not in specs:
+                specs[name] = view.specs[client]
+                queue.append(client)
+    routed: dict[str, UnitSpec] = {}
+    queue = [name for name, spec in specs.items() if spec.routes]
+    while queue:
+        name = queue.pop()
+        if name in specs and name not in routed:
+            routed[name] = specs[name]
+            queue += needs[name]
+    return routed
+
+
+def _service_name(view: View, unit: str) -> str:
+    return view.specs.shared[unit].name.template or unit
+
+
+def _other_routes_of_application(view: View, spec: UnitSpec) -> Iterator[str]:
+    for key, item in view.items(ROUTES).items():
+        service = RouteRecord.load(item.value).service
+        if service != spec.service and service.partition(".")[2] == spec.application:
+            yield name_in(ROUTES, key)

@@ -1,0 +1,176 @@
+"""The ingress holds the requests of healthy routes while a service that they depend on moves."""
+
+from __future__ import annotations
+
+import pytest
+
+from actors.leader import pauses
+from actors.machine import ShutDown
+from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES
+from fleet.ingress.proxy import HOLD_S
+from fleet.ingress.records import CONFIRMATIONS
+from fleet.records import ENDPOINTS, EndpointRecord
+from fleet.version import Feature, Scope
+from kernel.sim import Faults, World
+from runners.sim.processes import SimProcesses
+
+from ..apps.shop import arguments
+from .edge import Edge
+
+SERVICE = (
+    "[Service]\nExecStart=/bin/serve\nUser=app\nRestart=always\n"
+    "[X-Argosy]\nApplication=shop\nUpdate=monitor 1s\nPort=http\nWithdrawDelay=1s\n"
+)
+CHECK = "HealthCheck=http://:PORT/\nHealthInterval=1s\n"
+ON_VOTER = "[X-Fleet]\nMachineMetadata=tier=front\n"
+ON_AGENT = "[X-Fleet]\nMachineMetadata=tier=back\n"
+SHOP = {
+    "db": SERVICE + CHECK + ON_AGENT,
+    "api": SERVICE + CHECK + "StartRequires=shop-db.service\n" + ON_VOTER,
+    "web@": SERVICE + "StartAfter=shop-api.service\nRoute=shop.test,tls=none\n" + ON_VOTER,
+    "docs": SERVICE + "Route=docs.test,tls=none\n" + ON_VOTER,
+}
+
+
+class Site(Edge):
+    """The database runs on one of two agents, and all else on the voters."""
+
+    def __init__(self, world, monkeypatch, texts=SHOP, size=1):
+        self.failing = set()
+        super().__init__(world, monkeypatch, size, agents=2)
+        for name in self.proxies:
+            self.ask("machine.label", machine=name, labels={"tier": "back" if name[0] == "a" else "front"})
+        self.ask("ingress.enable")
+        self.ask("app.deploy", **arguments(texts))
+        self.wait(lambda: self.ask("app.status", name="shop")["state"] == "running", 60)
+        self.home = self.where("shop-db") or self.where("shop-db@1")
+        self.other = "a2" if self.home == "a1" else "a1"
+
+    def prepare(self, fleet, monkeypatch):
+        fleet.has_engines = True
+        super().prepare(fleet, monkeypatch)
+        probe = SimProcesses.probe
+
+        def probe_or_fail(processes, check, done):
+            is_failing = check.instance is not None and check.instance.unit in self.failing
+            probe(processes, check, lambda passed, detail: done(passed and not is_failing, detail))
+
+        monkeypatch.setattr(SimProcesses, "probe", probe_or_fail)
+
+    def paused(self):
+        return self.proxies[self.other].wanted.paused
+
+    def is_offered(self):
+        """Return whether clients can still connect to the database on its first machine."""
+        endpoints = (EndpointRecord.load(item.value) for item in self.stored(ENDPOINTS).values())
+        is_listed = any(endpoint.service == "db.shop" and not endpoint.withdrawal for endpoint in endpoints)
+        return is_listed and self.where("shop-db") == self.home
+
+    def drain(self, **options):
+        self.ask("machine.drain", machine=self.home, no_block=True, **options)
+
+    def shut_down(self):
+        self.machine(self.home).host.system.find("machine").ask(ShutDown(60.0), block=False)
+
+    def relabel(self):
+        self.ask("machine.label", machine=self.home, labels={"tier": "none"})
+
+    def await_resumption(self, seconds=5.0):
+        self.wait(lambda: not (self.paused() or self.stored(PAUSES)), seconds)
+
+
+@pytest.fixture
+def world():
+    with World(1, Faults()) as made:
+        yield made
+
+
+@pytest.mark.parametrize(
+    "move", [Site.drain, *(pytest.param(move, marks=pytest.mark.thorough) for move in (Site.shut_down, Site.relabel))]
+)
+def test_dependent_routes_pause_from_before_the_stop_until_the_whole_chain_is_healthy(world, monkeypatch, move):
+    site = Site(world, monkeypatch)
+    site.proxies[site.other].busy_routes = frozenset({"shop.test"})
+    move(site)
+    world.run(2.5)
+    assert all(proxy.wanted.paused == {"shop.test"} for proxy in site.proxies.values())
+    assert site.is_offered(), "a request in flight may still connect"
+    site.proxies[site.other].busy_routes = frozenset()
+    site.wait(lambda: not site.is_offered(), 1)
+    site.failing = {"shop-db.service", "shop-api.service"}
+    site.wait(lambda: site.where("shop-db") == site.other)
+    for unit in ("shop-db.service", "shop-api.service"):
+        world.run(5)
+        assert site.paused(), unit
+        site.failing.remove(unit)
+    site.await_resumption()
+    assert not site.stored(CONFIRMATIONS)
+
+
+@pytest.mark.thorough
+def test_neither_a_long_request_nor_a_failed_start_prolongs_the_pause(world, monkeypatch):
+    site = Site(world, monkeypatch)
+    site.proxies["m1"].busy_routes = frozenset({"shop.test"})
+    site.drain()
+    site.wait(lambda: not site.is_offered(), IN_FLIGHT_S + 0.5)
+    site.failing = {"shop-db.service"}
+    world.run(HOLD_S - IN_FLIGHT_S - 2)
+    assert site.paused()
+    site.await_resumption()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("event", ["undrain", "stop", "no machine", "lost leader"])
+def test_a_pause_ends_with_its_cause(world, monkeypatch, event):
+    site = Site(world, monkeypatch, size=3 if event == "lost leader" else 1)
+    if event == "no machine":
+        site.ask("machine.label", machine=site.other, labels={"tier": "none"})
+    site.drain(deadline_s=1)
+    site.wait(site.paused)
+    if event == "undrain":
+        site.ask("machine.undrain", machine=site.home)
+    elif event == "stop":
+        site.send("app.stop", name="shop")
+    elif event == "lost leader":
+        site.fleet.leader().crash()
+    site.wait(lambda: not site.paused(), 25 if event == "lost leader" else 6)
+
+
+@pytest.mark.thorough
+def test_an_ingress_ends_a_pause_without_a_quorum(world, monkeypatch):
+    site = Site(world, monkeypatch)
+    site.drain()
+    site.wait(site.paused)
+    site.machine("m1").crash()
+    site.wait(lambda: not site.paused(), HOLD_S + 1)
+
+
+@pytest.mark.thorough
+def test_a_known_database_pauses_its_application_if_no_route_names_it(world, monkeypatch):
+    database = (
+        "[Container]\nImage=r.example/postgres:15\nNetwork=host\nVolume=shop_data:/var/lib/postgresql/data\n"
+        "[X-Argosy]\nApplication=shop\nUpdate=monitor 1s\nPort=sql\nMovableVolumes=shop_data\n"
+    )
+    site = Site(world, monkeypatch, {"db.container": database + ON_AGENT, "docs": SHOP["docs"]})
+    site.drain()
+    site.wait(lambda: site.where("shop-db") == site.other, 60)
+    world.run(pauses.UNCHECKED_START_S / 2)
+    assert site.paused() == {"docs.test"}, "without a check, it may not be listening yet"
+    site.await_resumption(pauses.UNCHECKED_START_S)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("case", ["second instance", "no dependency", "earlier version"])
+def test_other_moves_pause_nothing(world, monkeypatch, case):
+    texts = dict(SHOP)
+    if case == "second instance":
+        texts["db@"] = texts.pop("db")
+        texts["api"] = texts["api"].replace("shop-db.", "shop-db@.")
+    elif case == "no dependency":
+        texts["api"] = SERVICE + ON_VOTER
+    else:
+        monkeypatch.setattr(pauses, "JUDGES_UPDATES", Feature("99.0.0", Scope.ALL, "a pause"))
+    site = Site(world, monkeypatch, texts)
+    site.drain()
+    assert not world.run_until(site.paused, 8)
+    assert (site.where("shop-db") or site.where("shop-db@1")) == site.other
