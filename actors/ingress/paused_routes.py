@@ -48,7 +48,8 @@ class PausedRoutes:
     def awaited(self, endpoints: Container[bytes]) -> Iterator[Order]:
         """Yield the orders whose units still serve on their old machines, and so may be waiting for a confirmation."""
         for order in self._stored.values():
-            if endpoint_key(order.pause.service, order.pause.machine, order.unit) in endpoints:
+            pause = order.pause
+            if pause.routes and endpoint_key(pause.service, pause.machine, order.unit) in endpoints:
                 yield order
 
     def _on_pauses(self, items: dict[bytes, Item]) -> None:

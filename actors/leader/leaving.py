@@ -14,7 +14,7 @@ from fleet.scheduling import impairments, placement
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
-from . import sidecars
+from . import pauses, sidecars
 from .decisions import Pass
 from .inventory import FAILED_THERE
 from .movable import move_along
@@ -93,6 +93,8 @@ def drain(turn: Pass) -> None:
         units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
         movable = [unit for unit in units if (spec := view.specs.get(unit)) is not None and not spec.is_global]
         turn.is_pending = turn.is_pending or bool(movable)
+        if movable and not is_late and pauses.awaits_address(view, machine, order.since):
+            continue
         for unit in movable:
             if may_wait and awaits_image(view.specs[unit], order):
                 continue
@@ -101,6 +103,8 @@ def drain(turn: Pass) -> None:
                 turn.leave(unit, machine, reason, "drain")
             elif not too_many_down(view, unit):
                 move_along(turn, view.specs[unit], machine)
+        if not is_late and pauses.needs_ingress(view, machine):
+            continue
         leaving = here.leaving.get(machine, set())
         if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):
             for unit in units:

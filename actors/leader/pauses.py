@@ -4,22 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
 
+from msgspec.structs import replace
+
 from brain import commands
 from brain.commands import Operation
-from fleet.ingress.pauses import PAUSES, Pause
+from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause
 from fleet.ingress.proxy import HOLD_S
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.ingress.routes import is_stream
 from fleet.records import MACHINES, Desired, MachineRecord, key_of, name_in
+from fleet.steering.records import HOLDER, Holder
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import JUDGES_UPDATES, lacking
 from fleet.volumes import databases
+from fleet.withdrawal import DELAY_S
 
 from .leader_actor import Transaction
 from .view import View
 
 #: Seconds that a service without a health check is given to open its port.
 UNCHECKED_START_S = 10.0
+#: Seconds from the start of a drain in which the leader chooses another holder of a provider's address.
+_CHOICE_S = 2.0
+#: Seconds for which a drain waits for that address to move.
+_ADDRESS_S = 60.0
 
 
 def begin(view: View, unit: str, machine: str) -> list[Operation]:
@@ -40,7 +48,7 @@ def begin(view: View, unit: str, machine: str) -> list[Operation]:
         routes = set(_other_routes_of_application(view, spec))
     held = sorted(route for route in routes if not is_stream(route))
     machines = (MachineRecord.load(item.value) for item in view.items(MACHINES).values())
-    if not held or lacking(JUDGES_UPDATES, machines):
+    if not (held or spec.routes) or lacking(JUDGES_UPDATES, machines):
         return []
     pause = Pause(
         service=spec.service,
@@ -59,12 +67,24 @@ def upkeep(view: View, refused: Container[str]) -> Iterator[Transaction]:
     ``refused`` has the units that no machine takes.
     """
     for key, item in view.items(PAUSES).items():
-        if _is_over(view, name_in(PAUSES, key), Pause.load(item.value), refused):
-            yield [commands.modified_at(key, item.mod)], [commands.delete(key)]
+        yield [commands.modified_at(key, item.mod)], _advance(view, key, Pause.load(item.value), refused)
     for machine in sorted(view.shutting_down) if view.items(ROUTES) else ():
         for unit in sorted(view.placements.on.get(machine, ())):
             if not any(_runs_on(view, client, machine) for client in _clients(view, unit)):  # They stop first.
                 yield [], begin(view, unit, machine)
+
+
+def needs_ingress(view: View, machine: str) -> bool:
+    """Return whether the ingress of a drained machine may still hold requests for a unit that has left it."""
+    return any(Pause.load(item.value).machine == machine for item in view.items(PAUSES).values())
+
+
+def awaits_address(view: View, machine: str, drained_at: float) -> bool:
+    """Return whether a provider's address is about to leave a drained machine, which would cut off held requests."""
+    item = view.items(HOLDER).get(HOLDER)
+    holder = Holder.load(item.value) if item is not None else Holder()
+    patience = _CHOICE_S if holder.chosen in ("", machine) else _ADDRESS_S
+    return holder.arrived == machine and abs(view.now - drained_at) < patience
 
 
 def _is_paused(view: View, unit: str, fence: int) -> bool:
@@ -72,17 +92,28 @@ def _is_paused(view: View, unit: str, fence: int) -> bool:
     return item is not None and Pause.load(item.value).fence == fence
 
 
-def _is_over(view: View, unit: str, pause: Pause, refused: Container[str]) -> bool:
+def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> list[Operation]:
+    """Return the write that resumes the routes of a pause or deletes its record, if one is due."""
+    unit = name_in(PAUSES, key)
     spec = view.specs.get(unit)
+    age = abs(view.now - pause.since)
     if spec is None or view.units[unit].desired is not Desired.LAUNCHED:
-        return True
+        return [commands.delete(key)]
     if pause.machine in view.shutting_down and _runs_on(view, unit, pause.machine):
-        return False  # The record must not be written a second time.  The ingresses keep the limit themselves.
-    if abs(view.now - pause.since) >= HOLD_S or (unit in refused and not _is_being_copied(view, spec)):
-        return True
+        return []  # The pause must not begin a second time.  The ingresses keep the limit themselves.
+    if pause.has_resumed:
+        return [commands.delete(key)] if age >= DELAY_S + IN_FLIGHT_S else []
+    if unit in refused and not _is_being_copied(view, spec):
+        return [commands.delete(key)]
+    if age >= HOLD_S or _is_back(view, unit, pause):
+        return [commands.put(key, replace(pause, since=round(view.now, 3), routes=(), has_resumed=True).dump())]
+    return []
+
+
+def _is_back(view: View, unit: str, pause: Pause) -> bool:
     states = view.states(unit).values()
-    is_ready = any(state.health == "passing" or view.now - state.since >= UNCHECKED_START_S for state in states)
-    if not (is_ready and view.is_well(unit)):
+    listens = any(state.health == "passing" or view.now - state.since >= UNCHECKED_START_S for state in states)
+    if not view.is_well(unit) or (pause.routes and not listens):
         return False
     return all(_is_served(view, view.dependencies.members(client)) for client in pause.clients)
 

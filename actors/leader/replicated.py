@@ -18,7 +18,7 @@ from fleet.storage.volumes import REPLICATED
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes.usage import asked_for
 
-from . import new_volumes
+from . import new_volumes, pauses
 from .decisions import Pass
 from .leaving import awaits_image, too_many_down
 from .view import View
@@ -118,6 +118,8 @@ def _may_move(turn: Pass, group: Group) -> bool:
             order = view.order(home).drain
             assert order is not None
             placed = [spec for spec in group.units if (home, spec.name.full) in view.places]
+            if placed and pauses.awaits_address(view, home, order.since):
+                return False
             if any(awaits_image(spec, order) for spec in placed) or any(too_many_down(view, unit) for unit in units):
                 return False
         elif turn.losses.holds(home, lacks_storage, patience):

@@ -54,6 +54,7 @@ from fleet.scheduling.backlog import Backlog
 from fleet.scheduling.cold_start import Returns
 from fleet.scheduling.obstacles import Obstacle, find_obstacle
 from fleet.scheduling.unconfirmed import Unconfirmed
+from fleet.steering import records as steering
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import REPLICATED
@@ -179,6 +180,7 @@ class Scheduler(LeaderActor):
         HOLDERS,
         ROUTES,
         PAUSES,
+        steering.HOLDER,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -341,7 +343,7 @@ class Scheduler(LeaderActor):
             return
         if key.startswith(HOLDERS):
             return  # The next forecast queues the units that have waited for the image.
-        if key.startswith(ROUTES):
+        if key.startswith((ROUTES, steering.HOLDER)):
             return  # They matter only when a unit leaves its machine.
         self._recent.extend(touched)
         if item is not None and key.startswith(ALIVE):

@@ -28,7 +28,10 @@ async def await_pause(owner: StoreClient, endpoint: EndpointRecord, is_shutdown:
         item = await store.get(key_of(PAUSES, endpoint.unit))
     except Exception:  # There is no quorum, or a voter of an earlier version refuses that key to agents.
         return ""
-    if item is None or Pause.load(item.value).fence != endpoint.fence:
+    if item is None:
+        return ""
+    pause = Pause.load(item.value)
+    if pause.fence != endpoint.fence or not pause.routes:
         return ""
     return await Confirmations(owner, msgspec.structs.replace(endpoint, withdrawal=item.mod)).wait(IN_FLIGHT_S)
 

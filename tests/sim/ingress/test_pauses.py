@@ -15,7 +15,8 @@ from kernel.sim import Faults, World
 from runners.sim.processes import SimProcesses
 
 from ..apps.shop import arguments
-from .edge import Edge
+from ..steering.cloud import Rented
+from .edge import Edge, file
 
 SERVICE = (
     "[Service]\nExecStart=/bin/serve\nUser=app\nRestart=always\n"
@@ -37,9 +38,10 @@ class Site(Edge):
 
     def __init__(self, world, monkeypatch, texts=SHOP, size=1):
         self.failing = set()
+        self.is_drained = False
         super().__init__(world, monkeypatch, size, agents=2)
         for name in self.proxies:
-            self.ask("machine.label", machine=name, labels={"tier": "back" if name[0] == "a" else "front"})
+            self.ask("machine.metadata", machine=name, metadata={"tier": "back" if name[0] == "a" else "front"})
         self.ask("ingress.enable")
         self.ask("app.deploy", **arguments(texts))
         self.wait(lambda: self.ask("app.status", name="shop")["state"] == "running", 60)
@@ -67,16 +69,20 @@ class Site(Edge):
         return is_listed and self.where("shop-db") == self.home
 
     def drain(self, **options):
+        self.is_drained = True
         self.ask("machine.drain", machine=self.home, no_block=True, **options)
 
     def shut_down(self):
         self.machine(self.home).host.system.find("machine").ask(ShutDown(60.0), block=False)
 
     def relabel(self):
-        self.ask("machine.label", machine=self.home, labels={"tier": "none"})
+        self.ask("machine.metadata", machine=self.home, metadata={"tier": "none"})
 
     def await_resumption(self, seconds=5.0):
-        self.wait(lambda: not (self.paused() or self.stored(PAUSES)), seconds)
+        self.wait(lambda: not self.paused(), seconds)
+        assert self.home in self.where("argosy-ingress") or not self.is_drained, "it answers the requests that it held"
+        self.wait(lambda: not self.stored(PAUSES), IN_FLIGHT_S + 4)
+        self.wait(lambda: self.home not in self.where("argosy-ingress") or not self.is_drained, 5)
 
 
 @pytest.fixture
@@ -124,7 +130,7 @@ def test_neither_a_long_request_nor_a_failed_start_prolongs_the_pause(world, mon
 def test_a_pause_ends_with_its_cause(world, monkeypatch, event):
     site = Site(world, monkeypatch, size=3 if event == "lost leader" else 1)
     if event == "no machine":
-        site.ask("machine.label", machine=site.other, labels={"tier": "none"})
+        site.ask("machine.metadata", machine=site.other, metadata={"tier": "none"})
     site.drain(deadline_s=1)
     site.wait(site.paused)
     if event == "undrain":
@@ -174,3 +180,19 @@ def test_other_moves_pause_nothing(world, monkeypatch, case):
     site.drain()
     assert not world.run_until(site.paused, 8)
     assert (site.where("shop-db") or site.where("shop-db@1")) == site.other
+
+
+@pytest.mark.thorough
+def test_a_providers_address_moves_before_requests_are_held(world, monkeypatch):
+    site = Rented(world, monkeypatch, size=1, agents=1)
+    site.enable()
+    holder = site.cloud.holder
+    site.ask("machine.metadata", machine=holder, metadata={"tier": "back"})
+    site.ask("unit.submit", files=[file("web", "Port=http\nRoute=shop.test,tls=none\n" + ON_AGENT)])
+    site.do("unit.start", "web")
+    for name in site.proxies:
+        site.ask("machine.metadata", machine=name, metadata={"tier": "back"})
+    site.cloud.move_s = 10
+    site.ask("machine.drain", machine=holder, no_block=True)
+    site.wait(lambda: site.where("web") != holder, 20)
+    assert site.cloud.holder != holder
