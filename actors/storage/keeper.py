@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import math
 from collections.abc import Iterator
@@ -25,7 +26,7 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.storage import judgement, membership, notices, releases
+from fleet.storage import distances, judgement, membership, notices, releases, spread
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, FAILURE, SERVER_SEED, Member, Phase, StorageCluster
 from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS, unit_file
 from fleet.storage.membership import Applicant
@@ -183,13 +184,25 @@ class StorageKeeper(LeaderActor):
             machine, record = name_in(MACHINES, key), MachineRecord.load(item.value)
             is_free = cluster.member(machine) is None and orders(self._item(ORDERS, machine)).drain is None
             if record.role != AGENT and is_free and self._item(ALIVE, machine):
-                applicant = await self._members.examine(machine, record, "")
-                objections = membership.objections(cluster, applicant, membership.smallest_disk(cluster))
-                objections += releases.objections(status_of(self._item(STATUS)), [applicant])
-                if not objections and cluster == self._cluster:
+                applicant = await self._suitable(cluster, machine, record)
+                if applicant is not None and cluster == self._cluster:
                     self._replacement = applicant
                     self.wake()
                     return
+
+    async def _suitable(self, cluster: StorageCluster, machine: str, record: MachineRecord) -> Applicant | None:
+        """Examine a machine, and return it if it can take the copies of a member that was removed."""
+        domain = spread.domain_of(cluster.spread, orders(self._item(ORDERS, machine)).merged(record.metadata))
+        if spread.shortage(cluster) and domain in spread.domains(cluster.members):
+            return None
+        size = membership.smallest_disk(cluster)
+        applicant = dataclasses.replace(await self._members.examine(machine, record, ""), domain=domain)
+        status = status_of(self._item(STATUS))
+        if membership.objections(cluster, applicant, size) or releases.objections(status, [applicant]):
+            return None
+        alive = [member for member in cluster.members if self._item(ALIVE, member.machine)]
+        applicant = await self._members.with_distances(applicant, alive)
+        return None if distances.objection(cluster, membership.admit(cluster, [applicant], size, 0.0)) else applicant
 
     def _problems(self, cluster: StorageCluster) -> dict[str, str]:
         """What the store says is wrong with members, by machine."""

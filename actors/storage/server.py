@@ -6,6 +6,8 @@ import logging
 from dataclasses import replace
 from functools import partial
 
+import msgspec
+
 from fleet.cluster.stalls import STALLS
 from fleet.records import ALIVE, key_of
 from fleet.storage.cluster import SERVER_SEED, Member, Phase, StorageCluster
@@ -18,7 +20,7 @@ from kernel.ports import Clock
 from ..operator.command import Command
 from ..store_client import RETRY_S, Mirror, StoreClient
 from .access import follow_cluster, read_key
-from .server_requests import CLOCK, ERASE, EXAMINE, TEND, DaemonEnded, DaemonFound, PrepareDaemon
+from .server_requests import CLOCK, ERASE, EXAMINE, ROUND_TRIPS, TEND, DaemonEnded, DaemonFound, PrepareDaemon
 
 logger = logging.getLogger("argosy.storage")
 
@@ -163,6 +165,9 @@ class StorageServer(StoreClient):
         if command.verb == EXAMINE:
             fitness: Fitness = await self.outcome(partial(self._servers.examine, str(command.args["device"])))
             return fitness.dump()
+        if command.verb == ROUND_TRIPS:
+            addresses = msgspec.convert(command.args["addresses"], list[str])
+            return msgspec.json.encode(await self.outcome(partial(self._servers.round_trips, addresses)))
         setup = await self._setup()
         if command.verb == TEND:
             setup = replace(setup, is_settled=bool(command.args.get("is_settled")))

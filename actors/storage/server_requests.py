@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+import msgspec
 
 from brain.store import Store
 from fleet.network.ranges import bridge_address
 from fleet.network.records import SUBNETS, SubnetRecord
 from fleet.records import MachineRecord, key_of
-from fleet.storage.cluster import Member, Phase, StorageCluster
+from fleet.storage.cluster import Distance, Member, Phase, StorageCluster
 from fleet.storage.daemons import Daemon
 from fleet.storage.membership import CLOCK_SKEW_S_MAX, ROUND_TRIP_S_MAX, Applicant
 from fleet.storage.server_port import Fitness, Survey
@@ -25,6 +27,7 @@ from ..store_client import StoreClient
 SERVER = "storage-server"
 #: The requests of voters.
 CLOCK, EXAMINE, TEND, ERASE = "storage.clock", "storage.examine", "storage.tend", "storage.erase"
+ROUND_TRIPS = "storage.round-trips"
 #: Seconds that a machine has to answer.
 ANSWER_S = 20.0
 #: The best of so many round trips counts: a busy host is not a distant one.
@@ -73,6 +76,29 @@ class Members:
         except Exception as error:  # it is cut off, or its host is restarting
             fitness = Fitness((f"it could not be examined: {error}",))
         return Applicant(machine, record.name, address, record.memory, fitness, *distance)
+
+    async def with_distances(self, applicant: Applicant, others: Sequence[Member | Applicant]) -> Applicant:
+        """Return an applicant with its distances to other machines, rounded down to milliseconds."""
+        addresses = [other.address for other in others if other.address]
+        measured: dict[str, float] = {}
+        with suppress(Exception):  # An earlier version does not know the request.
+            answer = await self._ask(applicant.machine, ROUND_TRIPS, addresses=addresses)
+            measured = msgspec.json.decode(answer, type=dict[str, float])
+        distances = []
+        for other in others:
+            seconds = measured.get(other.address)
+            if seconds is None:
+                seconds = await self._least_distance(applicant, other.machine)
+            distances.append(Distance((other.machine, applicant.machine), int(seconds * 1000) / 1000))
+        return replace(applicant, distances=tuple(distances))
+
+    async def _least_distance(self, applicant: Applicant, machine: str) -> float:
+        """Without pings, two machines are at least as far apart as their distances from here differ."""
+        try:
+            round_trip_s, _ = await self._distance(machine)
+        except Exception:  # A member that does not answer must not keep its replacement out.
+            return 0.0
+        return abs(applicant.round_trip_s - round_trip_s)
 
     async def fitness(self, machine: str, seconds: float) -> Fitness:
         """Return what a machine offers for a disk in a file.  Raise an error if it does not answer in time."""

@@ -5,11 +5,16 @@ from __future__ import annotations
 from typing import Any, BinaryIO
 
 import click
+import msgspec
 
 from actors.operator.verbs import storage as storage_verbs
 from fleet.sizes import format_size
+from fleet.storage import distances
+from fleet.storage.cluster import Spread
 from fleet.unitfile import syntax
 
+from ..output import show
+from ..output.countdown import wait_for_cancel
 from ..output.show import Answer, Table
 from ..session import USAGE, ClientSession, die
 from ..usage.help import Group
@@ -50,22 +55,65 @@ def storage() -> None:
     multiple=True,
     help="Use this empty block device instead of a backing file; repeatable.",
 )
+@click.option(
+    "--accept-distance",
+    is_flag=True,
+    help="Accept members that are 20 to 100 ms apart, as for a move to another provider. Synced writes become slow.",
+)
 @answers
 @pass_session
 def storage_enable(
-    session: ClientSession, machines: tuple[str, ...], size: str | None, devices: tuple[str, ...]
+    session: ClientSession,
+    machines: tuple[str, ...],
+    size: str | None,
+    devices: tuple[str, ...],
+    accept_distance: bool = False,
 ) -> Answer:
     """Set up replicated storage with Ceph on three or more machines.
 
     The machines are checked first. Afterwards, new application volumes are replicated. To add a machine, run the
-    command again with --machine.
+    command again with --machine. A new storage in three or more sites keeps each copy in a different one.
     """
     paths = dict(text.rpartition("=")[::2] for text in devices)
     if len(paths) < len(devices):
         die("--device: a machine can have only one", USAGE)
     within = max(session.timeout, CHANGE_S)
-    command = storage_verbs.ENABLE(machines=list(machines), devices=paths, size=_bytes(size), within=within)
-    return _shown(session.call(command, within + CHECKS_S))
+    arguments = storage_verbs.EnableArguments(
+        machines=list(machines), devices=paths, size=_bytes(size), within=within, accept_distance=accept_distance
+    )
+    return _shown(session.call(storage_verbs.ENABLE.of(arguments), within + CHECKS_S))
+
+
+@storage.command("spread")
+@click.argument("over", type=click.Choice([spread.value for spread in Spread]))
+@click.option("--dry-run", is_flag=True, help="Only show how much data would move.")
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not count down before data moves.")
+@answers
+@pass_session
+def storage_spread(session: ClientSession, over: str, dry_run: bool, yes: bool) -> Answer:
+    """Spread the storage's replicas over machines, sites or providers.
+
+    With sites or providers, each replica and each monitor is in a different one, according to the machines' current
+    labels. 'machines' reverts that. The command first says how much data will move. Volumes stay in use meanwhile.
+    """
+    plan = session.fetch(storage_verbs.SPREAD.query(over=Spread(over), dry_run=True))
+    if dry_run:
+        return Answer(msgspec.to_builtins(plan), *_plan_lines(plan))
+    click.echo("\n".join(_plan_lines(plan)), err=True)
+    if plan.moving_bytes_max and not yes and show.is_for_person():
+        wait_for_cancel("moving data", "nothing was changed")
+    plan = session.fetch(storage_verbs.SPREAD.query(over=Spread(over)))
+    state = "spreading" if plan.is_change else "already set to spread"
+    hint = "'argosy storage status' is healthy once all copies and monitors are in place"
+    return Answer(msgspec.to_builtins(plan), f"storage: {state} over {over}", hint=hint)
+
+
+def _plan_lines(plan: storage_verbs.SpreadPlan) -> list[str]:
+    lines = [show.cell(f"{name}: {domain or 'no label'}") for name, domain in sorted(plan.domains.items())]
+    if not plan.moving_bytes_max:
+        return [*lines, "no data will move"]
+    amount = f"about {format_size(plan.moving_bytes)} will move, and at most {format_size(plan.moving_bytes_max)}"
+    return [*lines, f"{amount}; providers may charge for that traffic"]
 
 
 @storage.command("connect")
@@ -174,11 +222,17 @@ def _shown(report: dict[str, Any]) -> Answer:
     lines.append(f"room:    {format_size(report['room'])} for volumes and snapshots")
     waiting = "every write waits" if report.get("sync", True) else "only synced writes wait"
     lines.append(f"default: {waiting} for the copies")
+    columns = _COLUMNS
+    if report.get("spread", Spread.MACHINES) != Spread.MACHINES:
+        lines.append(f"spread:  over {report['spread']}")
+        columns = [*_COLUMNS, (report["spread"].removesuffix("s").upper(), "domain")]
+    if round_trip_s := report.get("round_trip_s"):
+        lines.append(f"latency: up to {round_trip_s * 1000:.0f} ms between members; {distances.cost(round_trip_s)}")
     rows = [
         row
         | {"disk": row["device"] or "file", "monitor": "yes" if row["monitor"] else "no"}
         | {key: format_size(row[key]) for key in ("size", "used")}
         for row in report["machines"]
     ]
-    table: list[str | Table] = ["", Table(rows, _COLUMNS)] if rows else []
+    table: list[str | Table] = ["", Table(rows, columns)] if rows else []
     return Answer(report, *lines, *table, warnings=warnings)

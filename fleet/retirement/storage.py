@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from msgspec.structs import replace
+
+from ..storage import spread
 from ..storage.cluster import COPIES, Member, Phase, StorageCluster
 from ..storage.server_port import Survey
 from ..troubles.report import some
@@ -31,6 +34,24 @@ def too_few_members(name: str, volumes: Collection[str], successors: Sequence[st
     if volumes:
         remedy += ". Its volumes must become local first, which stops their services and deletes their snapshots"
     return Blocker(reason, remedy, (*localize, argosy("storage", "disable")))
+
+
+def with_spread(blocker: Blocker, cluster: StorageCluster) -> Blocker:
+    """Add to :func:`too_few_members` where the new member must be."""
+    if not cluster.is_spread:
+        return blocker
+    reason = f"{blocker.reason}; it also needs {COPIES} {cluster.spread}, unless you run '{spread.REVERT}'"
+    return replace(blocker, reason=reason)
+
+
+def too_few_domains(cluster: StorageCluster, machine: str) -> Blocker | None:
+    """Describe why Ceph's rule would have no place for a member's copies, if that is so."""
+    shortage = spread.shortage_without(cluster, machine)
+    if not shortage:
+        return None
+    enable = argosy("storage", "enable", "--machine", "MACHINE")
+    remedy = f"Add a member in its place with '{enable}', or let copies share a site, whose loss then stops the storage"
+    return Blocker(f"the replicated storage needs it: {shortage}", remedy, (spread.REVERT,))
 
 
 def lost_members(names: Collection[str]) -> Blocker:

@@ -6,12 +6,14 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
+from . import monitors, spread
 from .cluster import COPIES, COPIES_MIN, Member, Phase, StorageCluster
 from .daemons import Daemon
 from .server_port import Disk, Group, Survey
 from .status import Health, MemberStatus, StorageStatus
 
 LOST = "the machine is lost"
+_MOVING_MONITOR = "a monitor is moving to another member"
 _DAMAGED = "some of its copies are damaged"
 
 
@@ -22,11 +24,12 @@ def not_serving(unit: str) -> str:
 
 def missing_daemon(member: Member, survey: Survey) -> Daemon | None:
     """The first of a member's daemons that does not serve."""
-    if member.is_monitor and member.daemon not in survey.quorum:
+    is_monitor = member.is_monitor and not member.is_resigning
+    if is_monitor and member.daemon not in survey.quorum:
         return Daemon.MONITOR
     if not _disk(member, survey).is_up:
         return Daemon.DISK
-    return Daemon.METADATA if member.is_monitor and member.daemon not in survey.metadata_servers else None
+    return Daemon.METADATA if is_monitor and member.daemon not in survey.metadata_servers else None
 
 
 def _disk(member: Member, survey: Survey) -> Disk:
@@ -53,6 +56,15 @@ def doubted(cluster: StorageCluster, last: StorageStatus, problems: Mapping[str,
     return last
 
 
+def respreading(cluster: StorageCluster, last: StorageStatus) -> StorageStatus:
+    """Return the status between a change of the failure domains and the next survey."""
+    return replace(last, health=Health.REPAIRING, reason=_spreading(cluster)) if last.is_complete else last
+
+
+def _spreading(cluster: StorageCluster) -> str:
+    return f"the copies are being spread over the {cluster.spread}"
+
+
 def feared(status: StorageStatus, problems: Mapping[str, str]) -> StorageStatus:
     """A status that no survey has confirmed since machines were lost.  The next one takes long if they had monitors."""
     members = [replace(one, problem=problems.get(one.machine, one.problem)) for one in status.members]
@@ -67,8 +79,10 @@ def feared(status: StorageStatus, problems: Mapping[str, str]) -> StorageStatus:
 
 def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, str]) -> StorageStatus:
     """The status that follows from a survey; ``problems`` as for :func:`unanswered`."""
-    staying = [one for one in cluster.members if one.phase is not Phase.REMOVING]
+    staying = cluster.staying
     members = tuple(_member_status(one, survey, problems.get(one.machine, "")) for one in staying)
+    if spread.are_copies_apart(cluster, survey):
+        members = tuple(replace(seen, domain=member.domain) for seen, member in zip(members, staying, strict=True))
     copies = current_copies(survey, [one.number for one in staying])
     percent = 100 * sum(group.is_clean for group in survey.groups) // max(1, len(survey.groups))
     fullest = max(members, key=lambda one: one.used / one.size, default=MemberStatus("", ""))
@@ -137,14 +151,25 @@ def _health(
         return Health.DEGRADED, problems
     if any(group.is_damaged for group in survey.groups):
         return Health.DEGRADED, "some copies are damaged"
+    if shortage := spread.shortage(cluster):
+        return Health.DEGRADED, shortage
     if len(members) < COPIES:
         remedy = "machine add --storage" if cluster.vacancies else "storage enable --machine MACHINE"
         if len(members) == 1:
             return Health.DEGRADED, f"there is only one copy; add two machines with 'argosy {remedy}'"
         return Health.DEGRADED, f"only {len(members)} machines keep copies; 'argosy {remedy}' adds one"
+    work = _work_left(cluster, survey, is_clean)
+    return Health.REPAIRING if work else Health.HEALTHY, work
+
+
+def _work_left(cluster: StorageCluster, survey: Survey, is_clean: bool) -> str:
     if not is_clean:
-        return Health.REPAIRING, "copies are being brought up to date"
-    return (Health.HEALTHY, "") if survey.serves_folders else (Health.REPAIRING, "shared folders are being recovered")
+        return "copies are being brought up to date"
+    if not spread.is_applied(cluster, survey):
+        return _spreading(cluster)
+    if monitors.is_moving(cluster) or monitors.next_monitor(cluster, survey) is not None:
+        return _MOVING_MONITOR
+    return "" if survey.serves_folders else "shared folders are being recovered"
 
 
 def current_copies(survey: Survey, numbers: Collection[int]) -> int:
@@ -184,6 +209,8 @@ def reboot_blocker(cluster: StorageCluster | None, status: StorageStatus, machin
         return ""
     if machine == status.sole_server:
         return status.reason
+    if monitors.is_moving(cluster):
+        return f"the storage is changing: {_MOVING_MONITOR}"
     lost = [f"{one.name}: {LOST}" for one in cluster.members if one.machine not in alive and one.machine != machine]
     is_only_fault = [(one.machine, one.is_up) for one in status.members if one.problem] == [(machine, False)]
     is_dispensable = is_only_fault and status.health is Health.DEGRADED and status.copies >= COPIES_MIN

@@ -8,22 +8,25 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from ..sizes import format_size
-from .cluster import Member, Phase, StorageCluster
+from . import distances, monitors, spread
+from .cluster import MONITORS as MONITORS
+from .cluster import Distance, Member, Phase, StorageCluster
 from .daemons import DISK_ROLE, MONITOR_ROLE
 from .judgement import missing_daemon, removal_refusal
 from .server_port import Fitness, Survey
 from .status import StorageStatus
 
 GIB = 1024**3
-MONITORS, MEMBERS_MAX = 3, 9
+MEMBERS_MAX = 9
 #: The memory that the kernel of a machine of 2 GB reports, at least.
 MEMORY_MIN = 1750 * 1024**2
 #: What must be unused of it: as much as the units of the daemons reserve.
 AVAILABLE_MIN = 768 * 1024**2
 #: The smallest disk, the largest file that is made unasked, and what a file leaves free for everything else.
 SIZE_MIN, DEFAULT_SIZE_MAX, SPARE_BYTES = 2 * GIB, 100 * GIB, 2 * GIB
-#: Each commit takes several round trips, and the monitors' leases last a second.
-ROUND_TRIP_S_MAX, CLOCK_SKEW_S_MAX = 0.02, 0.1
+ROUND_TRIP_S_MAX = distances.ROUND_TRIP_S_MAX
+#: The monitors' leases last a second.
+CLOCK_SKEW_S_MAX = 0.1
 #: Seconds after which servers that have not started are removed again.
 CREATE_S = 180.0
 
@@ -37,8 +40,10 @@ class Applicant:
     address: str  # in the private network; empty if it is not part of it
     memory: int  # 0: unknown
     fitness: Fitness
-    round_trip_s: float = 0.0
+    round_trip_s: float = 0.0  # of the question about its clock, whose answer may be wrong by half of this
     clock_skew_s: float = 0.0
+    domain: str = ""
+    distances: tuple[Distance, ...] = ()  # to the members, and to the applicants before it
 
     def size(self, file_size: int) -> int:
         """The size of its disk: a device is used whole."""
@@ -69,10 +74,9 @@ def objections(cluster: StorageCluster, applicant: Applicant, file_size: int) ->
     if not fitness.problems and not fitness.device and fitness.free < size + SPARE_BYTES:
         need = f"a file of {format_size(size)} must leave {format_size(SPARE_BYTES)}"
         found.append(f"its data directory has {format_size(fitness.free)} free, and {need}; use --size or --device")
-    if applicant.round_trip_s > ROUND_TRIP_S_MAX:
-        limit = f"at most {ROUND_TRIP_S_MAX * 1000:.0f} ms are accepted; choose machines of one site with --machine"
-        found.append(f"a round trip to it takes {applicant.round_trip_s * 1000:.0f} ms, and {limit}")
-    elif abs(applicant.clock_skew_s) > CLOCK_SKEW_S_MAX:
+    if cluster.is_spread and cluster.members and not applicant.domain and all(spread.domains(cluster.members)):
+        found.append(f"the copies are spread over {cluster.spread}, so label it first, with 'argosy machine metadata'")
+    if abs(applicant.clock_skew_s) > CLOCK_SKEW_S_MAX + applicant.round_trip_s / 2:
         found.append(f"its clock differs by {abs(applicant.clock_skew_s):.1f} s; run NTP on all machines")
     return [f"{applicant.name}: {text}" for text in found]
 
@@ -80,24 +84,18 @@ def objections(cluster: StorageCluster, applicant: Applicant, file_size: int) ->
 def admit(cluster: StorageCluster, applicants: Sequence[Applicant], file_size: int, now: float) -> StorageCluster:
     """The record with new members."""
     new = [
-        Member(one.machine, one.name, one.address, number, one.size(file_size), one.fitness.device)
+        Member(one.machine, one.name, one.address, number, one.size(file_size), one.fitness.device, domain=one.domain)
         for number, one in enumerate(applicants, cluster.next_number)
     ]
     return replace(
         cluster,
-        members=_with_monitors([*cluster.members, *new]),
+        members=monitors.filled([*cluster.members, *new]),
+        distances=(*cluster.distances, *(distance for one in applicants for distance in one.distances)),
         next_number=cluster.next_number + len(new),
         vacancies=max(0, cluster.vacancies - len(new)),
         since=round(now, 3),
         failure="",
     )
-
-
-def _with_monitors(members: Sequence[Member]) -> tuple[Member, ...]:
-    """The first members take the place of monitors that are gone."""
-    others = [one for one in members if not one.is_monitor and one.phase is not Phase.REMOVING]
-    promoted = others[: MONITORS - sum(one.is_monitor for one in members)]
-    return tuple(replace(one, is_monitor=True) if one in promoted else one for one in members)
 
 
 def with_phase(cluster: StorageCluster, machines: Collection[str], phase: Phase) -> StorageCluster:
@@ -119,7 +117,8 @@ def dissolve(cluster: StorageCluster) -> StorageCluster:
 
 def is_changing(cluster: StorageCluster) -> bool:
     """Whether servers are being created or removed."""
-    return not cluster.is_ready or any(one.phase is not Phase.READY for one in cluster.members)
+    are_ready = cluster.is_ready and all(member.phase is Phase.READY for member in cluster.members)
+    return not are_ready or monitors.is_moving(cluster)
 
 
 def role_of(member: Member) -> str:
@@ -136,7 +135,11 @@ def is_forgotten(cluster: StorageCluster, member: Member, survey: Survey | None)
 
 def without(cluster: StorageCluster, erased: Collection[str]) -> StorageCluster:
     """The record without members that have left."""
-    return replace(cluster, members=_with_monitors([one for one in cluster.members if one.machine not in erased]))
+    return replace(
+        cluster,
+        members=monitors.filled([member for member in cluster.members if member.machine not in erased]),
+        distances=tuple(distance for distance in cluster.distances if set(distance.machines).isdisjoint(erased)),
+    )
 
 
 def advance(
@@ -151,6 +154,9 @@ def advance(
         return replace(dissolve(cluster), failure=failure) if is_late else cluster
     if survey is None:
         return cluster
+    cluster = spread.recalled(cluster, survey)
+    serving = [member for member in cluster.members if missing_daemon(member, survey) is None]
+    cluster = monitors.advance(cluster, survey, serving, is_late, now)
     for member in new:
         if missing_daemon(member, survey) is None:
             cluster = with_phase(cluster, [member.machine], Phase.READY)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from ..records import Record
-from .cluster import COPIES_MIN, Member, StorageCluster
+from .cluster import COPIES_MIN, Member, Spread, StorageCluster
 from .daemons import Daemon
 from .status import StorageStatus
 
@@ -77,6 +77,8 @@ class Survey(Record, frozen=True):
     failure: str = ""  # of the housekeeping
     copies_min: int = COPIES_MIN  # that a write needs; 1 after a recovery from the last copy
     outdated_metadata_servers: tuple[str, ...] = ()  # they run, but their Ceph is too old to take over
+    spread: Spread | None = None  # what Ceph's rule says; None in the survey of an earlier version
+    domains: dict[str, str] = {}  # the site or provider of each member in Ceph's map
 
 
 class StorageServers(Protocol):
@@ -84,6 +86,10 @@ class StorageServers(Protocol):
 
     def examine(self, device: str, done: Done[Fitness]) -> None:
         """Check whether this machine can serve from a device, or from a file; changes nothing."""
+
+    def round_trips(self, addresses: Sequence[str], done: Done[dict[str, float]]) -> None:
+        """Measure the seconds of a round trip to addresses of the private network. Silent ones are left out."""
+        done({}, None)
 
     def prepare(self, setup: Setup, daemon: Daemon, done: Done[dict[str, str]]) -> None:
         """Make all that a daemon needs to start; the result is its unit's variables."""

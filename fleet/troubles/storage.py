@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator
 from msgspec.structs import replace
 
 from ..sizes import format_size
-from ..storage import notices
-from ..storage.cluster import COPIES_MIN, Member
+from ..storage import distances, notices, spread
+from ..storage.cluster import COPIES_MIN, Member, StorageCluster
 from ..storage.ledger import Ledger
 from ..storage.status import Health, Notice, StorageStatus
 from .equipment import Equipment
@@ -111,8 +111,38 @@ def of_storage(
             fix=argosy("volume", "snapshots", "VOLUME", "--delete", "NAME"),
             details=argosy("storage", "status"),
         )
+    yield from _of_layout(cluster, ledger.cluster)
     yield from of_notices(status.notices)
     yield from _full_volumes(ledger)
+
+
+def _of_layout(cluster: str, storage: StorageCluster) -> Iterator[Trouble]:
+    if shortage := spread.shortage(storage):
+        yield Trouble(
+            id=id_of(Kind.STORAGE, "spread"),
+            kind=Kind.STORAGE,
+            severity=Severity.WARNING,
+            subject=Subject.CLUSTER,
+            name=cluster,
+            summary=f"the replicated storage has too few {storage.spread} for its copies",
+            reason=shortage,
+            remedy="If you will not add one soon, let copies share a site",
+            fix=spread.REVERT,
+        )
+    longest = distances.longest(storage)
+    if longest is not None and longest.round_trip_s > distances.ROUND_TRIP_S_MAX:
+        yield Trouble(
+            id=id_of(Kind.STORAGE, "distance"),
+            kind=Kind.STORAGE,
+            severity=Severity.WARNING,
+            subject=Subject.CLUSTER,
+            name=cluster,
+            summary="the members of the replicated storage are far apart",
+            reason=f"{distances.describe(storage, longest)}, so {distances.cost(longest.round_trip_s)}",
+            remedy="To finish a move, retire the machines at the old place",
+            fix=argosy("machine", "retire", "MACHINE"),
+            details=argosy("storage", "status"),
+        )
 
 
 def _stranded(cluster: str, left: list[Member], gone: list[Member]) -> Trouble:

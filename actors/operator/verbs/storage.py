@@ -2,6 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
+from msgspec import Struct
+
+from fleet.storage.cluster import Spread
+from fleet.version import KNOWS_SITES, Since
+
 from ..arguments import Arguments
 from ..verb import Verb
 
@@ -20,6 +27,7 @@ class EnableArguments(Arguments, frozen=True):
     devices: dict[str, str] = {}
     size: int = 0
     within: float = 240.0
+    accept_distance: Annotated[bool, Since(KNOWS_SITES)] = False
 
 
 class ConnectArguments(Arguments, frozen=True):
@@ -40,6 +48,24 @@ class ConfigureArguments(Arguments, frozen=True):
     sync: bool
 
 
+class SpreadArguments(Arguments, frozen=True):
+    """The storage's new failure domains. A dry run only returns the plan."""
+
+    over: Spread
+    dry_run: bool = False
+
+
+class SpreadPlan(Struct, frozen=True):
+    """What a change of the failure domains does."""
+
+    over: Spread
+    domains: dict[str, str]  # by the name of each member
+    is_change: bool
+    moving_bytes: int  # an estimate
+    moving_bytes_max: int
+
+
+SPREAD = Verb("storage.spread", SpreadArguments).answering(SpreadPlan)
 CONFIGURE = Verb("storage.configure", ConfigureArguments)
 ENABLE = Verb("storage.enable", EnableArguments)
 CONNECT = Verb("storage.connect", ConnectArguments)

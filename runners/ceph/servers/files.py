@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from fleet.storage.cluster import Member, Phase, StorageCluster
+from fleet.storage.daemons import Daemon
 from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import Setup
 from kernel.atomic_file import sync_directory, write_atomically
@@ -52,11 +53,11 @@ class MemberFiles:
 
     def has(self, daemon: str) -> bool:
         """Whether a daemon has been created completely."""
-        return (self._folder / f"{daemon}.created").exists()
+        return self._mark(daemon).exists()
 
     def note_created(self, daemon: str) -> None:
         """Record that a daemon is complete; only then is it started."""
-        write_atomically(self._folder / f"{daemon}.created", b"", sync=True)
+        write_atomically(self._mark(daemon), b"", sync=True)
         sync_directory(self._folder.parent)
 
     def note_lost(self, members: Iterable[Member]) -> None:
@@ -112,6 +113,12 @@ class MemberFiles:
             devices.release(self._member.device, self._uuid)
         if self._folder.exists():
             shutil.rmtree(self._folder)
+
+    def _mark(self, daemon: str) -> Path:
+        """The mark of a monitor that has resigned does not count for its successor on this machine."""
+        if daemon == Daemon.MONITOR and self._member.resignations:
+            return self._folder / f"{daemon}.{self._member.resignations}.created"
+        return self._folder / f"{daemon}.created"
 
     def _empty(self, name: str) -> Path:
         shutil.rmtree(self._folder / name, ignore_errors=True)

@@ -8,16 +8,19 @@ import re
 import shutil
 import socket
 import threading
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from fleet.network.port import NetworkError
 from fleet.sizes import format_size
 from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
 from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, Daemon
 from fleet.storage.judgement import removal_refusal
 from fleet.storage.membership import AVAILABLE_MIN
+from fleet.storage.monitors import may_resign
 from fleet.storage.packages import PACKAGES
 from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import Fitness, Setup, Survey
@@ -27,9 +30,10 @@ from kernel.errors import Failed
 from ...network.programs import find_program
 from .. import releases
 from ..clients import requirements
-from . import devices, external, memory
+from . import devices, external, memory, round_trips
 from .config import ADMINISTRATOR
 from .connection import Ceph
+from .crush import CrushMap
 from .elections import ElectionWatch
 from .files import MemberFiles, servers_folder
 from .firewall import Firewall
@@ -82,6 +86,10 @@ class Servers:
             return Fitness(tuple(problems), devices.size_if_empty(device), devices.stable_path(device))
         except Failed as error:
             return Fitness((*problems, str(error)))
+
+    def round_trips(self, addresses: Sequence[str]) -> dict[str, float]:
+        """Ping other machines."""
+        return round_trips.measure(addresses)
 
     def prepare(self, setup: Setup, daemon: Daemon) -> dict[str, str]:
         """Only a daemon's first start needs the monitors."""
@@ -142,8 +150,10 @@ class Servers:
                 except Failed as error:  # its daemons are still stopping
                     logger.info("%s has not left the storage yet: %s", member.name, error)
         _mark_out_or_in(ceph, cluster, survey)
+        _remove_resigning(ceph, cluster, survey)
         config = MemberFiles(self._root, cluster.fsid, setup.member).config
         survey = self._housekeeper.tend(setup, ceph, config, survey)  # a new storage needs equal weights to get ready
+        survey = _spread(ceph, cluster, config, survey)
         return replace(survey, by=setup.member.machine, has_aes256k=setup.seed.startswith(AES256K))
 
     def erase(self, fsid: str, member: Member) -> None:
@@ -236,6 +246,26 @@ def _mark_out_or_in(ceph: Ceph, cluster: StorageCluster, survey: Survey) -> None
             ceph.run("osd out", ids=[str(disk.number)])
         elif disk.is_out and disk.is_up and not member.is_emptying:
             ceph.run("osd in", ids=[str(disk.number)])
+
+
+def _remove_resigning(ceph: Ceph, cluster: StorageCluster, survey: Survey) -> None:
+    """A monitor leaves the map before it stops, so that the quorum never counts one that is gone."""
+    for member in cluster.members:
+        is_former = member.is_resigning or (member.resignations > 0 and not member.is_monitor)
+        if is_former and member.daemon in survey.monitors and may_resign(member, survey):
+            with suppress(Failed):  # The election that follows may delay the answer, and the next survey tells.
+                ceph.run("mon rm", name=member.daemon)
+
+
+def _spread(ceph: Ceph, cluster: StorageCluster, config: Path, survey: Survey) -> Survey:
+    """Change Ceph's rule if necessary, and return the survey with the rule under which it was made."""
+    crush = CrushMap(ceph)
+    try:
+        crush.follow(cluster, config)
+    except (Failed, NetworkError) as error:  # The next survey tries again.
+        logger.warning("the storage's CRUSH map was not changed: %s", error)
+        survey = replace(survey, failure=f"the CRUSH map was not changed: {error}")
+    return replace(survey, spread=crush.spread, domains=crush.domains)
 
 
 def forget_member(ceph: Ceph, member: Member) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -33,6 +33,9 @@ class HostStorageServers(StorageServers):
 
     def examine(self, device: str, done: Done[Fitness]) -> None:
         self._call("checks", lambda servers: servers.examine(device), done)
+
+    def round_trips(self, addresses: Sequence[str], done: Done[dict[str, float]]) -> None:
+        self._call("distances", lambda servers: servers.round_trips(addresses), done)
 
     def prepare(self, setup: Setup, daemon: Daemon, done: Done[dict[str, str]]) -> None:
         self._call(daemon, lambda servers: servers.prepare(setup, daemon), done)

@@ -45,6 +45,7 @@ class _Pool(Struct):
     pg_num: int
     pool_name: str = ""
     min_size: int = COPIES_MIN
+    crush_rule: int = 0
 
 
 class OsdMap(Struct):
@@ -54,6 +55,7 @@ class OsdMap(Struct):
     epoch: int
     osds: list[_Osd]
     pools: list[_Pool]
+    crush_version: int = 0
 
 
 class _Usage(Struct):

@@ -33,7 +33,7 @@ from ..network.current_engine import unpacked
 
 GIB = 1 << 30
 _PACKAGES = (*SERVER_PACKAGES, "ceph-common", "python3-rados", "python3-rbd", "python3-cephfs")
-_PROGRAMS = (*SERVER_PACKAGES, "ceph-authtool", "monmaptool", "ceph", "rados", "python3")
+_PROGRAMS = (*SERVER_PACKAGES, "ceph-authtool", "monmaptool", "crushtool", "ceph", "rados", "python3")
 _OFFLINE_TOOLS = ("ceph-objectstore-tool", "ceph-monstore-tool", "osdmaptool")
 
 
@@ -43,11 +43,11 @@ def ceph_of(suite: str) -> Path:
 
 
 class Lab:
-    """Members are given by number.  All have monitors."""
+    """Members are given by number.  The first three have monitors."""
 
     def __init__(self, folder: Path, patch: pytest.MonkeyPatch, sizes: tuple[int, ...], seed: str) -> None:
         self.folder, self._patch, self._seed = folder, patch, seed
-        members = [Member(f"m{n}", f"m{n}", f"127.0.0.{n + 1}", n, size, "", True) for n, size in enumerate(sizes)]
+        members = [Member(f"m{n}", f"m{n}", f"127.0.0.{n + 1}", n, size, "", n < 3) for n, size in enumerate(sizes)]
         self.cluster = StorageCluster(str(uuid.uuid4()), members=tuple(members))
         self.files = [files.MemberFiles(folder, self.cluster.fsid, member) for member in members]
         self.daemons: dict[tuple[str, int], subprocess.Popen[bytes]] = {}
@@ -72,8 +72,9 @@ class Lab:
         """Wait until it has its pools."""
         for number, own in enumerate(self.files):
             own.configure(self.setup(number))
-            own.create_monitor(self.setup(number))
-            self.start("mon", number)
+            if self.cluster.members[number].is_monitor:
+                own.create_monitor(self.setup(number))
+                self.start("mon", number)
         self.ceph.connect(self.cluster, "admin", derive_key(self._seed, "client.admin"))
         self.until("a quorum", lambda: self.ceph.run("fsid"))
         for number, own in enumerate(self.files):

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from fleet.storage.cluster import COPIES, COPIES_MIN, Member, Phase, StorageCluster
+from fleet.network.ranges import bridge_address
+from fleet.network.records import SUBNETS, SubnetRecord
+from fleet.records import key_of
+from fleet.storage import spread
+from fleet.storage.cluster import COPIES, COPIES_MIN, Member, Phase, Spread, StorageCluster
 from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, STORAGE_UNITS, Daemon
 from fleet.storage.judgement import removal_refusal
 from fleet.storage.membership import GIB
+from fleet.storage.monitors import may_resign
 from fleet.storage.server_port import Disk, Done, Fitness, Group, Setup, StorageServers, Survey
 from fleet.storage.status import Health, StorageStatus
 from kernel.errors import Failed
@@ -34,6 +39,11 @@ class SimCeph:
         self.setup: Setup | None = None  # of the last survey
         self.external = StorageStatus(Health.HEALTHY, "", COPIES, 100)
         self.current_from: dict[int, float] = {}  # by the number of the disk
+        self.spread = Spread.MACHINES  # of the CRUSH rule
+        self.domains: dict[str, str] = {}  # of the CRUSH map, by daemon
+        self._placed: dict[str, str] = {}  # the domains that the copies respect so far
+        self._placed_from = 0.0
+        self._resigned: set[tuple[int, int]] = set()
         self._fleet = fleet
         self._forgotten: set[int] = set()
         fleet.add_networks()
@@ -53,22 +63,57 @@ class SimCeph:
     def tend(self, cluster: StorageCluster) -> Survey:
         known = [one for one in cluster.members if one.number not in self._forgotten]
         metadata, disks, quorum = ([one for one in known if one.machine in self.running(kind)] for kind in Daemon)
-        monitors = [one for one in known if one.is_monitor]
+        monitors = [one for one in known if one.is_monitor and (one.number, one.resignations) not in self._resigned]
+        quorum = [one for one in quorum if one in monitors]
         if 2 * len(quorum) <= len(monitors):
             raise Failed("timed out")
-        preferred = sorted(disks, key=lambda member: member.is_emptying)
-        current = tuple(one.number for one in preferred if self._fleet.world.now >= self.current_from[one.number])[
-            :COPIES
-        ]
         survey = Survey(
             *(tuple(one.daemon for one in members) for members in (monitors, quorum, metadata)),
             serves_folders=bool(metadata),
             disks=tuple(Disk(one.number, one in disks, self.used >= 0.95 * one.size, self.used) for one in known),
-            groups=(Group(len(disks) >= COPIES_MIN, len(current) == COPIES, current),),
+            groups=(self._worst_group(known, disks),),
+            spread=self.spread,
+            domains=self.domains,
         )
         leaving = [one for one in known if one.phase is Phase.REMOVING and one not in disks]
         self._forgotten |= {one.number for one in leaving if not removal_refusal(cluster, survey, one.machine)}
+        self._resigned |= {
+            (one.number, one.resignations) for one in known if one.is_resigning and may_resign(one, survey)
+        }
+        self._follow(cluster)
         return self.alter(survey)
+
+    def round_trips(self, source: str, addresses: Sequence[str]) -> dict[str, float]:
+        live = self._fleet.leader().host.raft.view.store.live
+        found = {}
+        for machine in self._fleet.machines:
+            item = live.get(key_of(SUBNETS, machine.name))
+            if item is not None and machine.alive:
+                address = bridge_address(SubnetRecord.load(item.value).subnet)
+                found[address] = 2 * self._fleet.world.distance_s(source, machine.name)
+        return {address: found[address] for address in addresses if address in found}
+
+    def _follow(self, cluster: StorageCluster) -> None:
+        if cluster.spread is not None:
+            self.spread = cluster.spread
+            if self.domains != spread.wanted_domains(cluster):
+                self.domains = spread.wanted_domains(cluster)
+                self._placed_from = self._fleet.world.now + self.repair_s
+
+    def _worst_group(self, known: list[Member], disks: list[Member]) -> Group:
+        """Any two failure domains share some data, whose writes wait if both lack a disk."""
+        now = self._fleet.world.now
+        if now >= self._placed_from:
+            self._placed = self.domains
+        domains = {member: self._placed.get(member.daemon, member.daemon) for member in known}
+        holders: dict[str, int] = {}
+        for member in sorted(disks, key=lambda member: member.is_emptying):
+            if now >= self.current_from[member.number]:
+                holders.setdefault(domains[member], member.number)
+        current = tuple(holders.values())[:COPIES]
+        impaired = {domains[member] for member in known if member.phase is Phase.READY and member not in disks}
+        is_active = len(disks) >= COPIES_MIN and len(impaired) <= COPIES - COPIES_MIN
+        return Group(is_active, is_active and len(current) == COPIES and self._placed == self.domains, current)
 
 
 class _Port(StorageServers):
@@ -77,6 +122,9 @@ class _Port(StorageServers):
 
     def examine(self, device: str, done: Done[Fitness]) -> None:
         self._later(lambda: self._ceph.fitness.get(self._name, Fitness((), 200 * GIB, device)), done)
+
+    def round_trips(self, addresses: Sequence[str], done: Done[dict[str, float]]) -> None:
+        done(self._ceph.round_trips(self._name, addresses), None)
 
     def prepare(self, setup: Setup, daemon: Daemon, done: Done[dict[str, str]]) -> None:
         def work() -> dict[str, str]:

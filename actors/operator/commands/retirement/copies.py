@@ -50,9 +50,10 @@ def _storage_blocker(fleet: FleetMirror, cluster: StorageCluster, machine: str) 
         ]
         names = (name_in(REPLICATED, key) for key in fleet.items(REPLICATED))
         volumes = [volume for volume in names if is_replicated(fleet, volume)]
-        return storage.too_few_members(fleet.machine_name(machine), volumes, sorted(successors))
+        blocker = storage.too_few_members(fleet.machine_name(machine), volumes, sorted(successors))
+        return storage.with_spread(blocker, cluster)
     lost = [member.name for member in remaining if not fleet.is_alive(member.machine)]
-    return storage.lost_members(lost) if lost else None
+    return storage.lost_members(lost) if lost else storage.too_few_domains(cluster, machine)
 
 
 async def move_storage(call: Call, retirement: Retirement) -> Pending | None:

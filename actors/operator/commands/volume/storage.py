@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from functools import partial
 
@@ -12,17 +13,28 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, prefix_end
 from fleet.network.records import CONFIG as NETWORK_CONFIG
-from fleet.records import SECRETS, UNITS, key_of, name_in
-from fleet.storage import judgement, membership, releases
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, COPIES, FAILURE, MONITOR_PORT, SERVER_SEED, Phase, StorageCluster
+from fleet.records import MACHINES, SECRETS, UNITS, MachineRecord, key_of, name_in
+from fleet.storage import distances, judgement, membership, releases, spread
+from fleet.storage.cluster import (
+    CLIENT_KEY,
+    CLUSTER,
+    COPIES,
+    FAILURE,
+    MONITOR_PORT,
+    SERVER_SEED,
+    Member,
+    Phase,
+    Spread,
+    StorageCluster,
+)
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.membership import Applicant
 from fleet.storage.server_keys import AES256K, derive_key
-from fleet.storage.server_port import StorageServers
+from fleet.storage.server_port import StorageServers, Survey
 from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
 from fleet.storage.volumes import REPLICATED
 from fleet.troubles.storage import of_notices
-from fleet.version import REPLICATES_STORAGE, TENDS_STORAGE
+from fleet.version import KNOWS_SITES, REPLICATES_STORAGE, TENDS_STORAGE
 from kernel.errors import BadRequest, Failed
 from transport.handshake import AGENT
 
@@ -40,6 +52,7 @@ from .storage_guards import own_storage
 POLL_S = 0.2
 #: The most machines beside the members that are asked which keys they can use.
 _ASKED_MAX = 20
+_UNFIT = "these machines cannot store replicas; nothing was changed"
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 _MONITOR = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?")
 
@@ -54,6 +67,7 @@ class MemberRow(Struct):
     size: int
     used: int
     problem: str
+    domain: str = ""  # its site or provider, if the copies are spread over those
 
 
 class StorageReport(Struct):
@@ -71,6 +85,8 @@ class StorageReport(Struct):
     failure: str = ""  # why the last change was rolled back
     warnings: list[str] = []
     sync: bool = True  # the default of new block volumes
+    spread: str = Spread.MACHINES.value
+    round_trip_s: float = 0.0  # the longest that was measured between two members
 
 
 async def status(call: Call, args: Arguments) -> StorageReport:
@@ -79,6 +95,7 @@ async def status(call: Call, args: Arguments) -> StorageReport:
     if (cluster := cluster_of(stored)) is None:
         return StorageReport(failure=failure.value.decode() if failure is not None else "")
     known = status_of(seen)
+    longest = distances.longest(cluster)
     return StorageReport(
         state=(known.health if cluster.is_ready else cluster.phase).value,
         reason=known.reason,
@@ -92,6 +109,8 @@ async def status(call: Call, args: Arguments) -> StorageReport:
         failure=cluster.failure,
         sync=cluster.default_sync is not False,
         warnings=[f"{one.summary}: {one.reason}" for one in of_notices(known.notices)],
+        spread=(cluster.spread or Spread.MACHINES).value,
+        round_trip_s=longest.round_trip_s if longest is not None else 0.0,
     )
 
 
@@ -101,7 +120,9 @@ def _rows(cluster: StorageCluster, known: StorageStatus) -> list[MemberRow]:
         seen = by_machine.get(one.machine, MemberStatus(one.machine, one.name))
         serving = "unknown" if known.health is Health.UNKNOWN else "up" if seen.is_up else "down"
         state = serving if one.phase is Phase.READY else one.phase.value
-        rows.append(MemberRow(one.name, state, one.device, one.is_monitor, one.size, seen.used, seen.problem))
+        rows.append(
+            MemberRow(one.name, state, one.device, one.is_monitor, one.size, seen.used, seen.problem, one.domain)
+        )
     return sorted(rows, key=lambda row: row.machine)
 
 
@@ -115,7 +136,7 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
     if devices:
-        changed, applicants = await _admit(call, cluster, devices, args.size)
+        changed, applicants = await _admit(call, cluster, devices, args)
         uses_aes256k = item is None and await _all_have_aes256k(call, applicants)
         seed = (AES256K if uses_aes256k else "") + draw() + draw()
         keys = {SERVER_SEED: seed, CLIENT_KEY: derive_key(seed, f"client.{cluster.user}")} if item is None else {}
@@ -152,7 +173,7 @@ def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> d
 
 
 async def _admit(
-    call: Call, cluster: StorageCluster, devices: dict[str, str], size: int
+    call: Call, cluster: StorageCluster, devices: dict[str, str], args: EnableArguments
 ) -> tuple[StorageCluster, list[Applicant]]:
     """The record with these machines; raises :class:`Failed` with all that is wrong with them."""
     fleet, members = call.fleet, _members(call)
@@ -163,13 +184,37 @@ async def _admit(
     if lost := [fleet.machine_name(machine) for machine in devices if not fleet.is_alive(machine)]:
         raise Failed(f"{', '.join(lost)}: {judgement.LOST}; start it, or choose others with --machine")
     records = fleet.machines()
-    applicants = [await members.examine(machine, records[machine], device) for machine, device in devices.items()]
-    size = size // 1024**2 * 1024**2 if size else membership.default_size(cluster, applicants)
+    if not cluster.members and not fleet.lacking(KNOWS_SITES):
+        cluster = replace(cluster, spread=spread.widest([labels_of(call, machine) for machine in devices]))
+    applicants = []
+    for machine, device in devices.items():
+        applicant = await members.examine(machine, records[machine], device)
+        domain = spread.domain_of(cluster.spread, labels_of(call, machine))
+        applicants.append(dataclasses.replace(applicant, domain=domain))
+    size = args.size // 1024**2 * 1024**2 if args.size else membership.default_size(cluster, applicants)
     found = [text for one in applicants for text in membership.objections(cluster, one, size)]
     found += releases.objections(status_of(fleet.items(STATUS).get(STATUS)) if cluster.members else None, applicants)
     if found:
-        raise Failed("\n".join(["these machines cannot store replicas; nothing was changed", *found]))
-    return membership.admit(cluster, applicants, size, call.wall()), applicants
+        raise Failed("\n".join([_UNFIT, *found]))
+    applicants = await _with_distances(call, cluster, applicants)
+    changed = membership.admit(cluster, applicants, size, call.wall())
+    if objection := distances.objection(cluster, changed, args.accept_distance):
+        raise Failed(f"{_UNFIT}\n{objection}")
+    return changed, applicants
+
+
+async def _with_distances(call: Call, cluster: StorageCluster, applicants: list[Applicant]) -> list[Applicant]:
+    alive = [member for member in cluster.members if call.fleet.is_alive(member.machine)]
+    measured: list[Applicant] = []
+    for applicant in applicants:
+        measured.append(await _members(call).with_distances(applicant, [*alive, *measured]))
+    return measured
+
+
+def labels_of(call: Call, machine: str) -> dict[str, str]:
+    """Return a machine's current labels. One that has left the cluster has none."""
+    record = call.fleet.find(MachineRecord, MACHINES, machine)
+    return call.fleet.orders(machine).merged(record.metadata) if record is not None else {}
 
 
 async def _all_have_aes256k(call: Call, members: list[Applicant]) -> bool:
@@ -270,11 +315,21 @@ async def check_removal(call: Call, machine: str) -> None:
         return
     others = [one for one in cluster.members if one != member and call.fleet.is_alive(one.machine)]
     try:
-        refusal = judgement.removal_refusal(cluster, await _members(call).tend(others), machine)
+        survey = await _members(call).tend(others)
+        refusal = judgement.removal_refusal(cluster, survey, machine) or _rule_refusal(call, cluster, survey, member)
     except Failed as error:
         refusal = f"the monitors do not answer ({error})"
     if refusal:
         raise Failed(f"the replicated storage needs {member.name}: {refusal}; see 'argosy storage status'")
+
+
+def _rule_refusal(call: Call, cluster: StorageCluster, survey: Survey, member: Member) -> str:
+    """A member whose disk does not work gives the rule nothing, and must leave before it can be replaced."""
+    is_up = any(disk.is_up for disk in survey.disks if disk.number == member.number)
+    shortage = spread.shortage_without(cluster, member.machine)
+    if not (shortage and is_up and call.fleet.is_alive(member.machine)):
+        return ""
+    return f"{shortage}; first add a member in its place, or let copies share a site with '{spread.REVERT}'"
 
 
 def _fsid(digits: str) -> str:
