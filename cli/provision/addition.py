@@ -13,6 +13,7 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import machine as machine_verbs
 from fleet import programs
 from fleet.cluster.firewall_commands import FirewallKind, open_ports
@@ -115,6 +116,8 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
                 _require_own_host(session)
             versions = {row["name"]: row.get("argosy", row["version"]) for row in session.call(machine_verbs.LIST())}
             _refuse([*joining_problems(targets, wanted, versions)])
+            if not wanted.settings.wireguard:  # That tunnel does not exist yet.
+                _check_paths(session, targets)
         upgraded = [target for target in targets if wanted.package and target.is_member and target.has_argosy]
         packages = {target: _package_of(target, wanted) for target in targets if target not in upgraded}
         _on_all([partial(_install, target, wanted, packages.get(target)) for target in targets])
@@ -227,6 +230,28 @@ def joining_problems(targets: list[Target], wanted: Wanted, versions: dict[str, 
             f"the cluster runs {', '.join(sorted(set(versions.values())))}, and this command would install {VERSION}; "
             "run 'argosy cluster upgrade' first, or name the cluster's package with --package FILE"
         )
+
+
+def _check_paths(session: ClientSession, targets: list[Target]) -> None:
+    """Refuse new machines that reach no voter, and warn of those that reach only some."""
+    members = session.call(cluster_verbs.STATUS())["members"]
+    voters = [member["address"] for member in members if member["role"] != "learner"]
+    new = [target for target in targets if not target.is_member]
+    with ThreadPoolExecutor(_PARALLEL) as threads:
+        results = list(threads.map(lambda target: target.remote.unreachable(voters), new))
+    problems = []
+    for target, failed in zip(new, results, strict=True):
+        if not failed:
+            continue
+        text = (
+            f"it cannot reach the voters at {', '.join(failed)}; check that they run, and that their firewalls admit "
+            "it. If those are private addresses at another provider, follow docs/guides/changing-provider.md"
+        )
+        if len(failed) == len(voters):
+            problems.append(f"{target.remote.destination}: {text}")
+        else:
+            target.report(f"warning: {text}")
+    _refuse(problems)
 
 
 def _refuse(problems: list[str]) -> None:

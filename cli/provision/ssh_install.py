@@ -11,7 +11,7 @@ import shlex
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -21,6 +21,7 @@ from fleet.cluster.firewall_commands import FirewallKind
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES, Command, Invitation, install_command, network_installation
 from fleet.storage.packages import PACKAGES
 from fleet.unitfile.execution import SEARCH_PATH
+from kernel.host_port import split_host_port
 from transport import tls
 from transport.local import MACHINE_SOCKET
 
@@ -77,6 +78,15 @@ say "free=$(df -Pk /opt / 2>/dev/null | awk 'NR == 2 { print $4 }')"
 sockets=$(ss -Hltn 2>/dev/null) && say "ports=$(echo "$sockets" | awk '{ sub(/.*:/, "", $4); printf "%s ", $4 }')"
 { test -e "$data/host.json" || sudo -n test -e "$data/host.json"; } 2>/dev/null && say joined
 exit 0
+"""
+#: Takes an address, its host and its port for each connection to try, and prints the addresses that fail.
+_CONNECTIONS = """
+command -v bash >/dev/null && command -v timeout >/dev/null || exit 0
+while [ $# -gt 0 ]; do
+    { timeout 10 bash -c ': <"/dev/tcp/$0/$1"' "$2" "$3" 2>/dev/null || echo "argosy: $1"; } &
+    shift 3
+done
+wait
 """
 #: The fields of :class:`RemoteFacts` that are numbers, and their keys in the output of that script.
 _NUMBERS = {"glibc_minor": "glibc", "free_mib": "free"}
@@ -171,6 +181,11 @@ class Remote:
         output = self.call(("sh", "-c", "\n".join((f"PATH={SEARCH_PATH}", *lines, "exit 0"))))
         found = (line.partition("=") for line in _marked(output))
         return {name: programs.version_in(text) for name, _, text in found}
+
+    def unreachable(self, addresses: Sequence[str]) -> list[str]:
+        """Return those of some TCP addresses to which the machine cannot connect."""
+        words = [str(word) for address in addresses for word in (address, *split_host_port(address))]
+        return sorted(_marked(self.call(("sh", "-c", _CONNECTIONS, "sh", *words))))
 
     def host_name(self) -> str:
         """The name or address to which ssh connects, after its configuration is applied."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -110,6 +111,27 @@ def test_the_first_machine_is_told_to_bootstrap(monkeypatch: pytest.MonkeyPatch,
     session = Mock(context="", endpoint="", try_call=Mock(side_effect=UnreachableError("connection refused")))
     with pytest.raises(AddError, match="no cluster to join.*add --bootstrap"):
         addition.add_machines(session, [], WANTED)
+
+
+def test_voters_that_a_new_machine_cannot_reach_are_named_before_anything_is_installed(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    new = target()
+    monkeypatch.setattr(new.remote, "call", lambda command: subprocess.check_output(command, text=True))
+    monkeypatch.setattr(addition, "_probe", lambda *_: [new])
+    monkeypatch.setattr(addition, "_package_of", Mock(side_effect=AddError("the installation begins")))
+
+    def add(*voters: socket.socket) -> None:
+        members = [{"address": f"127.0.0.1:{voter.getsockname()[1]}", "role": "voter"} for voter in voters]
+        addition.add_machines(Mock(context="any", call=Mock(side_effect=[[], {"members": members}])), [], WANTED)
+
+    with socket.create_server(("127.0.0.1", 0)) as listening, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with pytest.raises(AddError, match="changing-provider.md\nno machine was changed"):
+            add(closed)
+        with pytest.raises(AddError, match="the installation begins"):
+            add(listening, closed)
+        assert f"cannot reach the voters at 127.0.0.1:{closed.getsockname()[1]};" in capsys.readouterr().err
 
 
 def test_hosts_of_0_3_0_tell_their_version_under_another_key(monkeypatch: pytest.MonkeyPatch) -> None:
