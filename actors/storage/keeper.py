@@ -198,7 +198,7 @@ class StorageKeeper(LeaderActor):
         size = membership.smallest_disk(cluster)
         applicant = dataclasses.replace(await self._members.examine(machine, record, ""), domain=domain)
         status = status_of(self._item(STATUS))
-        if membership.objections(cluster, applicant, size) or releases.objections(status, [applicant]):
+        if membership.objections(cluster, applicant, size) or any(releases.objections(status, [applicant])):
             return None
         alive = [member for member in cluster.members if self._item(ALIVE, member.machine)]
         applicant = await self._members.with_distances(applicant, alive)

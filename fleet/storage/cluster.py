@@ -17,7 +17,6 @@ CLIENT_KEY, SERVER_SEED = "storage/client", "storage/servers"
 
 #: The copies of all data, and how many of them a write needs.
 COPIES, COPIES_MIN = 3, 2
-MONITORS = 3
 MONITOR_PORT = 3300
 #: Bytes of each disk that Ceph needs for itself, and the share of the rest that volumes and snapshots may have.
 OVERHEAD_BYTES, USABLE_SHARE = 512 * 1024**2, 0.8

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from ..troubles.trouble import argosy
 from .cluster import COPIES, Member, Spread, StorageCluster
 from .status import StorageStatus
 
@@ -30,7 +29,7 @@ def outage_without(
 
     ``domains`` has the current site or provider of at least the members, by machine id. It only selects the advice.
     """
-    details = argosy("storage", "status")
+    details = "argosy storage status"
     if cluster.is_external:
         reason = "Argosy does not know where the external Ceph keeps its copies"
         return Outage(reason, "Check its monitors and its CRUSH rule", "ceph osd tree", is_certain=False)
@@ -39,10 +38,10 @@ def outage_without(
     reason = _cause(cluster, status, [member for member in cluster.members if member.machine in lost])
     if not reason:
         return None
-    spread = argosy("storage", "spread", over.value)
+    spread = f"argosy storage spread {over}"
     if len({domains.get(member.machine, "") for member in cluster.staying}) >= COPIES:
         return Outage(reason, f"Spread the storage over the {over}; the command first says how much data moves", spread)
-    enable = argosy("storage", "enable", "--machine", "MACHINE")
+    enable = "argosy storage enable --machine MACHINE"
     return Outage(reason, f"Add members until the storage has {COPIES} {over}, and spread it", f"{enable} && {spread}")
 
 

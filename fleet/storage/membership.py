@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from ..sizes import format_size
 from . import distances, monitors, spread
-from .cluster import MONITORS as MONITORS
 from .cluster import Distance, Member, Phase, StorageCluster
 from .daemons import DISK_ROLE, MONITOR_ROLE
 from .judgement import missing_daemon, removal_refusal
@@ -17,6 +16,7 @@ from .server_port import Fitness, Survey
 from .status import StorageStatus
 
 GIB = 1024**3
+MONITORS = monitors.MONITORS
 MEMBERS_MAX = 9
 #: The memory that the kernel of a machine of 2 GB reports, at least.
 MEMORY_MIN = 1750 * 1024**2

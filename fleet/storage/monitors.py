@@ -10,8 +10,10 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from .cluster import MONITORS, Member, Phase, StorageCluster
+from .cluster import Member, Phase, StorageCluster
 from .server_port import Survey
+
+MONITORS = 3
 
 
 def filled(members: Sequence[Member]) -> tuple[Member, ...]:

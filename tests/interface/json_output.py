@@ -139,6 +139,7 @@ network check
 storage enable
 storage status
 storage configure --sync
+storage spread machines
 unit start db
 volume replicate /var/lib/db
 volume resize /var/lib/db 10G

@@ -81,8 +81,10 @@ def test_each_copy_is_in_another_site_until_the_rule_is_reverted(lab: Lab) -> No
     assert [crush.domains[member.daemon] for member in MEMBERS] == sites
     assert fewest_sites(lab, sites) == 3
 
-    epoch = lab.read("osd dump")["epoch"]
+    spread = mappings(lab)
     boot(lab, MEMBERS[0])
+    assert mappings(lab) == spread
+    epoch = lab.read("osd dump")["epoch"]
     follow(lab, Spread.SITES, sites)
     follow(lab, None, [""] * 9)
     assert lab.read("osd dump")["epoch"] == epoch

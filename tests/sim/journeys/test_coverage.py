@@ -52,6 +52,7 @@ EXEMPTIONS = {
     ),
     "It is a tool for debugging; the runs of fleet.py kill random actors.": "actor ask, actor kill, actor tell",
     "Every journey begins with it, and no packets are simulated that its settings could affect.": "network enable",
+    "It changes only where Ceph keeps its copies; see storage/test_sites.py.": "storage spread",
     "It affects only volumes that are created later.": "storage configure, storage connect",
     "It is needed only when no voter has the key of the secrets.": "secret recover",
     "It needs the processes or the files of a real container.": "app cp, app exec, app run, unit exec, volume repair",
