@@ -78,6 +78,7 @@ from .storage import (
     recoveries,
     repositories,
     restores,
+    rounds,
     service,
     visitors,
 )
@@ -129,6 +130,7 @@ WORKS: dict[str, Work] = {
     "storage-scan": service.scan,
     "storage-aging": service.aging,
     "storage-visitors": visitors.power_cuts,
+    "storage-rounds": rounds.reboots,
     "storage-restore-copies": restores.copies,
     "storage-restore-snapshots": restores.snapshots,
     "storage-restore-rollback": restores.rollback,

@@ -57,7 +57,9 @@ def run(*words: str | Path) -> str:
 
 
 @contextmanager
-def running(lab: Lab, *, uploads_gib: int = 0, has_data_disks: bool = False) -> Iterator[Demo]:
+def running(
+    lab: Lab, *, uploads_gib: int = 0, has_data_disks: bool = False, host_options: tuple[str, ...] = ()
+) -> Iterator[Demo]:
     """The caller is in the workstation's network meanwhile.
 
     ``uploads_gib``: the size of that volume.  ``has_data_disks``: Argosy's data is on file systems of its own.
@@ -67,6 +69,7 @@ def running(lab: Lab, *, uploads_gib: int = 0, has_data_disks: bool = False) -> 
     lab.unshare()
     archives = bases()  # the machines have no route to the packages
     cluster = machines.Cluster(Path(tempfile.mkdtemp(dir=lab.folder)))
+    cluster.host_options = host_options
     with ExitStack() as stack:
         stack.enter_context(mock.patch.dict(os.environ, ARGOSY_COMPOSE=str(docker_compose.program())))
         size = max(STORAGE_BYTES, 4 * uploads_gib * _GIB)

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from tests.real.network.machine import Machine
+from cli.demo.lab.machine import Machine
 from tests.real.network.site import Site
 
 from .writers import PROGRESS_S
@@ -81,10 +81,15 @@ def fill(machine: Machine, folder: str, argument: str) -> None:
     machine.ok("sh", "-ec", f"cd {folder}; touch filler; {_FILL}", argument)
 
 
+def pretend_shutdown(machine: Machine) -> None:
+    """Let ``systemctl`` say that the machine is stopping, until its next boot."""
+    pretend = 'printf "#!/bin/sh\\necho stopping\\n" >/run/state; chmod +x /run/state; mount -nB /run/state "$0"'
+    machine.ok("sh", "-ec", pretend, str(shutil.which("systemctl")))
+
+
 def reboot(site: Site, number: int) -> None:
     """Shut a machine down as systemd would, and start it again."""
-    pretend = 'printf "#!/bin/sh\\necho stopping\\n" >/run/state; chmod +x /run/state; mount -nB /run/state "$0"'
-    site[number].ok("sh", "-ec", pretend, str(shutil.which("systemctl")))
+    pretend_shutdown(site[number])
     os.kill(site.pid(number), signal.SIGTERM)
     site.running[number].wait(PROGRESS_S)
     site.cut_power(number)

@@ -23,7 +23,7 @@ from .writers import PROGRESS_S, ask
 DATABASES = ("postgres", "mariadb", "sqlite")
 #: Where the hosts' logs of the last site are kept.
 LOGS = Path("build/storage-logs")
-_CLERK = Image("clerk:1", "python3-psycopg2 python3-pymysql", {"StopSignal": "SIGKILL"})
+CLERK = Image("clerk:1", "python3-psycopg2 python3-pymysql", {"StopSignal": "SIGKILL"})
 MARIADB = Image(
     "mariadb:10",
     "mariadb-server",
@@ -50,7 +50,7 @@ class Ledger:
 
     def deploy(self, profile: str, *images: Image) -> None:
         """Start PostgreSQL, the clerks, and the services of a profile."""
-        load_images(self.site, POSTGRES, _CLERK, *images)
+        load_images(self.site, POSTGRES, CLERK, *images)
         Project(self.site, str(Path(__file__).with_name("ledger")), "ledger").deploy("--profile", profile)
         ask(self.site, "postgres", "create")
         self.run("postgres", "sync", "-f", "/var/lib/postgresql/data")  # this image's initdb does not

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import ssl
 import time
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 
+from cli.demo.lab.machine import Machine
 from fleet.ingress.listeners import READY_PATH
 from tests.real.network import clients
 from tests.real.network.site import Site
@@ -77,12 +79,17 @@ def _outage(site: Site, holder: int, tls: ssl.SSLContext) -> float:
     return min(served) - begun
 
 
+def balancer_config(machines: Iterable[Machine]) -> str:
+    """Return the configuration of an HAProxy that spreads connections over the ingresses of these machines."""
+    return _BALANCER + "".join(f"  server {machine.name} {machine.address}:443\n" for machine in machines)
+
+
 def reboots(lab: Lab) -> list[Row]:
     """Each machine is drained, switched off and on, and undrained, as in an update."""
     site = lab.shared(with_ingress)
     site.ok("ingress", "enable", "--stop-notice", str(NOTICE_S))
     config = site.client.disk / "balancer.cfg"
-    config.write_text(_BALANCER + "".join(f"  server {one.name} {one.address}:443\n" for one in site.machines.values()))
+    config.write_text(balancer_config(site.machines.values()))
     with running_units(site, _FILES, "web"):
         tls = await_route(site)
         connect = partial(clients.connect, site.client.process, site.client.address, HOST, tls, 30.0)

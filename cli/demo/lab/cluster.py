@@ -67,6 +67,9 @@ class Cluster:
         self.workstation = self.machines[WORKSTATION]
         self.context = self.machines[NAMES[0]].disk / "argosy" / "context.toml"
         self.endpoints = ",".join(map(self.transport, NAMES))
+        #: Further options for every start of a host, and the latest process of each.
+        self.host_options: tuple[str, ...] = ()
+        self.hosts: dict[str, subprocess.Popen[bytes]] = {}
 
     def transport(self, name: str) -> str:
         """Where a host listens for the others."""
@@ -85,7 +88,9 @@ class Cluster:
         """Run ``argosy start`` on a machine."""
         machine = self.machines[name]
         settings = (f"--data-dir={machine.disk}/argosy", f"--transport={self.transport(name)}", "--supervisor=built-in")
-        return machine.spawn(*_argosy(), "start", f"--name={name}", *settings, *options, log="host")
+        command = (*_argosy(), "start", f"--name={name}", *settings, *self.host_options, *options)
+        self.hosts[name] = machine.spawn(*command, log="host")
+        return self.hosts[name]
 
     def command_line(self, **variables: str) -> list[str]:
         """The program ``argosy`` on the workstation, with additional environment variables."""

@@ -43,16 +43,19 @@ def picture(width: int = 480, height: int = 160) -> bytes:
 class Blog:
     """The site behind the ingress at one address.  No request is repeated; a wrong answer is an ``HTTPException``."""
 
-    def __init__(self, address: str, trust: ssl.SSLContext, seconds: float = STEP_S) -> None:
-        self._address, self._trust, self._seconds = address, trust, seconds
+    def __init__(self, address: str, trust: ssl.SSLContext, seconds: float = STEP_S, host: str = HOST) -> None:
+        self._address = address
+        self._trust = trust
+        self._seconds = seconds
+        self._host = host
 
     def request(
         self, path: str, body: bytes | None = None, headers: dict[str, str] | None = None, status: int = 200
     ) -> tuple[HTTPMessage, bytes]:
         """GET, or POST with a body, on a new connection; returns the headers and the body of the answer."""
-        with closing(HTTPConnection(HOST)) as connection:
+        with closing(HTTPConnection(self._host)) as connection:
             plain = socket.create_connection((self._address, 443), self._seconds)
-            connection.sock = self._trust.wrap_socket(plain, server_hostname=HOST)
+            connection.sock = self._trust.wrap_socket(plain, server_hostname=self._host)
             connection.request("GET" if body is None else "POST", path, body, headers or {})
             reply = connection.getresponse()
             content = reply.read()
@@ -66,11 +69,16 @@ class Blog:
         form = {"weblog_title": "Argosy", "admin_email": f"{USER}@{HOST}", **account}
         self.request("/wp-admin/install.php?step=2", urlencode(form).encode(), _FORM)
 
-    def write(self, password: str) -> Post:
-        """Log in, upload the picture, and publish a post that shows it."""
+    def log_in(self, password: str) -> dict[str, str]:
+        """Return the headers with which the author uses the REST API."""
         login, _ = self.request("/wp-login.php", urlencode({"log": USER, "pwd": password}).encode(), _FORM, 302)
         author = {"Cookie": "; ".join(cookie.partition(";")[0] for cookie in login.get_all("Set-Cookie", ()))}
         author["X-WP-Nonce"] = self.request("/wp-admin/admin-ajax.php?action=rest-nonce", None, author)[1].decode()
+        return author
+
+    def write(self, password: str) -> Post:
+        """Log in, upload the picture, and publish a post that shows it."""
+        author = self.log_in(password)
         file = {"Content-Type": "image/png", "Content-Disposition": "attachment; filename=picture.png"}
         _, stored = self.request("/?rest_route=/wp/v2/media", picture(), author | file, 201)
         path = urlsplit(json.loads(stored)["source_url"]).path
