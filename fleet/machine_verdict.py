@@ -33,6 +33,8 @@ class MachineVerdict(NamedTuple):
     needs_probe: bool = False
     #: The result of those probes. It is None until there is one, and while none is needed.
     ingress_answers: bool | None = None
+    #: An update has failed on it, so it is the last choice for units and for visitors.
+    is_quarantined: bool = False
 
     @property
     def is_ingress_silent(self) -> bool:
@@ -43,7 +45,7 @@ class MachineVerdict(NamedTuple):
         """Return what the machine cannot do, in the stable words of ``argosy machine show``."""
         is_closed = self.is_stalled or self.cannot_write or self.is_draining or self.shuts_down
         is_unable = {
-            "take-units": is_closed,
+            "take-units": is_closed or self.is_quarantined,
             "supervise": self.is_stalled,
             "write": self.cannot_write,
             "start-containers": self.lacks_engine,
@@ -66,6 +68,7 @@ def judge(record: MachineRecord, orders: Orders, is_stalled: bool, probe: Probe 
         is_draining=orders.drain is not None,
         shuts_down=record.shuts_down,
         needs_probe=needs_probe,
+        is_quarantined=bool(orders.quarantine),
         ingress_answers=probe.is_answered if needs_probe and probe is not None else None,
     )
 

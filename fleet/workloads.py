@@ -502,6 +502,10 @@ class Containers(Runner, Protocol):
     def find_version(self, done: Callable[[str], None]) -> None:
         """Ask the engine for its version; ``done`` gets an empty string if it refuses, or after ``ENGINE_HUNG_S``."""
 
+    def try_start(self, done: Callable[[str], None]) -> None:
+        """Run a throwaway container without a registry; ``done`` gets the reason of a failure, or an empty string."""
+        done("this runner has no throwaway container")
+
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         """Find the devices that containers can get; ``done`` gets None if the engine does not answer."""
 

@@ -6,7 +6,7 @@ whatever an image contains.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Self
 
@@ -86,6 +86,8 @@ class BootRecord(_Stored):
     bad: dict[str, BadImage] = field(default_factory=dict)  # by manifest; never installed again without an operator
     last: UpdateEnd | None = None
     refunds: int = 0  # tries that were given back because the host restarted on purpose
+    probes: list[str] | None = None  # those that must pass before the current update ends; None without a baseline
+    ceph: int = 0  # the major version of the storage's servers before that update; 0: not known
 
     @classmethod
     def load(cls, stored: Mapping[str, Any]) -> Self:
@@ -114,6 +116,15 @@ class BootRecord(_Stored):
         """What a slot contains; an image without a state for one that was never written."""
         return self.slots.get(slot, SlotImage())
 
+    def is_provisional(self, running: str) -> bool:
+        """Whether the running system is on trial, or has failed its trial and is about to be left."""
+        return running in self.slots and running != self.active
+
+    def set_baseline(self, probes: Iterable[str], ceph: int) -> None:
+        """Note what works before an update."""
+        self.probes = list(probes)
+        self.ceph = ceph
+
     def begin_trial(self, slot: str, seconds: float) -> None:
         """Start this slot next; it must be found healthy within so many seconds."""
         if not self.image(slot).is_whole:
@@ -124,10 +135,11 @@ class BootRecord(_Stored):
         """Forget a trial whose slot was never started."""
         self.trial, self.tries = "", 0
 
-    def commit(self, running: str) -> None:
+    def commit(self, running: str, pending_probes: Iterable[str] = ()) -> None:
         """Keep the running version, if it is still on trial."""
         if self.trial and self.trial == running:
             self.active = running
+            self.probes = list(pending_probes)
             self._end_trial("committed", "")
 
     def roll_back(self, running: str, reason: str) -> None:
@@ -150,8 +162,17 @@ class BootRecord(_Stored):
         self.last = UpdateEnd(image.manifest, image.version, result, reason)
         self.cancel_trial()
 
+    def fail_after_trial(self, reason: str) -> None:
+        """Note that the probes have failed on a system that stays."""
+        self.probes = []
+        if self.last is not None and self.last.result == "committed":
+            self.last.result = "failed"
+            self.last.reason = f"{reason}; it is not rolled back, because its newer Ceph may have rewritten the disk"
+
     def end_update(self) -> None:
         """The reboot lock and the drain of the last update were given back."""
+        self.probes = None
+        self.ceph = 0
         if self.last is not None:
             self.last.returned = True
 

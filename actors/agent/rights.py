@@ -73,6 +73,7 @@ from fleet.records import (
 )
 from fleet.storage.cluster import CLIENT_KEY, STORAGE
 from fleet.unitfile import names, parser, secrets
+from fleet.updates.rounds import ROUND
 from transport.handshake import AGENT
 
 from ..store_client import to_json
@@ -89,6 +90,7 @@ _SHARED = (
     TRUST,
     UPDATES,
     UPDATE_POLICY,
+    ROUND,
     LOCKS,
     locks.SEMAPHORES,
     STORAGE,

@@ -142,6 +142,8 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         ingress_ports=about.ingress_ports,
         lacks_emulator=about.lacks_emulator,
         engine_is_slow=verdict.engine_is_slow,
+        is_quarantined=verdict.is_quarantined,
+        admits_ingress=order.drain is not None and order.drain.admits_ingress is True,
         updates=_updates(about, order),
         awaits_reboot=order.request.waits_for_work if order.request else False,
         engine_waited_s=about.engine_waited_s,

@@ -71,7 +71,7 @@ def _mark(units: set[str], unit: str, belongs: bool) -> None:
 
 
 def _is_impaired(machine: Candidate) -> bool:
-    return lacks_engine(machine) or lacks_storage(machine)
+    return lacks_engine(machine) or lacks_storage(machine) or machine.is_quarantined
 
 
 def _may_displace(before: UnitSpec, spec: UnitSpec) -> bool:
@@ -147,7 +147,7 @@ class ViewIndex:
         self.lost = {name_in(MACHINES, key) for key in items(MACHINES)} - self.alive.keys()
         self.draining = {m for m, known in self.placements.machines.items() if known.draining}
         self.shutting_down = {m for m, known in self.placements.machines.items() if known.shuts_down}
-        #: live machines without their engine or the storage
+        #: live machines without their engine or the storage, or in quarantine
         self.impaired = {m for m, known in self.placements.machines.items() if _is_impaired(known)}
         self.departures = Departures(self.placements)
         for machine in self.alive:

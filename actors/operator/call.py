@@ -88,6 +88,7 @@ class HostInfo:
     snapshots: dict[str, list[bytes]] = field(default_factory=dict)  # saved for operators who fetch them
     copied_clones: set[str] = field(default_factory=set)  # the ids of those that it is copying now
     listings: dict[Call, ListingProgress] = field(default_factory=dict)  # of the commands that wait for a repository
+    running_probes: set[str] = field(default_factory=set)
 
 
 class Call:

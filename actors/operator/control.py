@@ -45,6 +45,7 @@ AGENTS_VERBS = (
     "certificate.server",
     "cluster.metrics-targets",
     "host.chunks",
+    "host.probe",
     "image.unused",
     blob.READ_HERE.name,
 )

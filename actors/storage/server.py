@@ -15,10 +15,12 @@ from fleet.storage.daemons import Daemon
 from fleet.storage.server_port import Fitness, Setup, StorageServers, Survey
 from kernel.actor import Ref, handles
 from kernel.errors import Failed
-from kernel.ports import Clock
+from kernel.ports import Clock, Slots
 
 from ..operator.command import Command
 from ..store_client import RETRY_S, Mirror, StoreClient
+from ..update.ceph_version import awaits_commit
+from ..update.chunks import in_slots
 from .access import follow_cluster, read_key
 from .server_requests import CLOCK, ERASE, EXAMINE, ROUND_TRIPS, TEND, DaemonEnded, DaemonFound, PrepareDaemon
 
@@ -33,11 +35,14 @@ _CHECK_S = 1.0
 class StorageServer(StoreClient):
     """Prepares the daemons, and tells the monitors of each failure that Argosy notices before they do."""
 
-    def __init__(self, machine: str, servers: StorageServers, clock: Clock, raft_ref: Ref) -> None:
+    def __init__(
+        self, machine: str, servers: StorageServers, clock: Clock, raft_ref: Ref, slots: Slots | None = None
+    ) -> None:
         super().__init__(raft_ref)
         self._machine = machine
         self._servers = servers
         self._clock = clock
+        self._slots = slots  # None once the running system is known to be allowed to serve
         self._follows = False
         self._cluster: StorageCluster | None = None
         self._seeds: dict[str, str] = {}  # by fsid; a daemon restarts without a quorum
@@ -154,8 +159,18 @@ class StorageServer(StoreClient):
         setup = await self._setup()
         if not self._serves or not (setup.member.is_monitor or message.daemon is Daemon.DISK):
             raise Failed("the storage has no such daemon on this machine")
+        await self._check_system()
         variables: dict[str, str] = await self.outcome(partial(self._servers.prepare, setup, message.daemon))
         return variables
+
+    async def _check_system(self) -> None:
+        slots = self._slots
+        if slots is None:
+            return
+        record = await in_slots(self, slots, slots.record)
+        if await awaits_commit(self, self._servers, record, slots.running):
+            raise Failed("this system may have a newer Ceph, which starts once the system has passed its trial")
+        self._slots = None
 
     @handles(Command)
     async def _on_command(self, command: Command) -> bytes:

@@ -228,7 +228,7 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
 @answers
 @pass_session
 def machine_undrain(session: ClientSession, name: str) -> Answer:
-    """Accept units again after a drain, or cancel a retirement.
+    """Accept units again after a drain or a failed update, or cancel a retirement.
 
     Existing units do not move back automatically; use `cluster rebalance` to move them.
     """

@@ -47,7 +47,7 @@ _UNCHECKED = {
     "free_mib": "'df' fails, so the free space in /opt",
     "ports": "'ss' fails, so the use of ports by other programs",
 }
-_RUNNING = ("ready", "draining", "drained")
+_RUNNING = ("ready", "quarantined", "draining", "drained")
 
 
 @dataclass(frozen=True, slots=True)

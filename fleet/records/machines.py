@@ -114,6 +114,7 @@ class Drain(Record, frozen=True):
     by: str | None = None  # BY_UPDATER, or None for an operator
     images: DrainImages | None = None  # the leader adds it if the machine has containers
     retires: bool | UnsetType = UNSET  # it is a part of the machine's retirement
+    admits_ingress: bool | UnsetType = UNSET  # the machine has been updated, and probes its ingress
 
     @property
     def is_paused(self) -> bool:
@@ -132,6 +133,7 @@ class Fitness(Record, frozen=True):
     problems: tuple[str, ...]  # the summaries of those that it had
     has_engine: bool
     units: tuple[str, ...]  # the healthy ones
+    probes: tuple[str, ...] = ()  # those that have passed; see ``fleet/updates/probes.py``
 
 
 class Turn(Record, frozen=True, omit_defaults=True):
@@ -160,6 +162,14 @@ class Turn(Record, frozen=True, omit_defaults=True):
         return "security updates" if self.installs else "reboot"
 
 
+class Quarantine(Record, frozen=True):
+    """An update that cannot be rolled back has failed, so the machine takes only units that no other one can run."""
+
+    update: str  # with its packages or its version
+    reason: str
+    probes: tuple[str, ...] = ()  # those that have failed
+
+
 class Orders(Record, frozen=True):
     """What operators and its updater have requested for a machine."""
 
@@ -169,6 +179,7 @@ class Orders(Record, frozen=True):
     turn: Turn | None = None  # the current or last one
     request: DrainRequest | None = None  # of its updater
     clearance: Clearance | None = None  # only the leader changes it
+    quarantine: Quarantine | UnsetType = UNSET
 
     @property
     def is_drain_held(self) -> bool:

@@ -60,7 +60,7 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
 
 def condition_refusal(spec: UnitSpec, machine: Candidate, state: Placements, is_here: bool = False) -> str:
     """Return the reason if a machine's present condition, such as a drain or a fault, keeps a unit away."""
-    if machine.draining and not is_here:
+    if machine.draining and not is_here and not (machine.admits_ingress and spec.name.full == _INGRESS):
         if state.now >= machine.drain_deadline or not state.volumes.was_stopped(spec, machine.id, machine.drain_since):
             return "it is being drained"
     if machine.cannot_write and not is_here and not state.volumes.is_home(spec, machine.id):

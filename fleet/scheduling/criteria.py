@@ -43,6 +43,7 @@ class Rank(NamedTuple):
     Placements store the name of the field that decided, so the names never change.
     """
 
+    is_quarantined: bool
     has_failed: bool
     is_avoided: bool
     missed_affinity: int
@@ -77,6 +78,7 @@ EXPLANATIONS = {
     BY_VOLUMES: "it had the volumes of the unit or of its application",
     BY_RULES: "the other machines that were tried refused the unit",
     BY_PACKING: "it was the fullest, and the unit has Placement=pack",
+    "is_quarantined": "an update had failed on the next best one",
     "has_failed": "the unit or its pull had failed on the next best one",
     "is_avoided": "the next best one was lost repeatedly, had a slow container engine, or was about to reboot",
     "missed_affinity": "it met more of the unit's affinities",

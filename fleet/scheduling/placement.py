@@ -171,7 +171,7 @@ def _best_first(spec: UnitSpec, state: Placements, occasion: Occasion = FIRST_ST
     """Yield the machines that have related volumes, and then all machines by their rank."""
     ranking = Ranking(spec, state, occasion)
     yield from sorted(state.linked(spec), key=ranking.rank)
-    yield from state.beside_application(spec)
+    yield from [machine for machine in state.beside_application(spec) if not state.machines[machine].is_quarantined]
     yield from ranking.best_first()
 
 
@@ -207,7 +207,7 @@ def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove |
             most -= 1
         yield relief
     stuck: set[tuple[str, str]] = set()
-    eligible = [machine for machine, candidate in state.machines.items() if not candidate.draining]
+    eligible = [machine for machine, candidate in state.machines.items() if _takes_moves(candidate)]
     order = sorted([(len(state.on.get(machine, ())), machine) for machine in eligible])
     for _ in range(most):
         move: PlannedMove | None = None
@@ -256,7 +256,11 @@ def _next_machine(spec: UnitSpec, source: str, state: Placements) -> str:
     state.remove(spec.name.full, source)
     target = choose(spec, state).machine
     state.place(spec.name.full, source)
-    return target if target and target != source and not state.machines[target].draining else ""
+    return target if target and target != source and _takes_moves(state.machines[target]) else ""
+
+
+def _takes_moves(machine: Candidate) -> bool:
+    return not machine.draining and not machine.is_quarantined
 
 
 def _candidate_moves(

@@ -91,6 +91,7 @@ class Ranking:
         else:
             share = state.figure(self._figure, candidate)
         return Rank(
+            is_quarantined=candidate.is_quarantined,
             has_failed=machine in self._failed,
             is_avoided=self._is_avoided(candidate),
             missed_affinity=self._missed_affinity(candidate),
@@ -110,7 +111,7 @@ class Ranking:
     def is_sound(self, machine: str) -> bool:
         """Return whether neither failures nor a lack of memory count against a machine."""
         candidate = self._state.machines[machine]
-        if machine in self._failed or self._is_avoided(candidate):
+        if candidate.is_quarantined or machine in self._failed or self._is_avoided(candidate):
             return False
         return self._fit_of_use(candidate) == FITS and self._fit_of_claims(candidate) == FITS
 
@@ -266,6 +267,7 @@ class Ranking:
         replicas, share, units, machine, _ = position
         lacks_image = bool(self._holders) and are_holders_ranked and (self._is_service_down or not replicas)
         return Rank(
+            is_quarantined=False,
             has_failed=False,
             is_avoided=False,
             missed_affinity=0,

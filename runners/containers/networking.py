@@ -20,7 +20,7 @@ from fleet.network.port import NetworkError
 
 from ..network.programs import run_program
 from . import engine_networks, routes
-from .engine import ADDRESS, CHANGE_S_MAX, ContainerState, Refused
+from .engine import ADDRESS, CHANGE_S_MAX, ContainerState, Engine, Refused
 from .engine_log import write_note
 from .engine_networks import NotCreated, StandIns
 from .record import CLUSTER, POD, SEAL, UNIT, ContainerContext
@@ -57,7 +57,7 @@ class Connector:
         """Before a pod starts: provide its image, and see that no container stays in the namespaces of its last run."""
         if not self._wanted.is_pod:
             return
-        await self._call(self._provide_image)
+        await self._call(partial(provide_pod_image, self._engine))
         deadline = time.monotonic() + POD_WAIT_S
         while (left := await self._running(POD, self._unit)) and time.monotonic() < deadline:
             check()
@@ -65,11 +65,6 @@ class Connector:
         for seen in left:
             with suppress(Refused):  # it has just ended
                 await self._call(partial(self._engine.kill, seen.id, "SIGKILL"))
-
-    def _provide_image(self) -> None:
-        if not self._engine.has_image(pods.IMAGE):
-            name, _, tag = pods.IMAGE.rpartition(":")
-            self._engine.call(CHANGE_S_MAX, lambda client: client.import_image_from_data(_links_to_usr(), name, tag))
 
     async def complete(self, body: dict[str, Any], check: Callable[[], None]) -> dict[str, Any]:
         """The request that creates the container, with what only this machine knows."""
@@ -109,7 +104,7 @@ class Connector:
             raise ValueError("a sealed container needs the private network, which a cluster on loopback cannot have")
         if self._wanted.holder is None:
             return ""
-        await self._call(self._provide_image)
+        await self._call(partial(provide_pod_image, self._engine))
         holder = {"Hostname": host_name, **self._wanted.holder}
         return await self._seal.create(replace(self._wanted, holder=holder))
 
@@ -173,6 +168,13 @@ def _machine_addresses() -> set[str]:
     except NetworkError as error:
         raise OSError(f"the addresses for port 53 cannot be listed: {error}") from None
     return {entry["local"] for link in links for entry in link.get("addr_info", ()) if "local" in entry}
+
+
+def provide_pod_image(engine: Engine) -> None:
+    """Make the image of pods, unless the engine has it.  It blocks."""
+    if not engine.has_image(pods.IMAGE):
+        name, _, tag = pods.IMAGE.rpartition(":")
+        engine.call(CHANGE_S_MAX, lambda client: client.import_image_from_data(_links_to_usr(), name, tag))
 
 
 def _links_to_usr() -> bytes:

@@ -41,6 +41,7 @@ from .host_names import last_naming
 from .kept_volumes import declared_paths
 from .record import CLUSTER, HOLDS, MACHINE, UNIT, ContainerContext
 from .secrets import ContainerSecrets
+from .throwaway import run_throwaway
 
 logger = logging.getLogger("argosy.containers")
 
@@ -217,6 +218,10 @@ class Containers(workloads.Containers):
             done(version)
 
         self._tasks["version"] = self._loop.create_task(ask())
+
+    def try_start(self, done: Callable[[str], None]) -> None:
+        run = self._calls.stream(partial(run_throwaway, self.engine, f"{self._context.prefix}.probe"))
+        run.add_done_callback(lambda ended: done(str(ended.exception() or ended.result())))
 
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         async def ask() -> None:

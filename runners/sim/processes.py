@@ -13,6 +13,7 @@ from pathlib import PurePath
 from typing import Any
 
 from fleet.causes import cause_of_pull
+from fleet.container import pods
 from fleet.container.arguments import ContainerRun, ImageSource
 from fleet.container.host_names import Naming
 from fleet.records.machines import Devices
@@ -194,6 +195,8 @@ class Workloads:
         self.guard = SimGuard(machine, self._refused, lambda: self.world.now < self.stop_at)
         #: whether the container engine answers
         self.has_engine = True
+        #: why it starts no container although it answers
+        self.runtime_failure = ""
         #: the seconds that it takes to state its version, or to refuse that
         self.engine_delay_s = 0.001
         #: the seconds that workloads take to exit after a signal other than SIGKILL, besides a random moment
@@ -339,6 +342,9 @@ class SimHandle(Handle):
             self._await_engine(step, command)
         elif isinstance(command, ContainerRun) and images is not None and not images.has(command.source.image):
             self._await_image(step, command, images)
+        elif isinstance(command, ContainerRun) and self._owner.workloads.runtime_failure:
+            self.report(Failed(step, True, self._owner.workloads.runtime_failure))
+            self.report(Empty())
         elif isinstance(command, ContainerRun):
             self._shim.follows = command.follows
             if command.host_name is not None and not self._shim.naming.name:
@@ -620,6 +626,24 @@ class SimContainers(SimRunner, Containers):
         self.machine.later(
             delay_s, lambda: done("28.0.0" if self.workloads.has_engine and delay_s < ENGINE_HUNG_S else "")
         )
+
+    def try_start(self, done: Callable[[str], None]) -> None:
+        """The container starts like that of a unit, but stays out of the cluster's ledger."""
+        if not self.workloads.has_engine:
+            self.machine.later(0.001, lambda: done("the engine does not answer"))
+            return
+        apart = Workloads(self.machine, ProcessLedger(self.machine.world))
+        apart.runtime_failure = self.workloads.runtime_failure
+        source = ImageSource(pods.IMAGE, pull="never", retries=0, retry_delay=0.0, login=None)
+
+        def on_event(event: Event) -> None:
+            if isinstance(event, Hello):
+                handle.run("start", ContainerRun({"Labels": {"argosy.generation": "0"}}, source))
+            else:
+                handle.close()
+                done("" if isinstance(event, Started) else apart.runtime_failure or "the container has failed")
+
+        handle = SimHandle(SimContainers(self.machine, apart), "throwaway", False, on_event)
 
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         """Nothing is known about them."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from fleet.records import DistributionState
+from fleet.updates.probes import MachineProbe
 
 from ..arguments import Arguments, MachineArguments, PageArguments
 from ..verb import Verb
@@ -77,6 +78,20 @@ class Updates(Struct):
     alike: list[list[str]] = []  # the groups of machines with the same packages, the largest first
 
 
+class ProbeArguments(Arguments, frozen=True):
+    """``suspect``: the id of the updated machine on which the probe has failed, if this one is asked as a witness."""
+
+    probe: MachineProbe
+    suspect: str = ""
+
+
+class ProbeResult(Struct):
+    """``applies``: whether the machine has what the probe tests."""
+
+    applies: bool
+    failure: str
+
+
 LIST = Verb("machine.list", Arguments)
 PAGE = Verb("machine.page", PageArguments)
 SHOW = Verb("machine.show", MachineArguments)
@@ -89,4 +104,5 @@ OUTAGES = Verb("machine.outages", RebootArguments)
 REBOOT_OUTAGE_HERE = Verb("host.reboot-outage", MachineArguments).answering(str)
 CANCEL_REBOOTS = Verb("machine.cancel-reboots", Arguments).answering(RoundStatus)
 UPDATES = Verb("machine.updates", Arguments).answering(Updates)
+PROBE_HERE = Verb("host.probe", ProbeArguments).answering(ProbeResult)
 REMOVE = Verb("machine.remove", RemoveArguments)

@@ -6,7 +6,7 @@ const STATES = {
   ok: "active running ready healthy serving valid current done passing live verified",
   busy: "activating deactivating reloading starting updating deploying fetching removing rebooting moving converting restoring "
     + "rolling canary rehearsing",
-  warn: "degraded draining drained waiting paused rolling-back rolled-back provisional ending withdrawn held inconclusive maintenance",
+  warn: "degraded draining drained quarantined waiting paused rolling-back rolled-back provisional ending withdrawn held inconclusive maintenance",
   bad: "failed failing lost unreachable unhealthy expired unreadable missing forbidden bad",
 };
 const TONES = new Map(Object.entries(STATES).flatMap(([tone, states]) => states.split(" ").map((one) => [one, tone])));

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from msgspec import Struct
+from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from fleet.conflicts import Kind, Request
@@ -126,12 +126,17 @@ def _moving(fleet: FleetMirror, machine: str) -> list[str]:
 
 
 async def undrain(call: Call, args: MachineArguments) -> Drained:
-    """End a drain; the units that left the machine do not return by themselves."""
+    """End a drain and a quarantine; the units that left the machine do not return by themselves."""
     machine = call.fleet.find_machine(args.machine)
     was_retiring = await stored_retirement.cancel(call, machine)
-    await change_orders(call, machine, lambda orders: replace(orders, drain=None))
-    warnings = ["its retirement is canceled; what has moved, or is being copied, does not return"]
-    return Drained(call.fleet.machine_name(machine), [], warnings if was_retiring else [])
+    quarantine = call.fleet.orders(machine).quarantine
+    await change_orders(call, machine, lambda orders: replace(orders, drain=None, quarantine=UNSET))
+    warnings = []
+    if was_retiring:
+        warnings.append("its retirement is canceled; what has moved, or is being copied, does not return")
+    if quarantine:
+        warnings.append(f"its quarantine has ended without a new test; the cause was: {quarantine.reason}")
+    return Drained(call.fleet.machine_name(machine), [], warnings)
 
 
 async def stranded(call: Call, machine: str) -> list[str]:

@@ -161,7 +161,7 @@ def _figures(fleet: FleetMirror, machine: str) -> MachineFigures:
 
 
 def state_of(fleet: FleetMirror, machine: str) -> str:
-    """``ready``, ``draining``, ``drained``, ``rebooting``, ``lost``, or ``unknown`` while the cluster has no leader."""
+    """``ready``, ``quarantined``, ``draining``, ``drained``, ``rebooting``, ``lost``; ``unknown`` without a leader."""
     order = fleet.orders(machine)
     if is_rebooting(fleet, machine):
         return "rebooting"
@@ -170,7 +170,7 @@ def state_of(fleet: FleetMirror, machine: str) -> str:
     if fleet.is_outdated and machine != fleet.here:
         return "unknown"
     if order.drain is None:
-        return "ready"
+        return "quarantined" if order.quarantine else "ready"
     return "draining" if fleet.has_units(machine) else "drained"
 
 

@@ -31,7 +31,7 @@ TURN_ROWS, TURN_NAMES = 250, 50_000
 #: Seconds for which one command brings the index up to date; the next one continues.
 INDEXING_S = 1.0
 #: The states of machines, the most urgent first.
-MACHINE_STATES = ("lost", "unknown", "rebooting", "draining", "drained", "ready")
+MACHINE_STATES = ("lost", "unknown", "quarantined", "rebooting", "draining", "drained", "ready")
 
 
 class PageRow(UnitRow):
