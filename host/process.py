@@ -55,7 +55,15 @@ from .membership import HostError, Membership, found_cluster, keyring_path, lock
 from .ports import HostPorts, keyring_file
 from .recovery.keeper import LineageKeeper
 from .self_check import SelfCheck
-from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units, transfer_leadership
+from .shutdown import (
+    cancel_other_tasks,
+    is_machine_stopping,
+    keep_serving,
+    prepare_restart,
+    reboot,
+    stop_units,
+    transfer_leadership,
+)
 from .store_only import StoreOnly, announce_readiness
 from .system_check import SystemCheck
 from .watchdog import Watchdog
@@ -336,6 +344,7 @@ def serve(config: HostConfig, folder: Path, membership: Membership, store_only: 
         logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, config.listeners)
         error = await host.ended
         await host.stop()
+        await cancel_other_tasks()
         return host.exit_status if error is None else _failed(config, error)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:

@@ -31,6 +31,8 @@ TRANSFER_CHECK_S = 0.01
 SYSTEMCTL_S = 5.0
 #: Seconds that all units together have to stop when the machine shuts down, and that the host needs afterwards.
 STOP_UNITS_S, END_S = 900.0, 15.0
+#: Seconds that canceled tasks have to end, before they are canceled again.
+_CANCEL_S = 2.0
 #: Exists while the removal of the package stops the host.
 REMOVAL_MARK = Path("/run/argosy.removal")
 
@@ -90,7 +92,7 @@ async def prepare_restart(machine: Ref) -> None:
     try:
         is_kept = await asyncio.wait_for(ask(machine, PrepareRestart()), PREPARE_S)
     except Exception as error:
-        logger.warning("the machine's lease could not be kept for the restart: %s", error or "no answer in time")
+        logger.warning("the machine's lease could not be kept for the restart: %s", str(error) or "no answer in time")
     else:
         logger.info("the machine's lease is %s", "kept for the restart" if is_kept else "not held")
 
@@ -101,7 +103,7 @@ async def keep_serving(system: System) -> None:
         try:
             await asyncio.wait_for(ask(ingress, KeepServing()), SERVING_S)
         except Exception as error:
-            logger.info("stopping units will not wait for this ingress: %s", error or "no answer in time")
+            logger.info("stopping units will not wait for this ingress: %s", str(error) or "no answer in time")
 
 
 async def transfer_leadership(raft: Ref) -> None:
@@ -115,4 +117,18 @@ async def transfer_leadership(raft: Ref) -> None:
                     return
                 await asyncio.sleep(TRANSFER_CHECK_S)
     except Exception as error:  # a replica that still reads its disk does not answer in time
-        logger.info("leadership was not transferred: %s", error or "no answer in time")
+        logger.info("leadership was not transferred: %s", str(error) or "no answer in time")
+
+
+async def cancel_other_tasks() -> None:
+    """Cancel the loop's other tasks until none is left.
+
+    asyncio cancels them once, and then waits for ever. But before Python 3.12, ``wait_for`` swallows a cancellation
+    that arrives together with its result, which is likely on a busy machine.
+    """
+    while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+        for task in tasks:
+            task.cancel()
+        _, pending = await asyncio.wait(tasks, timeout=_CANCEL_S)
+        for task in pending:
+            logger.warning("a task delays the shutdown: %s", task.get_coro())
