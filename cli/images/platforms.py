@@ -19,7 +19,7 @@ from . import docker
 
 
 class DefaultPlatform:
-    """The machines' platform, where none of them runs what the user's engine builds by itself."""
+    """The platform of the running release, or else the engine's own if a machine runs that, or else the machines'."""
 
     def __init__(self, session: ClientSession, application: str) -> None:
         self._session, self._application = session, application
@@ -39,7 +39,8 @@ class DefaultPlatform:
             answer = self._session.try_call(image_verbs.RESOLVE(self._application, []))
         except (RemoteError, ClientTimeout, UnreachableError):  # the push reports it, and refuses an unfit image
             return ""
-        platform = manifest.cross_platform(native, msgspec.convert(answer, image_verbs.Resolution).architectures)
+        cluster = msgspec.convert(answer, image_verbs.Resolution)
+        platform = manifest.cross_platform(native, cluster.architectures, cluster.deployed_platforms)
         if platform:
             warn(f"building for the machines' {platform}; your engine is {native}, and must emulate it for RUN")
         return platform

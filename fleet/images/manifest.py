@@ -81,8 +81,15 @@ def runs_on(platform: str, architecture: str) -> bool:
     return system == "linux" and (architecture in ("", wanted) or (wanted, architecture) == ("x86", "x86-64"))
 
 
-def cross_platform(native: str, architectures: Sequence[str]) -> str:
-    """The platform to build for; empty if a machine with one of these architectures runs the builder's own."""
+def cross_platform(native: str, architectures: Sequence[str], deployed: Sequence[str] = ()) -> str:
+    """The platform to build for; empty if a machine with one of these architectures runs the builder's own.
+
+    Machines that run the ``deployed`` platforms come first, so that a new release can stay where the last one is.
+    """
+    in_use = [
+        architecture for architecture in architectures if any(runs_on(platform, architecture) for platform in deployed)
+    ]
+    architectures = in_use or architectures
     if not architectures or any(runs_on(native, one) for one in architectures):
         return ""
     names = {theirs: ours for ours, theirs in _ARCHITECTURES.items()}

@@ -132,3 +132,13 @@ def test_a_build_is_for_the_machines(engine: str, machines: list[str], line: str
         patch.dict("os.environ", DOCKER_DEFAULT_PLATFORM=""),
     ):
         assert DefaultPlatform(session, "shop").applied(read(f"File=Dockerfile\n{line}")).options == options
+
+
+@pytest.mark.parametrize(("machines", "options"), [(["arm64", "x86-64"], ["--platform=linux/amd64"]), (["arm64"], [])])
+def test_a_build_keeps_the_deployed_platform_while_a_machine_has_it(machines: list[str], options: list[str]) -> None:
+    answer = {"images": [], "architectures": machines, "deployed_platforms": ["linux/amd64"]}
+    with (
+        patch("cli.images.docker.native_platform", lambda: "linux/arm64"),
+        patch.dict("os.environ", DOCKER_DEFAULT_PLATFORM=""),
+    ):
+        assert DefaultPlatform(Mock(try_call=lambda _: answer), "shop").applied(read("File=f")).options == options

@@ -122,6 +122,8 @@ class Resolution(Struct, frozen=True):
 
     images: list[Resolved]
     architectures: list[str]  # of the machines
+    #: The platforms of those images of the application that have only one, as built images do.
+    deployed_platforms: list[str] = []
 
 
 class VolumesArguments(ApplicationArguments, frozen=True, kw_only=True):

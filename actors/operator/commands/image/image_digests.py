@@ -7,6 +7,7 @@ from contextlib import suppress
 import msgspec
 from msgspec.structs import replace
 
+from fleet.apps.records import APPS, AppRecord
 from fleet.images import names, platforms
 from fleet.images.port import LocalImage
 from fleet.unitfile import secrets
@@ -78,7 +79,15 @@ async def resolve_tags(call: Call, args: ResolveArguments) -> Resolution:
                 keeps = found.reason and wanted in answers
                 answers[wanted] = replace(answers[wanted], reason=found.reason) if keeps else found
     architectures = {machine.architecture for machine in call.fleet.machines().values()}
-    return Resolution([answers[wanted] for wanted in args.wanted], sorted(architectures))
+    deployed = _deployed_platforms(call, args.application)
+    return Resolution([answers[wanted] for wanted in args.wanted], sorted(architectures), deployed)
+
+
+def _deployed_platforms(call: Call, application: str) -> list[str]:
+    record = call.fleet.find(AppRecord, APPS, application)
+    if record is None:
+        return []
+    return sorted({available[0] for available in record.platforms.values() if len(available) == 1})
 
 
 async def _pushed(call: Call, application: str, wanted: Wanted) -> Resolved | None:
