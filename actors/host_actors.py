@@ -47,6 +47,7 @@ from .leader.gauges import ClusterGauges
 from .leader.heartbeat import HeartbeatCaller
 from .leader.notifier import Notifier
 from .leader.old_containers import OldContainers
+from .leader.reach_monitor import ReachMonitor
 from .leader.reboots import Reboots
 from .leader.releases import Releases
 from .leader.retirements import Retirements
@@ -204,6 +205,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(Rehearser, ports, raft, name="rehearsals", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
+    system.spawn(ReachMonitor, identity.id, ports, raft, router, name="reach", limit=LIMIT)
     return actors
 
 

@@ -9,6 +9,8 @@ from fleet.ingress.floating import FLOATING, Announcer, Floating, Holding, Share
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.proxy import ProxyError
 from fleet.ingress.records import SERVING
+from fleet.reach.records import REACH, Reach
+from fleet.records import key_of
 from kernel.actor import Ref, handles
 
 from ..local.identity import Identity
@@ -31,6 +33,7 @@ class FloatingAddress(StoreClient):
         super().__init__(raft_ref)
         self._identity = identity
         self._announcer = announcer
+        self._reach_key = key_of(REACH, identity.id)
         self._settings: list[Mirror] = []  # empty while this machine has no keepalived
 
     def on_start(self) -> None:
@@ -40,7 +43,7 @@ class FloatingAddress(StoreClient):
 
     def _activate(self) -> None:
         if not self._settings:
-            self._settings = [self.mirror(key, is_single=True) for key in (FLOATING, FRONT)]
+            self._settings = [self.mirror(key, is_single=True) for key in (FLOATING, FRONT, self._reach_key)]
             self.mirror(SERVING, on_change=self._on_serving)
             self.start_task(self._watch(self._settings))
 
@@ -49,7 +52,10 @@ class FloatingAddress(StoreClient):
         if FLOATING not in values or not all(mirror.ready for mirror in self._settings):
             return None
         front = Front.load(values[FRONT]) if FRONT in values else Front()
-        return Share(Floating.load(values[FLOATING]), self._identity.id, self._identity.name, front.proxy_protocol)
+        yields = self._reach_key in values and Reach.load(values[self._reach_key]).yields_address
+        return Share(
+            Floating.load(values[FLOATING]), self._identity.id, self._identity.name, front.proxy_protocol, yields
+        )
 
     def _on_serving(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """A machine that is cut off takes the address at the provider, at once or when its network returns."""

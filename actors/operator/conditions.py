@@ -11,13 +11,16 @@ from typing import NamedTuple
 
 import msgspec
 
+from fleet.reach.records import INTACT, REACH, Reach
 from fleet.records import MachineRecord
+from fleet.troubles.broken_paths import partly_heard
 from fleet.troubles.machines import observed_problems
 from kernel.problems import PROBLEM_CHARS_MAX
 
 from ..replica.messages import ReplicaStatus
 from ..replica.problems import damaged_store
 from .call import Call
+from .fleet_mirror import FleetMirror
 from .verbs import cluster as cluster_verbs
 
 #: Seconds to wait for a member's answer before its record is used instead.
@@ -35,6 +38,20 @@ class MachineCondition(NamedTuple):
 
 def _condition(problems: Sequence[str], cannot_write: bool) -> MachineCondition:
     return MachineCondition([text[:PROBLEM_CHARS_MAX] for text in problems[:PROBLEMS_MAX]], cannot_write)
+
+
+def reach_of(fleet: FleetMirror, machine: str) -> Reach:
+    """Return the broken paths of a machine, whether or not it has its lease."""
+    return fleet.find(Reach, REACH, machine) or INTACT
+
+
+def broken_link_to(fleet: FleetMirror, unit: str) -> str:
+    """Explain that a unit has no state because the leader does not reach its machine, if that is so."""
+    for machine in fleet.machines_of(unit) if fleet.items(REACH) else ():
+        reach = reach_of(fleet, machine)
+        if reach.heard_by and not fleet.is_alive(machine):
+            return partly_heard(f"its machine {fleet.machine_name(machine)}", reach)
+    return ""
 
 
 def of_status(status: ReplicaStatus) -> MachineCondition:

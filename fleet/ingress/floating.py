@@ -80,6 +80,7 @@ class Share(Struct, frozen=True):
     machine: str  # its id
     name: str
     proxy_protocol: tuple[str, ...] = ()  # the ranges from which its HAProxy expects that
+    yields: bool = False  # the other ingresses reach instances that this one does not
 
 
 def parse_addresses(texts: Sequence[str]) -> tuple[str, ...]:

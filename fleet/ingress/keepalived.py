@@ -126,7 +126,7 @@ vrrp_instance ingress {{
 
 
 def _set_priority(share: Share, place: Place) -> str:
-    """A machine with a live host process outranks all others, whose routes become outdated.
+    """A machine with a live host process outranks all others, whose routes become outdated, unless it yields.
 
     Within each group the holder comes first, because every move breaks connections.  A machine that is cut
     off from its storage does not stand at all: keepalived takes -254 for a fault.
@@ -138,7 +138,7 @@ def _set_priority(share: Share, place: Place) -> str:
 cd "${{0%/*}}" || exit 1
 read -r now _ </proc/uptime; read -r seen <{HEARTBEAT}; read -r state <{STATE}; read -r before <{PRIORITY}
 [ "$state" = MASTER ] && priority=125 || priority={standby}
-[ -n "$seen" ] && ((${{now%.*}} - seen <= {SILENT_S_MAX})) && ((priority += 125))
+[ -n "$seen" ] && ((${{now%.*}} - seen <= {SILENT_S_MAX})) && ((priority += {0 if share.yields else 125}))
 {vacancy.check_vacancy(place.devices, place.http.port, is_routed=bool(share.floating.command))}
 [ "$priority" = "$before" ] || echo "$priority" >{PRIORITY}"""
 

@@ -91,6 +91,10 @@ class Overlay(Protocol):
     def remove(self) -> None:
         """Undo the saved plan."""
 
+    def ping_tunnels(self, subnets: Sequence[str]) -> dict[str, int]:
+        """Ping these peers without waiting; returns the bytes that WireGuard has received from each, by subnet."""
+        return {}
+
     def open_probe(self) -> bool:
         """Attach a stand-in for a container to the bridge, for a minute; False on a machine without an engine."""
 

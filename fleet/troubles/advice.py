@@ -14,6 +14,7 @@ from ..records import MachineRecord, Role
 from ..sizes import format_size
 from ..updates import drift
 from ..version import is_older
+from .broken_paths import REPAIR_LINK
 from .equipment import NO_EQUIPMENT, OPEN_PORTS, Equipment
 from .machines import REGAIN_QUORUM, RESTART_HOST
 from .production import REPOSITORY
@@ -40,8 +41,11 @@ class Voters(NamedTuple):
     standby: Sequence[str]  # members without a vote that answer
 
 
-def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT) -> list[Problem]:
-    """The cluster cannot write, or would not survive the loss of one more voter."""
+def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequence[str] = ()) -> list[Problem]:
+    """The cluster cannot write, or would not survive the loss of one more voter.
+
+    ``running`` names the silent voters that are known to be up.
+    """
     if voters.margin > 0:
         return []
     count, silent, unable = len(voters.voting), voters.silent, voters.unable
@@ -72,6 +76,8 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT) -> list[Probl
         return [replace(problem, remedy=remedy, fix=argosy("machine", "show", unable[0]))]
     if voters.margin < 0:
         return [replace(problem, remedy=REGAIN_QUORUM, fix=RESTART_HOST, fix_on=some(silent) or "each missing voter")]
+    if silent and silent[0] in running:
+        return [replace(problem, remedy=REPAIR_LINK, fix=argosy("machine", "show", silent[0]))]
     if silent:
         fix = f"{argosy('machine', 'remove', silent[0])} && {equipment.add_machines()}"
         return [replace(problem, remedy=f"Start {silent[0]}; if it is permanently lost, replace it", fix=fix)]

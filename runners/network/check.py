@@ -108,14 +108,28 @@ def _exchange(
 def ping(address: str, size: int, seconds: float) -> bool:
     """Whether a packet of this size comes back.  A path that reports its MTU passes, as it does for applications."""
     body = os.urandom(size - _IP_HEADER - _ICMP_HEADER + 4)  # with the identifier and the sequence number
-    header = bytes([_ECHO_REQUEST, 0])
-    request = header + _checksum(header + body) + body
+    request = _echo_request(body)
 
     def is_answer(packet: bytes) -> bool:
         return packet.endswith(body) and packet[-len(request)] == _ECHO_REPLY
 
     with _host_socket(socket.SOCK_RAW, socket.IPPROTO_ICMP) as client:
         return _exchange(client, (address, 0), request, is_answer, seconds)
+
+
+def send_ping(address: str) -> bool:
+    """Send one small ping, and return whether this machine's routes and firewall have let it leave."""
+    with _host_socket(socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP) as client:
+        try:
+            client.sendto(_echo_request(os.urandom(4)), (address, 0))
+        except OSError:
+            return False
+    return True
+
+
+def _echo_request(body: bytes) -> bytes:
+    header = bytes([_ECHO_REQUEST, 0])
+    return header + _checksum(header + body) + body
 
 
 def _checksum(data: bytes) -> bytes:

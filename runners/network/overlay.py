@@ -19,6 +19,7 @@ import msgspec
 
 from fleet.network import rules
 from fleet.network.check import Finding, Target
+from fleet.network.keepalives import kept_open
 from fleet.network.plan import VXLAN_INTERFACE, Applied, Plan, Survey, container_mtu, path_mtu
 from fleet.network.port import NetworkError, Overlay
 from fleet.network.ranges import bridge_address, collision
@@ -27,7 +28,7 @@ from kernel.atomic_file import write_atomically
 
 from ..containers.engine import EngineUnavailable
 from . import firewall
-from .check import PathCheck
+from .check import PathCheck, send_ping
 from .engine_network import EngineNetwork
 from .engine_rules import EngineRules
 from .founding import founding_mark
@@ -197,9 +198,8 @@ class HostOverlay(Overlay):
         has_deleted = run_batch(f"link delete {other}" for other in links if is_tunnel(other) and other != name)
         if plan.config.mode is Mode.WIREGUARD:
             kind = present.kind if present is not None else self._wireguard.create()
-            return "wireguard-go" if kind == "tun" else "kernel", self._wireguard.configure(
-                plan, present, mtu
-            ) or has_deleted
+            has_changed = self._wireguard.configure(plan, present, mtu, kept_open(self._public_address, plan.peers))
+            return "wireguard-go" if kind == "tun" else "kernel", has_changed or has_deleted
         return "kernel", (bool(name) and configure_vxlan(plan, present, self._address, mtu)) or has_deleted
 
     def remove(self) -> None:
@@ -219,6 +219,12 @@ class HostOverlay(Overlay):
         if self._last is None:
             raise NetworkError("this machine has not set up the network yet")
         return self._last
+
+    def ping_tunnels(self, subnets: Sequence[str]) -> dict[str, int]:
+        received = self._wireguard.received()
+        return {
+            subnet: received[subnet] for subnet in subnets if subnet in received and send_ping(bridge_address(subnet))
+        }
 
     def open_probe(self) -> bool:
         plan, applied = self._applied()

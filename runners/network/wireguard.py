@@ -9,9 +9,11 @@ import base64
 import contextlib
 import socket
 import time
+from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
+from fleet.network.keepalives import KEEPALIVE_S
 from fleet.network.plan import WIREGUARD_PREFIX, Plan
 from fleet.network.port import NetworkError
 from fleet.network.ranges import bridge_address
@@ -24,6 +26,8 @@ from .programs import missing_programs, run_program
 
 #: Seconds after its handshake at which WireGuard stops using a session.
 SESSION_S = 180
+#: Seconds after its handshake for which a learned endpoint is kept. An idle peer renews only with its next keepalive.
+_ROAMED_S = SESSION_S + 2 * KEEPALIVE_S
 #: Peers that are told of a new interface at once.
 GREETED_MAX = 256
 _DISCARD_PORT = 9
@@ -33,6 +37,8 @@ class _Peer(NamedTuple):
     endpoint: str
     allowed: str
     handshake: int  # Unix time; 0 for never
+    received: int  # bytes
+    has_keepalive: bool
 
     @property
     def has_session(self) -> bool:
@@ -87,18 +93,20 @@ class WireGuard:
         run_program(["wireguard-go", self.name])
         return "tun"
 
-    def configure(self, plan: Plan, present: Link | None, mtu: int) -> bool:
-        """Set the key, the port and the peers; returns whether anything had to change."""
+    def configure(self, plan: Plan, present: Link | None, mtu: int, kept_open: Collection[str] = ()) -> bool:
+        """Set the key, the port and the peers; returns whether anything had to change.
+
+        ``kept_open`` has the subnets of the peers that get keepalives.
+        """
         private, public = self.keys()
         own, peers = self._read()
         port = plan.config.port
         lines = [f"[Interface]\nPrivateKey={private}\nListenPort={port}"] if own != (public, port) else []
         endpoints = {peer.public_key: join_host_port(peer.address, port) for peer in plan.peers}
-        lines += [
-            f"[Peer]\nPublicKey={peer.public_key}\nEndpoint={endpoints[peer.public_key]}\nAllowedIPs={peer.subnet}"
-            for peer in plan.peers
-            if self._differs(peer, endpoints[peer.public_key], peers.get(peer.public_key))
-        ]
+        for peer in plan.peers:
+            key = peer.public_key
+            if changes := self._changes(peer, endpoints[key], peer.subnet in kept_open, peers.get(key)):
+                lines += [f"[Peer]\nPublicKey={key}\nAllowedIPs={peer.subnet}", *changes]
         removals = [word for key in peers if key not in endpoints for word in ("peer", key, "remove")]
         if removals:
             run_program(["wg", "set", self.name, *removals])
@@ -116,17 +124,34 @@ class WireGuard:
         self._endpoints = endpoints
         return bool(lines or removals or is_down)
 
+    def _changes(self, peer: SubnetRecord, endpoint: str, has_keepalive: bool, present: _Peer | None) -> list[str]:
+        changes = []
+        if self._differs(peer, endpoint, present):
+            changes.append(f"Endpoint={endpoint}")
+        if present is None or present.has_keepalive != has_keepalive:
+            changes.append(f"PersistentKeepalive={KEEPALIVE_S if has_keepalive else 0}")
+        return changes
+
     def _differs(self, peer: SubnetRecord, endpoint: str, present: _Peer | None) -> bool:
-        """WireGuard follows a peer whose packets come from another address; that is kept while the session lasts."""
+        """WireGuard follows a peer whose packets come from another address; a new host process keeps that too."""
         if present is None or present.allowed != peer.subnet:
             return True
-        has_roamed = present.has_session and self._endpoints.get(peer.public_key) == endpoint
+        is_recent = time.time() - present.handshake < _ROAMED_S
+        has_roamed = is_recent and self._endpoints.get(peer.public_key, endpoint) == endpoint
         return present.endpoint != endpoint and not has_roamed
 
     def _read(self) -> tuple[tuple[str, int], dict[str, _Peer]]:
         """The interface's public key and port, and its peers by key."""
         own, *rows = (line.split("\t") for line in run_program(["wg", "show", self.name, "dump"]).splitlines())
-        return (own[1], int(own[2])), {row[0]: _Peer(row[2], row[3], int(row[4])) for row in rows}
+        peers = {
+            key: _Peer(endpoint, allowed, int(handshake), int(received), has_keepalive=keepalive != "off")
+            for key, _, endpoint, allowed, handshake, received, _, keepalive, *_ in rows
+        }
+        return (own[1], int(own[2])), peers
+
+    def received(self) -> dict[str, int]:
+        """Return the bytes from each peer, by its subnet. They also count if a firewall then drops them."""
+        return {peer.allowed: peer.received for peer in self._read()[1].values()}
 
     def sessions(self) -> set[str]:
         """The subnets of the peers with which there is a session."""

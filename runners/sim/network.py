@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
@@ -27,6 +28,9 @@ class SimOverlay(Overlay):
         self.plan: Plan | None = None
         self.passes = 0
         self.checked: list[str] = []  # the names of the targets
+        #: whether the tunnel to the peer with a subnet works
+        self.hears: Callable[[str], bool] = lambda subnet: True
+        self._received = Counter[str]()
         self._scripts = scripts
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
@@ -62,6 +66,10 @@ class SimOverlay(Overlay):
 
     def remove(self) -> None:
         self.plan = None
+
+    def ping_tunnels(self, subnets: Sequence[str]) -> dict[str, int]:
+        self._received.update(filter(self.hears, subnets))
+        return {subnet: self._received[subnet] for subnet in subnets}
 
     def open_probe(self) -> bool:
         return True

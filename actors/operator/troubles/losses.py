@@ -16,6 +16,7 @@ from ...replica.window import scan_items
 from ..access import FOUNDER
 from ..call import Call
 from ..commands.backup.volume_backups import known_repository
+from ..conditions import reach_of
 from .examiner import app_of
 
 
@@ -69,7 +70,8 @@ async def lost_images(call: Call) -> list[Problem]:
     """The pushed images that units name, and that no live machine keeps."""
     fleet, pace, tags = call.fleet, Pace(call.actor), dict[str, str]()
     for key, item in await call.read(lambda store: store.range(IMAGES, prefix_end(IMAGES)), linearizable=False):
-        if not any(map(fleet.is_alive, (image := ImageRecord.load(item.value)).holders)):
+        image = ImageRecord.load(item.value)
+        if not any(fleet.is_alive(holder) or reach_of(fleet, holder).heard_by for holder in image.holders):
             tags[name_in(IMAGES, key)] = image.name
         await pace.count()
     if not tags:

@@ -11,6 +11,7 @@ from fleet.troubles.report import Check, Findings, some
 
 from ..call import Call
 from ..commands.machine.cluster import ClusterStatus
+from ..conditions import reach_of
 from ..verbs import trouble as trouble_verbs
 from .probes import PROBE_S, Probe, probe_all
 
@@ -26,7 +27,10 @@ class Network:
         members = sorted(status.members, key=lambda member: member.role == "learner")
         self._known = {machine: (record.name, record.address) for machine, record in machines.items()}
         self._known |= {member.id: (member.name, member.address) for member in members}
-        self._lost = {m for m in machines if status.leader and not call.fleet.is_alive(m)} - {call.host.machine}
+        expired = {machine for machine in machines if status.leader and not call.fleet.is_alive(machine)}
+        self._lost = {machine for machine in expired if not reach_of(call.fleet, machine).heard_by} - {
+            call.host.machine
+        }
         self._members = [member.id for member in members if member.id not in self._lost][:MEMBERS_MAX]
         self._probes: dict[str, Probe] = {}
         self._unheard: dict[str, list[str]] = {}  # by machine: the names of those that it does not answer

@@ -42,9 +42,16 @@ class TargetsArguments(Arguments, frozen=True):
     targets: tuple[Target, ...]
 
 
+class TunnelsArguments(Arguments, frozen=True):
+    """The subnets of the peers whose tunnels this machine tests."""
+
+    subnets: tuple[str, ...]
+
+
 ENABLE = Verb("network.enable", EnableArguments)
 STATUS = Verb("network.status", Arguments)
 CHECK = Verb("network.check", CheckArguments)
 SURVEY_HERE = Verb("host.network-survey", SurveyArguments)
 PREPARE_CHECK_HERE = Verb("host.network-prepare-check", Arguments)
 CHECK_HERE = Verb("host.network-check", TargetsArguments)
+TUNNELS_HERE = Verb("host.network-tunnels", TunnelsArguments).answering(dict[str, int])

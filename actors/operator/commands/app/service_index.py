@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from fleet.apps.records import APPS, RELEASES, AppRecord
 from fleet.cluster.stalls import STALLS
+from fleet.reach.records import REACH
 from fleet.records import DONE, PLACES, ROLLOUTS, STATES, UNITS, name_in, names_in
 from fleet.scheduling.edges import Edges
 
@@ -42,8 +43,8 @@ class ServiceIndex:
         """Discard the rows that depend on a key."""
         if prefix in _OF_UNITS:
             self._discard_users(key.rpartition(b"/")[2].decode())
-        elif prefix == STALLS and self._rows:
-            for unit in self._fleet.units_on(name_in(STALLS, key)):
+        elif prefix in (STALLS, REACH) and self._rows:
+            for unit in self._fleet.units_on(name_in(prefix, key)):
                 self._discard_users(unit)
         elif prefix == RELEASES:
             self._discard(names_in(RELEASES, key)[0])

@@ -10,6 +10,7 @@ from fleet.cluster.stalls import STALLS
 from fleet.container import host_names
 from fleet.records import RolloutPhase
 
+from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...verbs.app import ServiceRow
 from .app_records import contents, unit_states, with_extras
@@ -34,6 +35,8 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
         units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
         down = list(units) if fleet.is_outdated else [run for run in units if not one.is_up(run)]
         state, detail = _condition(part, one, units, down)
+        if down and state == "degraded":
+            detail = broken_link_to(fleet, down[0]) or detail
         signaled = [run for run in units if one.is_up(run) and one.runs[run].ended_by and not fleet.is_outdated]
         if signaled and not down:
             state = "stopped" if len(signaled) == len(units) else "degraded"

@@ -17,7 +17,9 @@ from fleet.network.port import Overlay
 from fleet.network.ranges import address_collision, check_config, default_configs, subnets_of
 from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import load_peer
+from fleet.reach.tunnels import GROUP_MAX
 from fleet.records import MachineRecord, key_of
+from fleet.troubles.broken_paths import broken_tunnels
 from fleet.version import HAS_NETWORK, is_older
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import host_of
@@ -27,8 +29,9 @@ from ....network.overlay import PROBLEM
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ...arguments import Arguments
 from ...call import Call
+from ...conditions import reach_of
 from ...verbs import network as network_verbs
-from ...verbs.network import EnableArguments, SurveyArguments
+from ...verbs.network import EnableArguments, SurveyArguments, TunnelsArguments
 from ..volume.storage_guards import own_storage
 
 #: Machines that are asked at the same time, and the seconds that they have to answer.
@@ -101,7 +104,8 @@ def _row(
         state, detail = "off", LEFT_ALONE
     else:
         is_accepted = (own.address, own.public_key) == (peer.address, peer.public_key)
-        state, detail = "ready" if is_accepted and peer.applied == config else "pending", ""
+        state = "ready" if is_accepted and peer.applied == config else "pending"
+        detail = broken_tunnels(reach_of(call.fleet, machine))
     return NetworkRow(
         machine=record.name,
         id=machine,
@@ -226,6 +230,14 @@ async def survey_here(call: Call, args: SurveyArguments) -> Survey:
     overlay = overlay_of(call)
     survey: Survey = await call.actor.outcome(partial(overlay.call, partial(overlay.survey, args.config)))
     return survey
+
+
+async def tunnels_here(call: Call, args: TunnelsArguments) -> dict[str, int]:
+    """Ping some peers, and return the bytes that each one's tunnel has delivered so far."""
+    overlay = overlay_of(call)
+    work = partial(overlay.ping_tunnels, args.subnets[:GROUP_MAX])
+    received: dict[str, int] = await call.actor.outcome(partial(overlay.call, work))
+    return received
 
 
 def overlay_of(call: Call) -> Overlay:

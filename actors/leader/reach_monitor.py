@@ -1,0 +1,261 @@
+"""The leader's actor that finds broken paths between machines, and stores them as evidence for the verdict.
+
+See docs/decisions/failover.md#broken-paths.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from functools import cache
+from itertools import islice
+from typing import TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from brain import commands
+from brain.kv import TXN_OPERATIONS_MAX
+from brain.store import Item
+from fleet.cluster.stalls import STALLS
+from fleet.ingress.floating import FLOATING, PEERS_MAX
+from fleet.ingress.records import SERVING
+from fleet.network.records import CONFIG, SUBNETS, Mode, NetworkConfig, SubnetRecord
+from fleet.reach import voters
+from fleet.reach.ingresses import Ingresses, yielding
+from fleet.reach.records import INTACT, REACH, Reach
+from fleet.reach.tunnels import Tunnels, worse_ends
+from fleet.records import ALIVE, MACHINES, MachineRecord, key_of, name_in
+from fleet.steering.records import DNS_SETTINGS, ELECTION, STEERING
+from fleet.version import KNOWS_SITES, is_older, version_of
+from kernel.actor import Ref
+from transport.router import Router
+
+from ..operator.command import Command
+from ..operator.troubles.network import MEMBERS_MAX
+from ..operator.troubles.probes import PROBE_S
+from ..operator.verbs import ingress as ingress_verbs
+from ..operator.verbs import network as network_verbs
+from ..operator.verbs import trouble as trouble_verbs
+from ..ports import Ports
+from ..replica.messages import ReplicaStatus, Status, TransferLeadership
+from ..replica.window import scan
+from .leader_actor import LeaderActor, Round
+
+logger = logging.getLogger("argosy.reach")
+
+T = TypeVar("T")
+#: Seconds between two polls of the tunnels and of the ingresses.
+_POLL_S = 5.0
+#: Seconds between two looks for silent members. Only those make the voters send probes.
+_MEMBERS_POLL_S = 2.0
+_ANSWER_S = 2.0
+#: Seconds before this host gives up leadership for a broken path again.
+_HOLD_DOWN_S = 60.0
+
+
+class ReachMonitor(LeaderActor):
+    """Three tasks poll the voters, the tunnels and the ingresses, and rounds store what they have found."""
+
+    PREFIXES = (REACH, MACHINES, ALIVE, STALLS, CONFIG, SUBNETS, SERVING, STEERING, FLOATING)
+
+    def __init__(self, machine: str, ports: Ports, raft_ref: Ref, router: Router) -> None:
+        super().__init__(ports, raft_ref)
+        self._machine = machine
+        self._router = router
+        self._transferred_at = -math.inf
+        self._polled_term = 0
+        self._is_upgraded: bool | None = None
+        self._adopt({})
+
+    def _adopt(self, stored: Mapping[str, Reach]) -> None:
+        """Begin with the findings of the previous leader, apart from those about its own links."""
+        self._partly_heard: dict[str, Reach] = {}
+        self._better_leaders: set[str] = set()
+        self._tunnels = Tunnels(
+            (machine, peer) for machine, reach in stored.items() for peer in reach.broken_tunnels if machine < peer
+        )
+        self._ingresses = Ingresses(
+            (machine, better) for machine, reach in stored.items() for better in reach.better_ingresses
+        )
+
+    def on_mirror_ready(self) -> None:
+        """Check the versions of the machines again."""
+        self._is_upgraded = None
+        self.wake()
+
+    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """Leave it to the next poll to begin a round."""
+        if key.startswith(MACHINES):
+            self._is_upgraded = None
+
+    # -- storing the evidence --------------------------------------------------------------------
+
+    async def reconcile(self) -> Round:
+        """Keep the stored records equal to the findings. The first round of a term starts the polls."""
+        stored = {name_in(REACH, key): Reach.load(item.value) for key, item in self.items(REACH).items()}
+        if self._polled_term != self.term:
+            self._polled_term = self.term
+            self._adopt(stored)
+            self.start_task(self._repeat(self._poll_voters, _MEMBERS_POLL_S))
+            self.start_task(self._repeat(self._poll_tunnels, _POLL_S))
+            self.start_task(self._repeat(self._poll_ingresses, _POLL_S))
+        found = self._findings()
+        if found and not self._may_store():
+            found = {}
+        steps = [commands.delete(key_of(REACH, machine)) for machine in stored if machine not in found]
+        for machine, reach in found.items():
+            if reach != stored.get(machine):
+                steps.append(commands.put(key_of(REACH, machine), reach.dump()))
+        return Round([([], steps[:TXN_OPERATIONS_MAX])] if steps else [])
+
+    def _findings(self) -> dict[str, Reach]:
+        broken = self._tunnels.broken()
+        names = {machine: record.name for machine in broken if (record := self._record(machine)) is not None}
+        avoided = worse_ends(broken)
+        better = self._ingresses.better()
+        yielders = yielding(self._steered_ingresses(), better)
+        return {
+            machine: replace(
+                self._partly_heard.get(machine, INTACT),
+                broken_tunnels={peer: names.get(peer, peer) for peer in broken.get(machine, ())},
+                is_avoided=machine in avoided,
+                better_ingresses=tuple(better.get(machine, ())),
+                yields_address=machine in yielders,
+            )
+            for machine in sorted({*self._partly_heard, *broken, *better})
+        }
+
+    def _may_store(self) -> bool:
+        """Return whether every machine knows the records. An older leader would never delete them."""
+        if self._is_upgraded is None:
+            versions = {version_of(item.value) for item in self.items(MACHINES).values()}
+            self._is_upgraded = not any(is_older(version, KNOWS_SITES) for version in versions)
+        return self._is_upgraded
+
+    # -- polling ---------------------------------------------------------------------------------
+
+    async def _repeat(self, poll: Callable[[], Awaitable[None]], pause_s: float) -> None:
+        term = self.term
+        await self.sleep(pause_s)
+        while self._leads_in(term):
+            if self.is_mirrored:
+                await poll()
+                self.wake()
+            await self.sleep(pause_s)
+
+    def _leads_in(self, term: int) -> bool:
+        return self.active and self.term == term
+
+    async def _ask_each(self, questions: Mapping[str, Command], kind: type[T], seconds: float) -> dict[str, T]:
+        """Return the valid answers by machine, or none if the term has ended meanwhile."""
+        term = self.term
+        requests = [(self._control_of(machine), command) for machine, command in questions.items()]
+        answers = await self.ask_all(requests, seconds) if requests else []
+        valid = {}
+        for machine, answer in zip(questions, answers, strict=True):
+            with suppress(msgspec.ValidationError):  # It is an error, or nonsense from an agent.
+                valid[machine] = msgspec.convert(answer, kind)
+        return valid if self._leads_in(term) else {}
+
+    def _control_of(self, machine: str) -> object:
+        return self.system.find("control") if machine == self._machine else self._router.ref(machine, "control")
+
+    def _record(self, machine: str) -> MachineRecord | None:
+        item = self.items(MACHINES).get(key_of(MACHINES, machine))
+        return MachineRecord.load(item.value) if item is not None else None
+
+    def _working(self, machine: str) -> MachineRecord | None:
+        """Return the record of a machine that renews its lease, and is not shutting down."""
+        if key_of(ALIVE, machine) not in self.items(ALIVE) or key_of(STALLS, machine) in self.items(STALLS):
+            return None
+        record = self._record(machine)
+        return record if record is not None and not record.shuts_down else None
+
+    # -- voters ----------------------------------------------------------------------------------
+
+    async def _poll_voters(self) -> None:
+        try:
+            status: ReplicaStatus = await self.ask(self.raft_ref, Status(), _ANSWER_S)
+        except Exception:  # The replica is busy or restarting.
+            return
+        unheard = await self._probe_members(status)
+        self._partly_heard = {
+            member: Reach(
+                heard_by=tuple(sorted(map(status.name_of, witnesses))),
+                unheard_by=tuple(sorted(status.name_of(voter) for voter in unheard if member in unheard[voter])),
+            )
+            for member, witnesses in voters.witnesses(self._machine, unheard).items()
+        }
+        before = self._better_leaders
+        self._better_leaders = voters.better_leaders(self._machine, unheard)
+        successor = min(filter(self._can_lead, before & self._better_leaders), default="")
+        if successor and self.now() >= self._transferred_at + _HOLD_DOWN_S:
+            self._transferred_at = self.now()
+            missed = ", ".join(map(status.name_of, self._partly_heard))
+            logger.warning("no path to %s: transferring leadership to %s", missed, status.name_of(successor))
+            self.raft_ref.tell(TransferLeadership(successor))
+
+    async def _probe_members(self, status: ReplicaStatus) -> voters.Unheard:
+        """Ask the voters whom they do not reach, if a member is silent and there is another voter to ask."""
+        heard = {*status.active, self._machine}
+        members = [*status.voters, *sorted(status.learners, key=heard.__contains__)][:MEMBERS_MAX]
+        asked = [voter for voter in status.voters if voter in heard]
+        if heard.issuperset(members) or len(asked) < 2:
+            return {}
+        question = trouble_verbs.PROBE_HERE(machines=tuple(members))
+        return await self._ask_each(dict.fromkeys(asked, question), set[str], PROBE_S)
+
+    def _can_lead(self, voter: str) -> bool:
+        record = self._working(voter)
+        return record is not None and not record.cannot_write
+
+    # -- tunnels ---------------------------------------------------------------------------------
+
+    async def _poll_tunnels(self) -> None:
+        config = self.items(CONFIG).get(CONFIG)
+        if config is None or NetworkConfig.load(config.value).mode is not Mode.WIREGUARD:
+            self._tunnels = Tunnels()
+            return
+        machines = [name_in(SUBNETS, key) for key in scan(self.items(SUBNETS))]
+        groups = self._tunnels.next_groups(machines, cache(self._has_tunnels))
+        owners = {}
+        questions = {}
+        for group in groups:
+            subnets = {self._subnet(machine): machine for machine in group}
+            owners.update(subnets)
+            if len(group) > 1:
+                questions.update(dict.fromkeys(group, network_verbs.TUNNELS_HERE(subnets=tuple(subnets))))
+        answers = await self._ask_each(questions, network_verbs.TUNNELS_HERE.answer, _ANSWER_S)
+        received = {
+            (receiver, sender): counts[subnet]
+            for receiver, counts in answers.items()
+            for subnet, sender in owners.items()
+            if subnet in counts
+        }
+        self._tunnels.observe(groups, received)
+
+    def _has_tunnels(self, machine: str) -> bool:
+        record = self._working(machine)
+        return record is not None and record.manages_network
+
+    def _subnet(self, machine: str) -> str:
+        return SubnetRecord.load(self.items(SUBNETS)[key_of(SUBNETS, machine)].value).subnet
+
+    # -- ingresses -------------------------------------------------------------------------------
+
+    async def _poll_ingresses(self) -> None:
+        serving = self._steered_ingresses()
+        asked = serving if len(serving) > 1 else []
+        answers = await self._ask_each(dict.fromkeys(asked, ingress_verbs.COUNT_HERE()), dict[str, int], _ANSWER_S)
+        routes = {machine: {route for route in counts if counts[route]} for machine, counts in answers.items()}
+        self._ingresses.observe(serving, routes)
+
+    def _steered_ingresses(self) -> list[str]:
+        """Return the machines among which a floating address or DNS records choose."""
+        steering = self.items(STEERING)
+        if ELECTION not in steering and DNS_SETTINGS not in steering and FLOATING not in self.items(FLOATING):
+            return []
+        return [name_in(SERVING, key) for key in islice(scan(self.items(SERVING)), PEERS_MAX)]
