@@ -40,13 +40,13 @@ def failing(cluster: str, problems: Mapping[str, str]) -> Trouble:
     )
 
 
-def skipped(cluster: str, package: str, reasons: Mapping[str, str]) -> Trouble:
+def skipped(package: str, reasons: Mapping[str, str]) -> Trouble:
     """A package is left at its old version.  ``reasons`` has the cause on each machine."""
     return _trouble(
         Kind.UPDATES_OVERDUE,
         "skipped",
         package,
-        name=cluster,
+        name=package,
         summary=f"the update of {package} is skipped",
         reason=some(f"{machine}: {reason}" for machine, reason in reasons.items()),
         remedy="Install it by hand, on one machine at a time, and answer apt's questions",

@@ -142,7 +142,7 @@ def everything() -> Iterator[Any]:
     systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
     yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])
     yield unpatched.failing("c", {"m1": "apt"})
-    yield unpatched.skipped("c", "ssh", {"m1": "it is on hold"})
+    yield unpatched.skipped("ssh", {"m1": "it is on hold"})
     yield unpatched.not_restarted("m1", ["kernel"], "no window")
     yield unpatched.stalled_round("c", "m1: is down")
     system_release = ReleaseRollout(2, "2.0", {}, "running", "", NOW)

@@ -80,7 +80,7 @@ class UnpatchedMachines:
             await pace.count(1 + len(system.skipped))
         if problems:
             found.append(unpatched.failing(cluster, problems))
-        return found + [unpatched.skipped(cluster, package, reasons) for package, reasons in skipped.items()]
+        return found + [unpatched.skipped(package, reasons) for package, reasons in skipped.items()]
 
 
 def _is_notable(system: DistributionState) -> bool:

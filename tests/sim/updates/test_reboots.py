@@ -33,6 +33,13 @@ class SimDistribution:
         self.pending: list[str] = []
         self.needs_reboot = self.is_managed = False
         self.returns, self.failing, self.kernel = True, "", "6.1"
+        self.name = "debian 13"
+        self.is_image = False
+        self.skipped: dict[str, str] = {}
+        self.replaces: set[str] = set()  # the programs that an installation leaves with old files
+        self.survives_reboot: set[str] = set()
+        self.outdated: set[str] = set()
+        self.has_booted_since_update = True
 
     def _note(self, what: str) -> None:
         name = self.machine.name
@@ -48,13 +55,35 @@ class SimDistribution:
         assert all(machine.alive for machine in self.fleet.machines)
         self._note("reboot")
         self.needs_reboot = False
+        self.outdated &= self.survives_reboot
+        self.has_booted_since_update = True
         self.machine.world.call_later(0.01, lambda: self.machine.crash(power=True))
         if self.returns:
             self.machine.world.call_later(6.0, self.machine.start)
 
     def state(self) -> DistributionState:
-        found = len(self.pending), is_disruptive(self.pending)
-        return DistributionState("debian 13", self.kernel, self.needs_reboot, self.is_managed, False, *found)
+        return DistributionState(
+            name=self.name,
+            kernel=self.kernel,
+            needs_reboot=self.needs_reboot,
+            is_managed=self.is_managed,
+            updates=len(self.pending),
+            is_disruptive=is_disruptive(self.pending),
+            packages=tuple(self.pending),
+            skipped=self.skipped,
+            outdated=tuple(sorted(self.outdated)),
+            has_booted_since_update=self.has_booted_since_update,
+            is_image=self.is_image,
+        )
+
+    def rescan(self) -> None:
+        """The state is always current."""
+
+    def restart(self, services: list[str]) -> None:
+        self._note("restart")
+        self.outdated.difference_update(services)
+        self.machine.world.call_later(0.001, lambda: self.machine.crash(power=False))
+        self.machine.world.call_later(0.5, self.machine.start)
 
     def manage(self, is_managed: bool) -> None:
         self.is_managed = is_managed
@@ -64,6 +93,8 @@ class SimDistribution:
 
     def install(self) -> None:
         self._note("install")
+        self.outdated |= self.replaces
+        self.has_booted_since_update = False
         self.needs_reboot = "linux" in self.pending or is_disruptive(self.pending)
         self.available, self.pending = [], []
 
@@ -86,7 +117,7 @@ class Site(Stage):
         self.notified = add_senders(fleet)[HOOK].messages
         plain = fleet._ports
         if self._slots is not None:
-            Publisher(fleet, self._slots)
+            self.publisher = Publisher(fleet, self._slots)
 
         def ports(machine: FleetMachine) -> Any:
             machine.offset = 0.0
@@ -248,7 +279,7 @@ def test_a_failed_installation_halts_the_round_but_a_failed_search_does_not(worl
     assert site.events == [("m1", "reboot", 0)] and site.state("m2") == "ready"
     assert site.problems()["updates-failing"] == "m1: apt has failed"
     site.ask("notify.add", url=HOOK, name="hook")
-    site.wait(lambda: any("halted reboots in" in message.title for message in site.notified), 60)
+    site.wait(lambda: any("security updates has halted" in message.body for message in site.notified), 60)
 
 
 @thorough

@@ -1,0 +1,154 @@
+"""Installed updates take effect, new versions go to a canary, and whatever stays unpatched is notified."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from fleet.troubles.kinds import KINDS
+from fleet.troubles.trouble import Kind
+from fleet.updates import rounds
+from kernel.sim import Faults, World
+
+from .test_reboots import HOOK, Site
+from .test_updates import FAST
+
+thorough = pytest.mark.thorough
+HOUR_S = 3600.0
+
+
+@pytest.fixture
+def world(monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
+    monkeypatch.setattr(rounds, "REST_S", 5.0)
+    for kind in (Kind.UPDATES_FAILING, Kind.UPDATES_OVERDUE):
+        monkeypatch.setitem(KINDS, kind, KINDS[kind]._replace(delay_s=5.0))
+    with World(3, Faults()) as world:
+        yield world
+
+
+def steps(site: Site, machine: str) -> list[str]:
+    return [step for name, step, _ in site.events if name == machine]
+
+
+def await_notice(site: Site, *texts: str) -> None:
+    if not site.ask("notify.list"):
+        site.ask("notify.add", url=HOOK, name="hook")
+    site.wait(lambda: all(any(text in message.body for message in site.notified) for text in texts), 90)
+
+
+def skip_hours(site: Site, hours: float) -> None:
+    for machine in site.fleet.machines:
+        machine.offset += hours * HOUR_S
+
+
+def test_each_machine_takes_the_mildest_step_that_replaces_its_old_programs(world: World) -> None:
+    site = Site(world)
+    site.systems["m1"].replaces = {"ssh.service"}
+    site.systems["m2"].replaces = {"argosy.service"}
+    site.systems["m3"].replaces = {"docker.service"}
+    site.offer("libc6")
+    site.round("done")
+    assert [steps(site, name) for name in site.systems] == [["install"], ["install", "restart"], ["install", "reboot"]]
+    assert ("m3", "reboot", 0) in site.events and not site.holders()
+
+
+@thorough
+def test_a_service_that_cannot_move_is_stopped_only_in_a_window(world: World) -> None:
+    site = Site(world)
+    site.put(db="[X-Fleet]\nMachineID=m2")
+    site.do("unit.start", "db")
+    site.systems["m2"].replaces = {"docker.service"}
+    site.offer("libc6")
+    site.round("done")
+    await_notice(site, "m2 still runs the old files of docker.service", "would stop db.service")
+    world.run(20)
+    assert site.round("done")["number"] == 1 and steps(site, "m2") == ["install"]
+    site.ask("release.policy", policy={"windows": ["daily for 24h"]})
+    site.round("running")
+    site.round("done")
+    assert steps(site, "m2") == ["install", "reboot"]
+    assert "updates-overdue/restart/m2" not in site.problems()
+
+
+@thorough
+def test_a_reboot_that_does_not_help_is_not_repeated(world: World) -> None:
+    site = Site(world)
+    site.systems["m2"].replaces = {"kernel"}
+    site.systems["m2"].survives_reboot = {"kernel"}
+    site.offer("firmware")
+    site.round("done")
+    world.run(25)
+    assert site.round("done")["number"] == 1 and steps(site, "m2") == ["install", "reboot"]
+    assert "already rebooted" in site.problems()["updates-overdue/restart/m2"]
+
+
+def test_a_version_that_appears_in_mid_round_goes_to_the_canary_and_then_to_all(world: World) -> None:
+    site = Site(world)
+    site.offer("libssl3 1")
+    site.wait(lambda: len(site.events) == 2, 60)
+    site.offer("libssl3 2")
+    site.round("done")
+    canary, second, again, last, _ = (name for name, _, _ in site.events)
+    assert again == canary and last not in (canary, second)
+    assert not any(system.available for system in site.systems.values())
+
+
+@thorough
+@pytest.mark.parametrize("difference", ["distribution", "package"])
+def test_a_machine_is_its_own_canary_for_what_the_first_one_cannot_run(world: World, difference: str) -> None:
+    site = Site(world)
+    site.offer("libssl3", soak=5.0)
+    second = site.round("the canary")["left"][0]
+    if difference == "distribution":
+        site.systems[second].name = "ubuntu 24.04"
+    else:
+        site.systems[second].available.append("nginx")
+    site.round(f"the canary {second} must run")
+    site.round("done")
+    assert len(site.events) == 3
+
+
+@thorough
+def test_a_failing_search_a_skipped_package_and_a_stalled_round_are_notified(world: World) -> None:
+    site = Site(world)
+    site.systems["m2"].failing = "search"
+    site.systems["m3"].skipped = {"ssh": "it is on hold"}
+    site.offer("libssl3", block_units=["agent.service"])
+    site.round("agent.service runs here")
+    assert "updates-overdue/round" not in site.problems()
+    skip_hours(site, 7)
+    await_notice(site, "the check fails on m2", "the update of ssh is skipped", "agent.service runs here")
+    site.systems["m2"].failing = ""
+    site.systems["m3"].skipped = {}
+    site.ask("release.policy", policy={"block_units": []})
+    site.round("done")
+    assert not [problem for problem in site.problems() if problem.startswith("updates-")]
+
+
+@thorough
+def test_a_blocked_and_a_halted_system_release_are_notified(world: World, tmp_path: Path) -> None:
+    site = Site(world, slots=tmp_path)
+    site.ask("release.policy", policy={"block_units": ["agent.service"], "trial_limit": 5.0})
+    site.publisher.publish("sick", 1)
+    site.ask("release.rollout", version="sick", plan={**FAST, "failures_max": 1})
+    world.run(5)
+    assert "updates-overdue/release/stable" not in site.problems()
+    skip_hours(site, 7)
+    await_notice(site, "system release sick is blocked", "agent.service runs here")
+    skip_hours(site, -7)
+    site.ask("release.policy", policy={"block_units": []})
+    await_notice(site, "system release sick has halted")
+
+
+@thorough
+def test_an_old_system_image_is_reported(world: World, tmp_path: Path) -> None:
+    site = Site(world, slots=tmp_path)
+    site.systems["m2"].is_image = True
+    site.publisher.publish("2.0", 1)
+    site.ask("release.rollout", version="2.0", plan=FAST)
+    site.wait(lambda: set(site.publisher.versions().values()) == {"2.0"} and not site.holders(), 120)
+    assert "updates-overdue/image/stable" not in site.problems()
+    skip_hours(site, 61 * 24)
+    assert "updates-overdue/image/stable" in site.problems()
