@@ -37,6 +37,7 @@ from .messages import (
     KeepServing,
     PrepareProxy,
     ReleaseProxy,
+    ReloadProxy,
     ShowAnswers,
 )
 from .paused_routes import Order
@@ -57,6 +58,8 @@ READ_S, START_S = 2.0, 30.0
 PATIENCE_S = 10.0
 #: Seconds between two readings of HAProxy's counters.
 STATISTICS_S = 5.0
+#: Seconds that HAProxy has to check its configuration and reload after an update.
+_RELOAD_S = 240.0
 
 
 class Ingress(StoreClient):
@@ -86,6 +89,8 @@ class Ingress(StoreClient):
         self._prepared_at = -math.inf
         self._failing_since: float | None = None
         self._reloads = 0
+        self._must_reload = False
+        self._applied = Applied(is_running=False)
         self._is_large = False
         self._in_maintenance: frozenset[str] = frozenset()  # the routes for which HAProxy serves the page
         self._statistics: Statistics | None = None
@@ -137,6 +142,18 @@ class Ingress(StoreClient):
         seconds = sources.notice.give(sources.front or Front())
         self._wake()
         return max(seconds, self._steered.notice_s()) if self._steered is not None else seconds
+
+    @handles(ReloadProxy)
+    async def _on_reload(self, _: ReloadProxy) -> None:
+        deadline = self.now() + _RELOAD_S
+        self._must_reload = self._sources is not None
+        self._on_change()
+        while self._sources is not None and (self._must_reload or self._applied.awaits_reload):
+            if not (self._must_reload or self._applied.is_pending) and self._applied.problem:
+                raise ProxyError(self._applied.problem)
+            if self.now() > deadline:
+                raise ProxyError(f"HAProxy has not finished a reload; see 'argosy unit logs {UNIT}'")
+            await self.sleep(BUSY_S_MAX)
 
     @handles(ReleaseProxy)
     def _on_release(self, _: ReleaseProxy) -> None:
@@ -191,6 +208,8 @@ class Ingress(StoreClient):
         if self._stalled is not None and (remaining := self._stalled.remaining(wanted.servers)):
             wanted = replace(wanted, servers={**wanted.servers, **remaining})
         pauses = sources.awaited_pauses()
+        if self._must_reload:
+            wanted = replace(wanted, must_reload=True)
         began = self.now()
         try:
             applied: Applied = await self.outcome(partial(self._proxy.apply, wanted))
@@ -200,6 +219,9 @@ class Ingress(StoreClient):
         if sources is not self._sources or self._presence is None:
             return False
         self._failing_since, self._reloads = None, applied.reloads
+        self._applied = applied
+        if wanted.must_reload:
+            self._must_reload = False
         if applied.is_running and applied.has_layout and wanted.layout is not None:
             self._in_maintenance = frozenset(wanted.layout.maintenance)
         self._report(applied.problem or sources.problem)

@@ -84,6 +84,8 @@ class Wanted:
     shares_checks: bool = False
     #: routes whose new requests wait although they have servers; this lapses unless it is applied every few seconds
     paused: frozenset[str] = frozenset()
+    #: the program has been updated; this is set for one call, and the proxy then reloads as soon as it can
+    must_reload: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +104,8 @@ class Applied:
     has_layout: bool = True
     #: paused routes whose servers still have requests; streams do not count
     busy_routes: frozenset[str] = frozenset()
+    #: a reload is still needed whatever the layout is; it is pending, or has failed
+    awaits_reload: bool = False
 
 
 class RouteCounts(NamedTuple):

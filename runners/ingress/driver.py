@@ -97,6 +97,7 @@ class Driver:
     def _apply(self, wanted: Wanted, until_applied: ExitStack) -> Applied:
         processes = self._control.processes()
         worker = self._current(processes)
+        self._needs_reload |= wanted.must_reload
         self._is_leaving = wanted.is_leaving
         self._shares_checks = wanted.shares_checks
         worker.set_leaving(wanted.is_leaving)
@@ -142,6 +143,7 @@ class Driver:
             reloads=processes.reloads,
             has_layout=has_layout,
             busy_routes=self._busy_routes(wanted.paused, processes),
+            awaits_reload=self._needs_reload,
         )
 
     def _note_holds(self, wanted: Wanted) -> None:

@@ -146,3 +146,15 @@ def test_a_runc_that_fails_stops_at_one_machine(site: StockSite) -> None:
     reason = problems(site)["reboots-halted"]
     assert harmed.name in reason and f"runc {version(harmed, 'runc')}" in reason
     await_site(site)
+
+
+def test_a_haproxy_that_fails_halts_the_round_and_the_old_one_goes_on_serving(site: StockSite) -> None:
+    for machine in site.machines.values():
+        machine.ok("rm", "-f", "/srv/security/runc.deb")
+        machine.ok("sh", "-c", "dpkg --install /srv/repository/runc_*.deb")
+        # Without its script, the package installs although Debian's own service cannot start.
+        offer_repacked(machine, "haproxy", "fix2", "cp /bin/false usr/sbin/haproxy; rm DEBIAN/postinst")
+    site.ok("machine", "reboot", "--cancel")
+    assert "the ingress could not be reloaded" in run_round(site).reason
+    assert sum(version(machine, "haproxy").endswith("+fix2") for machine in site.machines.values()) == 1
+    await_site(site)

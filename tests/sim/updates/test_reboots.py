@@ -279,7 +279,8 @@ def test_a_failed_installation_halts_the_round_but_a_failed_search_does_not(worl
     assert site.events == [("m1", "reboot", 0)] and site.state("m2") == "ready"
     assert site.problems()["updates-failing"] == "m1: apt has failed"
     site.ask("notify.add", url=HOOK, name="hook")
-    site.wait(lambda: any("security updates has halted" in message.body for message in site.notified), 60)
+    # A first target gets both problems in one message, after a minute.
+    site.wait(lambda: any("security updates has halted" in message.body for message in site.notified), 90)
 
 
 @thorough
