@@ -1,7 +1,7 @@
 """Brings the blobs of pushed images to this machine: for its engine, for a push, and to replace a lost copy.
 
 There is no coordinator.  Each machine that may keep images follows their records, and makes itself a holder of one that
-lacks copies.  A machine is recorded as a holder only once it has all blobs.
+lacks copies, or has all of them in another site.  A machine is recorded as a holder only once it has all blobs.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
+from fleet.cluster.failure_domains import Domain
 from fleet.images import copies
 from fleet.images.port import Download, Images
 from fleet.images.records import IMAGES, ImageRecord
@@ -154,9 +155,14 @@ class ImageCopier(StoreClient):
         able: list[str] = await self.ask(self.raft_ref, Query(partial(stored.keepers, status=status)), 6.0)
         return able
 
+    async def _domains(self, able: list[str]) -> list[Domain]:
+        domains: list[Domain] = await self.ask(self.raft_ref, Query(partial(stored.domains, machines=able)), 6.0)
+        return domains
+
     async def _check(self) -> None:
         """Give up images whose blobs are gone from this disk, and copy those that are due."""
         items, able = dict(self._items()), await self._keepers()  # before the disk: a record follows its blobs
+        domains = await self._domains(able)
         sizes = await in_thread(self, self._images, self._images.layers.sizes)
         due: dict[str, float] = {}
         pace = Pace(self)
@@ -167,8 +173,8 @@ class ImageCopier(StoreClient):
                 if not image.blobs.items() <= sizes.items():
                     logger.warning("this machine's copy of the image %s is incomplete", image.name)
                     await self._set_holders(key, item, [one for one in image.holders if one != self._machine])
-            elif self._machine in able and copies.lacks_copies(image, able):
-                due[digest] = self._due.get(digest, self.now() + copies.delay_s(self._machine, image, able))
+            elif copies.should_copy(self._machine, image, able, domains):
+                due[digest] = self._due.get(digest, self.now() + copies.delay_s(self._machine, image, able, domains))
         self._due = due
         for digest in [digest for digest, when in due.items() if when <= self.now()]:
             try:
@@ -179,10 +185,11 @@ class ImageCopier(StoreClient):
 
     async def _replace_copy(self, key: bytes) -> None:
         able, ticket = await self._keepers(), self._rng.token()
+        domains = await self._domains(able)
 
         def is_wanted() -> bool:
             item = self._items().get(key)
-            return item is not None and copies.lacks_copies(ImageRecord.load(item.value), able)
+            return item is not None and copies.should_copy(self._machine, ImageRecord.load(item.value), able, domains)
 
         if not is_wanted():
             return

@@ -11,15 +11,18 @@ from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate
+from fleet.cluster.failure_domains import Domain, Location, domains_of
 from fleet.images import copies
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.images.usage import Usage
 from fleet.records import (
     ALIVE,
+    MACHINES,
     ORDERS,
     PLACES,
     UNITS,
     VERSIONS,
+    MachineRecord,
     Orders,
     PlaceRecord,
     UnitRecord,
@@ -66,10 +69,24 @@ def keepers(store: Store, status: ReplicaStatus) -> list[str]:
     return copies.keepers(voters, alive - voters, {machine for machine in voters if _is_drained(store, machine)})
 
 
+def domains(store: Store, machines: Iterable[str]) -> list[Domain]:
+    """Return the sites and the providers of some machines, if they have several."""
+    locations = {}
+    for machine in machines:
+        item = store.live.get(key_of(MACHINES, machine))
+        labels = MachineRecord.load(item.value).metadata if item is not None else {}
+        locations[machine] = Location.of(_orders(store, machine).merged(labels))
+    return domains_of(locations)
+
+
+def _orders(store: Store, machine: str) -> Orders:
+    item = store.live.get(key_of(ORDERS, machine))
+    return Orders.load(item.value) if item is not None else Orders()
+
+
 def _is_drained(store: Store, machine: str) -> bool:
     """Whether an operator has drained a machine, perhaps to remove it.  After an update it returns by itself."""
-    item = store.live.get(key_of(ORDERS, machine))
-    drain = Orders.load(item.value).drain if item is not None else None
+    drain = _orders(store, machine).drain
     return drain is not None and drain.by is None
 
 

@@ -6,18 +6,41 @@ import logging
 import math
 from collections.abc import Set as AbstractSet
 
+from brain import commands
+from fleet.cluster.failure_domains import Location, domains_of
 from fleet.cluster.leases import LEASE_S
 from fleet.records import MACHINES, MachineRecord
-from fleet.scheduling import placement
+from fleet.scheduling import site_brake
 from fleet.scheduling.cold_start import ColdStart, Returns
 from fleet.scheduling.impairments import Impairment, lacks_engine, lacks_storage
+from fleet.unitfile.spec import UnitSpec
+from fleet.scheduling.obstacles import Obstacle, ObstacleKind, find_obstacle
+from fleet.scheduling.site_brake import BRAKE_RELEASE, BrakeRelease
 
+from .leader_actor import Transaction
 from .view import View
 
 logger = logging.getLogger("argosy.scheduler")
 
 #: Machines lost within this many seconds count as lost at once.
 BRAKE_WINDOW_S = 30.0
+#: Seconds between two searches for a lost site while the brake holds. Each looks at all machines.
+_SEARCH_S = 0.9
+
+
+def _released(view: View) -> set[str]:
+    item = view.items(BRAKE_RELEASE).get(BRAKE_RELEASE)
+    return set(BrakeRelease.load(item.value).machines) if item is not None else set()
+
+
+def prune_release(view: View) -> Transaction | None:
+    """Return the transaction that ends an administrator's release of the brake for the machines that are back."""
+    released = _released(view)
+    if released <= view.lost:
+        return None
+    remaining = tuple(sorted(released & view.lost))
+    step = commands.put(BRAKE_RELEASE, BrakeRelease(remaining).dump()) if remaining else commands.delete(BRAKE_RELEASE)
+    return [commands.modified_at(BRAKE_RELEASE, view.items(BRAKE_RELEASE)[BRAKE_RELEASE].mod)], [step]
 
 
 class Losses:
@@ -32,6 +55,8 @@ class Losses:
         self._has_polled = False
         self._together: set[str] = set()  # the losses that engaged the brake
         self._of_outages: set[str] = set()  # those of them that are still lost, also after its release
+        self._as_one: set[str] = set()  # the machines of a lost site whose units the others have room for
+        self._search_at = -math.inf
         self._now = 0.0
 
     def note(self, view: View, now: float) -> None:
@@ -65,17 +90,45 @@ class Losses:
         """
         recent = {m for m, since in self._since.items() if self._now - since < BRAKE_WINDOW_S or m in self._together}
         quiet = sum(item.lease in silent for item in view.alive.values()) if silent else 0
-        count, known = len(recent) + quiet, len(recent) + len(view.alive)
-        braking = placement.brake(count, known)
+        counted = recent - _released(view)
+        self._as_one &= counted
+        alive = len(view.alive)
+        if site_brake.engages(counted, self._as_one, alive, quiet):
+            self._of_outages |= recent
+            self._find_lost_site(view, counted)
+        braking = site_brake.engages(counted, self._as_one, alive, quiet)
         if braking and not self.braking:
+            count = len(counted) + quiet
+            known = len(counted) + alive
             logger.error("%d of %d machines are lost at once: nothing is moved until enough are back", count, known)
         self.braking = braking
         self._together = recent if braking else set()
-        self._of_outages |= self._together
         if braking:
             self._cold_start.hold(recent, self._now)
         else:
-            self._cold_start.proceed(recent, recent & self._inherited, len(view.alive), self._now)
+            self._cold_start.proceed(recent, recent & self._inherited, alive, self._now)
+
+    def _find_lost_site(self, view: View, counted: set[str]) -> None:
+        """Count a site or provider as one loss once all its leases have ended, if the other machines have room."""
+        if self._now < self._search_at:
+            return
+        self._search_at = self._now + _SEARCH_S
+        state = view.placements
+        machines = [*state.machines.values(), *map(view.candidate, view.lost)]
+        domains = domains_of({machine.id: Location.of(dict(machine.metadata)) for machine in machines})
+        struck = (domain for domain in domains if not counted.isdisjoint(domain.machines))
+        site = counted & site_brake.largest_lost_domain(view.lost, struck)
+        units = (unit for machine in view.lost for unit in view.by_machine.get(machine, ()))
+        if len(site) > max(len(self._as_one), 1) and not site_brake.shortage(units, view.lost, state):
+            logger.warning("%d lost machines are a whole site or provider, and count as one loss", len(site))
+            self._as_one = site
+
+    def obstacle(self, view: View, spec: UnitSpec) -> Obstacle | None:
+        """Return what keeps a unit from being placed, which is the brake if only that holds it on a lost machine."""
+        is_tied = spec.machine_id or view.placements.volumes.fixed(spec)
+        if self.braking and spec.name.full in view.placed and not is_tied:
+            return Obstacle(ObstacleKind.BRAKE)
+        return find_obstacle(spec, view.placements)
 
     def is_awaited(self, machine: str) -> bool:
         """Whether units wait for a machine that went down with most others, because those are still returning."""

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 
 from brain.store import Item
 from fleet.cluster import voters
-from fleet.cluster.vote_spread import Location
+from fleet.cluster.failure_domains import Location
 from fleet.cluster.voters import Change, Member
 from fleet.records import BY_UPDATER, ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
 from fleet.retirement.records import RETIREMENT, Phase

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from msgspec import to_builtins
-from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
 from fleet.troubles.report import Problem, by_fix
@@ -54,15 +53,13 @@ def read_status(session: ClientSession, name: str) -> Answer:
     if status.schedules:
         parts += [Table(to_builtins(status.schedules), _SCHEDULE_COLUMNS), ""]
     parts += [Table(to_builtins(status.instances), show.UNIT_USAGE_COLUMNS), ""]
-    survival = status.survival
     if status.findings is not None:
         findings = with_destinations(session, status.findings)
         reply |= {"findings": to_builtins(findings)}
         parts += _finding_lines(findings)
         parts += (show.cell(f"not checked: {reason}") for reason in status.unchecked)
-        unlisted = tuple(obstacle for obstacle in survival.obstacles if not obstacle.is_finding)
-        survival = replace(survival, obstacles=unlisted)
-    return Answer(reply | {"sites": to_builtins(site_list)}, *parts, *survival_lines(survival))
+    parts += survival_lines(status.survival, omits_findings=status.findings is not None)
+    return Answer(reply | {"sites": to_builtins(site_list)}, *parts)
 
 
 def _finding_lines(findings: Sequence[Problem]) -> Iterator[str]:
@@ -78,15 +75,19 @@ def _finding_lines(findings: Sequence[Problem]) -> Iterator[str]:
         yield ""
 
 
-def survival_lines(survival: Survival) -> Iterator[str]:
-    """Yield the lines that say whether an application survives the loss of a machine, after any obstacles to that."""
+def survival_lines(survival: Survival, omits_findings: bool = False) -> Iterator[str]:
+    """Yield the lines that say which losses an application survives, after any obstacles."""
     capacity = (
         "the other machines have enough capacity" if survival.is_capacity_checked else "spare capacity is not checked"
     )
     if survival.is_capacity_checked and not survival.is_memory_checked:
         capacity = "reservations fit on the other machines; memory in use was not checked"
     reasons = "; ".join(survival.reasons) or capacity
-    for obstacle in survival.obstacles:
+    for obstacle in survival.all_obstacles:
+        if omits_findings and obstacle.is_finding:
+            continue
         yield f"obstacle: {show.cell(obstacle.reason)}"
         yield f"  {show.cell(': '.join(filter(None, (obstacle.remedy, obstacle.fix))))}"
     yield show.cell(f"Survives the loss of any one machine: {survival.answer} ({reasons})")
+    for level, verdict in survival.wider.items():
+        yield show.cell(f"Survives the loss of any one {level}: {verdict.summary}")

@@ -126,6 +126,20 @@ def cluster_voters(session: ClientSession, size: int | None) -> Answer:
     )
 
 
+@cluster.command("release-brake")
+@click.option("--force", is_flag=True, help="Release it even if that could overload the remaining machines.")
+@answers
+@pass_session
+def cluster_release_brake(session: ClientSession, force: bool) -> Answer:
+    """Let units fail over although most machines are lost.
+
+    The release applies to each machine that is lost now, until it returns. If machines are still booting after an
+    outage, units first wait for them, for up to three minutes.
+    """
+    released = session.fetch(cluster_verbs.RELEASE_BRAKE.query(force=force))
+    return Answer(to_builtins(released), f"the brake no longer holds the units of {', '.join(released.machines)}")
+
+
 @cluster.command("stall-grace")
 @click.argument("duration", required=False)
 @answers

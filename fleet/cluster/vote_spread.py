@@ -7,22 +7,10 @@ With two sites it never does.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import NamedTuple
 
-from .sites import UNLABELLED, provider_of, site_of
-
-
-class Location(NamedTuple):
-    """The site and the provider of a machine."""
-
-    site: str = UNLABELLED
-    provider: str = ""
-
-    @classmethod
-    def of(cls, labels: Mapping[str, str]) -> Location:
-        """Return the location that a machine's labels describe."""
-        return cls(site_of(labels), provider_of(labels))
+from .failure_domains import Location
 
 
 class VoteSpread(NamedTuple):

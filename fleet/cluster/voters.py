@@ -12,7 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from .vote_spread import Location, VoteSpread
+from .failure_domains import Location
+from .vote_spread import VoteSpread
 
 #: The default number of voters, and the accepted ones.
 VOTERS, VOTERS_ACCEPTED = 5, (1, 3, 5, 7, 9)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Mapping, Sequence
 
+from ..cluster.failure_domains import Domain, exposure
 from .port import Survey
 from .records import ImageRecord
 
@@ -36,6 +37,13 @@ def lacks_copies(image: ImageRecord, able: Collection[str]) -> bool:
     return len(holders(image, able)) < min(COPIES, len(able))
 
 
+def should_copy(machine: str, image: ImageRecord, able: Collection[str], domains: Sequence[Domain]) -> bool:
+    """Return whether a machine should keep an image too: it lacks copies, or one site or provider has all of them."""
+    kept = holders(image, able)
+    is_safer = exposure((*kept, machine), domains) < exposure(kept, domains)
+    return machine in able and (lacks_copies(image, able) or is_safer)
+
+
 def is_kept_on(machine: str, image: ImageRecord, able: Collection[str]) -> bool:
     """Whether a machine must keep what it has of an image: while copies are missing, it may have the last one."""
     return machine in image.holders or len(holders(image, able)) < COPIES
@@ -47,9 +55,10 @@ def _ranked(machines: Collection[str], blobs: Mapping[str, int]) -> list[str]:
     return sorted(machines, key=lambda machine: hashlib.sha256(f"{machine} {base}".encode()).digest())
 
 
-def delay_s(machine: str, image: ImageRecord, able: Collection[str]) -> float:
+def delay_s(machine: str, image: ImageRecord, able: Collection[str], domains: Sequence[Domain] = ()) -> float:
     """How long a machine waits before it replaces a missing copy, so that usually only one does."""
     others = _ranked([one for one in able if one not in image.holders], image.blobs)
+    others.sort(key=lambda other: exposure((*holders(image, able), other), domains))
     return REPLACE_S * (1 + others.index(machine))
 
 
@@ -58,11 +67,14 @@ def missing_bytes(blobs: Mapping[str, int], survey: Survey) -> int:
     return sum(blobs.values()) - sum(blobs[digest] for digest in set(survey.present))
 
 
-def choose(blobs: Mapping[str, int], surveys: Mapping[str, Survey], voters: Collection[str]) -> list[str]:
-    """The machines for a new image: of those that have room, voters, and then those that lack the least."""
+def choose(blobs: Mapping[str, int], surveys: Mapping[str, Survey], voters: Collection[str], domains: Sequence[Domain] = ()) -> list[str]:
+    """Choose among the machines with room for a new image: voters, in different sites, that lack the least of it."""
     lacking = {machine: missing_bytes(blobs, survey) for machine, survey in surveys.items()}
     fitting = [machine for machine in _ranked(surveys, blobs) if lacking[machine] <= max(surveys[machine].room, 0)]
-    return sorted(fitting, key=lambda machine: (machine not in voters, lacking[machine]))[:COPIES]
+    fitting.sort(key=lambda machine: (machine not in voters, lacking[machine]))
+    first = fitting[:1]
+    others = sorted(fitting[1:], key=lambda machine: (machine not in voters, exposure((*first, machine), domains)))
+    return (first + others)[:COPIES]
 
 
 def expired(unused: Mapping[str, ImageRecord], tagged: Collection[str], now: float, shortage: int) -> Sequence[str]:

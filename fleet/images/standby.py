@@ -25,6 +25,9 @@ RETRY_S_MAX = 600.0
 FAILURES_MAX = 5
 #: Seconds after which a machine is asked again whether it has an image.
 CHECK_S = 60.0
+#: Spares for the loss of a site are kept in clusters of up to so many machines, for sites with up to so many units.
+SITE_MACHINES_MAX = 200
+SITE_UNITS_MAX = 500
 _REASON_CHARS_MAX = 400
 
 
@@ -33,7 +36,7 @@ class Purpose(Enum):
 
     #: The unit does not run, or has many replicas, so the image's holders are only recorded.
     NONE = auto()
-    #: The unit's machine may be lost.
+    #: The unit's machine may be lost, alone or with its site.
     SPARE = auto()
     #: The unit's machine is drained.
     DRAIN = auto()

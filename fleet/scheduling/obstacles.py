@@ -19,6 +19,7 @@ class ObstacleKind(Enum):
     VOLUME_OPERATION = auto()
     LOST_VOLUME = auto()
     MISSING_LABEL = auto()
+    BRAKE = auto()
 
 
 class Obstacle(NamedTuple):

@@ -28,13 +28,13 @@ def findings_of(
     affected: dict[Obstacle, list[str]] = {}
     for application, own in obstacles.items():
         for obstacle in own:
-            patterns = _REPORTED_AS.get(obstacle.kind, ())
+            patterns = () if obstacle.domain else _REPORTED_AS.get(obstacle.kind, ())
             ids = (pattern.format(application=application, subject=obstacle.subject) for pattern in patterns)
             if obstacle.is_finding and not any(finding_id in known for finding_id in ids):
                 affected.setdefault(obstacle, []).append(application)
     counts = Counter[str]()
     for obstacle, applications in affected.items():
-        stem = "/".join(filter(None, (OBSTACLE, obstacle.kind, obstacle.subject)))
+        stem = "/".join(filter(None, (OBSTACLE, obstacle.kind, obstacle.domain.replace(" ", "-"), obstacle.subject)))
         counts[stem] += 1
         advice = with_placeholder(obstacle, applications[0])
         preparations = before_storage if obstacle.kind is ObstacleKind.LOCAL_VOLUME else ()
@@ -44,7 +44,7 @@ def findings_of(
             app=applications[0],
             shared_by=tuple(applications),
             summary=obstacle.reason,
-            reason=f"the loss of one machine could take {some(applications)} down",
+            reason=f"the loss of {obstacle.domain or 'one machine'} could take {some(applications)} down",
             remedy=advice.remedy,
             fix=" && ".join([*preparations, advice.fix]),
         )

@@ -218,6 +218,10 @@ def unplaced(copy: Copy, volume: str = "") -> Trouble:
 
 def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) -> Trouble:
     """A trouble of :func:`unplaced` with the scheduler's reason and obstacle, which are those of the first machine."""
+    if obstacle is not None and obstacle.kind is ObstacleKind.BRAKE:
+        remedy = "Start the lost machines, or let their units fail over"
+        fix = argosy("cluster", "release-brake")
+        return replace(trouble, reason=f"{trouble.reason}; {refusal}", remedy=remedy, fix=fix)
     if trouble.machine:
         is_said = obstacle is not None and obstacle.kind is ObstacleKind.LOST_VOLUME
         return trouble if is_said else replace(trouble, reason=f"{trouble.reason}; {refusal}")

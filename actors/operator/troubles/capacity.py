@@ -1,10 +1,11 @@
-"""Checks whether an application has room after the loss of any one machine, by playing the losses that may matter."""
+"""Checks whether an application has room after the loss of a machine or site, by playing the losses that may matter."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from fleet.cluster.failure_domains import Domain
 from fleet.scheduling.footprints import limit_of, service_of
 from fleet.scheduling.load import holds_room
 from fleet.scheduling.placement import Placements
@@ -65,6 +66,24 @@ class CapacityCheck:
             result.judged = set(self._services)
         return result
 
+    async def without(self, domain: Domain) -> list[Obstacle]:
+        """Return the worst harm that the loss of a whole site or provider would do to the application, if any."""
+        state = self._state
+        lost = sorted(domain.machines.intersection(state.machines))
+        waiting = self._services.keys() - state.where.keys()
+        if len(waiting) + sum(len(state.on.get(machine, ())) for machine in lost) > _MOVED_MAX:
+            return unchecked(f"{domain} runs more than {_MOVED_MAX:,} units").obstacles
+        with Trial(state) as trial:
+            await self._play(trial.place(state.units[unit] for unit in waiting))
+            return await self._play_loss(lost, f"without {domain}")
+
+    async def _play_loss(self, machines: list[str], when: str) -> list[Obstacle]:
+        """Return at most one obstacle, preferably a certain one."""
+        with Trial(self._state) as trial:
+            await self._play(trial.lose(machines))
+            found = await self._stranded(trial, when) or list(self._overloads(trial, when))
+        return sorted(found, key=lambda obstacle: not obstacle.is_certain)[:1]
+
     async def _play(self, steps: Iterator[None]) -> None:
         for _ in steps:
             await self._pace.count(len(self._state.machines))
@@ -83,10 +102,7 @@ class CapacityCheck:
             if moved > _MOVED_MAX:
                 result.is_memory_checked = False
                 break
-            when = f"without {state.machines[machine].name}"
-            with Trial(state) as trial:
-                await self._play(trial.lose([machine]))
-                found = await self._stranded(trial, when) or list(self._overloads(trial, when))
+            found = await self._play_loss([machine], f"without {state.machines[machine].name}")
             certain = [obstacle for obstacle in found if obstacle.is_certain]
             result.obstacles = (certain or result.obstacles or found)[:1]
             if certain:

@@ -12,7 +12,7 @@ from fleet.records import UNITS, Role, key_of, name_in
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles.failover import findings_of
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, some
-from fleet.troubles.survival import Obstacle, ObstacleKind
+from fleet.troubles.survival import Obstacle, ObstacleKind, Survival
 from kernel.errors import ArgosyError
 
 from ..call import Call
@@ -36,19 +36,31 @@ async def check(call: Call, findings: Findings) -> None:
         names = sorted(set(names).intersection(call.applications))
     checks_capacity = len(fleet.items(UNITS)) <= LARGE_UNITS
     deadline = call.actor.now() + EXAMINE_S
-    obstacles = {}
+    verdicts = {}
     for name in names[:APPS_MAX]:
         await call.actor.sleep(0)
         if fleet.is_outdated or call.actor.now() > deadline:
             break
         try:
-            obstacles[name] = (await survival.of_units(call, _units(fleet, name), checks_capacity)).obstacles
+            verdicts[name] = await survival.of_units(call, _units(fleet, name), checks_capacity)
         except ArgosyError:
             break
-    await add(call, findings, obstacles)
-    unchecked = [name for name in names if name not in obstacles or not checks_capacity]
+    await add(call, findings, {name: verdict.all_obstacles for name, verdict in verdicts.items()})
+    _note_sites(findings, verdicts)
+    unchecked = [name for name in names if name not in verdicts or not checks_capacity]
     if unchecked:
         findings.skip(Check.UNITS, f"the failover of {some(unchecked)}; 'argosy app status APP' checks it")
+
+
+def _note_sites(findings: Findings, verdicts: Mapping[str, Survival]) -> None:
+    """Say which applications survive the loss of a site or provider."""
+    alike: dict[tuple[str, str], list[str]] = {}
+    for name, of_machines in verdicts.items():
+        for level, verdict in of_machines.wider.items():
+            alike.setdefault((level, verdict.summary), []).append(name)
+    for (level, summary), names in alike.items():
+        verb = "survives" if len(names) == 1 else "survive"
+        findings.note(Check.UNITS, f"{some(names)} {verb} the loss of any one {level}: {summary}")
 
 
 async def add(call: Call, findings: Findings, obstacles: Mapping[str, Sequence[Obstacle]]) -> None:

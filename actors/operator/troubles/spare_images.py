@@ -9,7 +9,10 @@ from typing import NamedTuple
 
 import msgspec
 
+from fleet.cluster.failure_domains import Domain
 from fleet.images.holders import ImageHolders
+from fleet.images.standby import SITE_MACHINES_MAX, SITE_UNITS_MAX
+from fleet.records import ALIVE
 from fleet.scheduling.footprints import service_of
 from fleet.scheduling.image_facts import movable_image
 from fleet.scheduling.placement import Placements
@@ -35,10 +38,13 @@ class _Failover(NamedTuple):
     holders: ImageHolders
 
 
-async def missing(call: Call, specs: Iterable[UnitSpec]) -> list[Obstacle]:
-    """Return an obstacle for each service that runs on a single machine, if its next machine lacks the image."""
+async def missing(call: Call, specs: Iterable[UnitSpec], domain: Domain | None = None) -> list[Obstacle]:
+    """Return an obstacle for each service on a single machine, or within ``domain``, whose successor lacks the image."""
     async with view_of(call) as view:
-        failovers = await _failovers(call, specs, view.state)
+        if domain is None:
+            failovers = await _failovers(call, specs, view.state)
+        else:
+            failovers = await _failovers_from(call, specs, view.state, domain)
     stocks = await _stocks(call, failovers)
 
     def has_image(machine: str, failover: _Failover) -> bool:
@@ -51,7 +57,9 @@ async def missing(call: Call, specs: Iterable[UnitSpec]) -> list[Obstacle]:
         is_running = _runs(call, failover.spec, failover.source)
         return has_image(failover.target, failover) or (is_running and not has_image(failover.source, failover))
 
-    return [_obstacle(call, failover) for failover in failovers if not is_ready(failover)]
+    ready = {service_of(failover.spec) for failover in failovers if is_ready(failover)}
+    waiting = {service_of(failover.spec): failover for failover in failovers}
+    return [_obstacle(call, failover, domain) for service, failover in waiting.items() if service not in ready]
 
 
 def _runs(call: Call, spec: UnitSpec, machine: str) -> bool:
@@ -88,6 +96,32 @@ async def _failovers(call: Call, specs: Iterable[UnitSpec], state: Placements) -
     return failovers
 
 
+async def _failovers_from(call: Call, specs: Iterable[UnitSpec], state: Placements, domain: Domain) -> list[_Failover]:
+    """Return the moves of the replicas of each service that runs nowhere outside a domain."""
+    pace = Pace(call.actor)
+    inside: list[tuple[UnitSpec, str]] = []
+    surviving = set()
+    for spec in filter(movable_image, specs):
+        for machine in state.where.get(spec.name.full, ()):
+            if machine in domain.machines:
+                inside.append((spec, machine))
+            elif _runs(call, spec, machine):
+                surviving.add(service_of(spec))
+        await pace.count()
+    moving = [(spec, machine) for spec, machine in inside if service_of(spec) not in surviving]
+    if not moving:
+        return []
+    with Trial(state) as trial:
+        for _ in trial.lose(sorted(domain.machines.intersection(state.machines))):
+            await pace.count(len(state.machines))
+    failovers = []
+    for spec, machine in moving:
+        image = movable_image(spec)
+        if target := trial.targets.get(spec.name.full):
+            failovers.append(_Failover(spec, image, machine, target, state.images.record(image)))
+    return failovers
+
+
 async def _stocks(call: Call, failovers: list[_Failover]) -> dict[str, Stock]:
     images: dict[str, set[str]] = defaultdict(set)
     for failover in failovers:
@@ -101,9 +135,16 @@ async def _stocks(call: Call, failovers: list[_Failover]) -> dict[str, Stock]:
     return stocks
 
 
-def _obstacle(call: Call, failover: _Failover) -> Obstacle:
+def _gets_spares(call: Call, domain: Domain) -> bool:
+    units = sum(map(call.fleet.count_placed, domain.machines))
+    return len(domain.machines) == 1 or (len(call.fleet.items(ALIVE)) <= SITE_MACHINES_MAX and units <= SITE_UNITS_MAX)
+
+
+def _obstacle(call: Call, failover: _Failover, domain: Domain | None) -> Obstacle:
     image = failover.image.partition("@")[0]
     move = f"{service_of(failover.spec)} would move to {call.fleet.machine_name(failover.target)}"
+    if domain is not None:
+        move = f"without {domain}, {move}"
     status = argosy("app", "status", failover.spec.application)
     if why := failover.holders.refused.get(failover.target):
         remedy = "Check the registry and its login. The pull is repeated within 10 minutes; then look again"
@@ -112,6 +153,10 @@ def _obstacle(call: Call, failover: _Failover) -> Obstacle:
         reason = f"{move}, which would have to download {image} first: {why}"
         remedy = "Make room for the image on a voter that can run the service"
         return Obstacle(ObstacleKind.IMAGE, image, reason, remedy, argosy("image", "prune"), is_certain=False)
+    if domain is not None and not _gets_spares(call, domain):
+        reason = f"{move}, which would have to download {image} first"
+        remedy = f"So large a cluster keeps spare images only for lost machines; run a replica outside {domain}"
+        return Obstacle(ObstacleKind.IMAGE, image, reason, remedy, is_certain=False)
     reason = f"{move}, which has not fetched {image} yet"
     remedy = "It does so by itself while the service runs; then look again"
     return Obstacle(ObstacleKind.DOWNLOAD, image, reason, remedy, status, is_certain=False)

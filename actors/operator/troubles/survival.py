@@ -41,8 +41,9 @@ from ..commands.traffic.ingress import items_below
 from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
+from ..locations import Locations
 from ..secret_users import missing_secrets
-from . import equipment, image_obstacles, spare_images
+from . import equipment, image_obstacles, site_survival, spare_images
 from .capacity import Capacity, CapacityCheck, unchecked
 
 #: With more units in the cluster, the machines are not examined: the first command would wait too long for the view.
@@ -107,7 +108,7 @@ async def _ties(call: Call, units: Iterable[str]) -> _Ties:
 
 
 async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = True) -> Survival:
-    """The answer for the units of an application.  Only with ``checks_capacity`` are machines and images examined."""
+    """Judge the units of an application.  Only with ``checks_capacity`` are machines, images and sites judged."""
     units = list(units)
     if call.fleet.is_outdated:
         return Survival("unknown", ("the cluster has no leader",))
@@ -123,7 +124,11 @@ async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = Tru
     found += await _of_secrets(call, ties)
     if machines.machines and not any(obstacle.is_certain for obstacle in found):
         found += await spare_images.missing(call, ties.specs)
-    return _verdict(ties, found, capacity)
+    verdict = _verdict(ties, found, capacity)
+    if not checks_capacity or not call.fleet.index(Locations).domains():
+        return verdict
+    subject = site_survival.Subject(ties.specs, _wanted(call.fleet, units), ties.needs_storage, verdict)
+    return await site_survival.judge(call, subject)
 
 
 async def of_release(
@@ -188,10 +193,14 @@ async def _capacity(call: Call, units: list[str]) -> Capacity:
     """Check whether those of the units that are meant to run have room after any loss."""
     if _is_too_large(call.fleet):
         return unchecked(f"the cluster has more than {_UNITS_MAX:,} units")
-    records = {unit: call.fleet.unit(unit) for unit in units if "@." not in unit}
-    wanted = {unit for unit, record in records.items() if record is not None and record.desired is not Desired.INACTIVE}
+    wanted = _wanted(call.fleet, units)
     async with view_of(call) as view:
         return await CapacityCheck(wanted, view.state, Pace(call.actor)).run()
+
+
+def _wanted(fleet: FleetMirror, units: list[str]) -> set[str]:
+    records = {unit: fleet.unit(unit) for unit in units if "@." not in unit}
+    return {unit for unit, record in records.items() if record is not None and record.desired is not Desired.INACTIVE}
 
 
 async def _of_secrets(call: Call, ties: _Ties) -> list[Obstacle]:

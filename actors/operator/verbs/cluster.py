@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from ..arguments import Arguments, MachineArguments
 from ..verb import Verb
 
@@ -87,6 +89,18 @@ class RebalanceArguments(Arguments, frozen=True):
     per_minute: int = PER_MINUTE
 
 
+class ReleaseBrakeArguments(Arguments, frozen=True):
+    """With ``force``, the brake is released even if the remaining machines lack the room."""
+
+    force: bool = False
+
+
+class ReleasedBrake(Struct):
+    """The names of the lost machines whose units the brake no longer holds."""
+
+    machines: list[str]
+
+
 EVENTS = Verb("events", EventsArguments)
 EVENTS_HERE = Verb("host.events", CopyEventsArguments)
 VERSION = Verb("version", Arguments)
@@ -99,6 +113,7 @@ HISTORY = Verb("cluster.history", HistoryArguments)
 FORMAT = Verb("cluster.format", FormatArguments)
 FORMAT_HERE = Verb("host.format", Arguments)
 REBALANCE = Verb("cluster.rebalance", RebalanceArguments)
+RELEASE_BRAKE = Verb("cluster.release-brake", ReleaseBrakeArguments).answering(ReleasedBrake)
 MOVE_STORE = Verb("cluster.move-store", StoreArguments)
 PROMOTE = Verb("cluster.promote", MachineArguments)
 TRANSFER = Verb("cluster.transfer", TransferArguments)

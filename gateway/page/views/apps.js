@@ -80,6 +80,10 @@ function survival({ answer, reasons, is_capacity_checked, is_memory_checked }) {
   return `Survives the loss of any one machine: ${answer} (${reasons.join("; ") || capacity})`;
 }
 
+function widerSurvival(level, verdict) {
+  return verdict && `Survives the loss of any one ${level}: ${verdict.answer}${verdict.reasons.length ? ` (${verdict.reasons.join("; ")})` : ""}`;
+}
+
 function summary(status) {
   return [
     status.release ? `Release ${status.release}` : "No release is live",
@@ -87,6 +91,8 @@ function summary(status) {
     typeof status.memory_bytes === "number" && `${(status.cpu ?? 0).toFixed(3)} cores, ${bytes(status.memory_bytes)}`,
     status.detail && (status.clone_of || ["degraded", "stopped", "unknown"].includes(status.state)) && sentence(status.detail),
     status.release > 0 && status.survival && survival(status.survival),
+    status.release > 0 && widerSurvival("site", status.survival?.sites),
+    status.release > 0 && widerSurvival("provider", status.survival?.providers),
   ].filter(Boolean).join(" · ");
 }
 

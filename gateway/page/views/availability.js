@@ -1,4 +1,4 @@
-// What keeps visitors from an application now, and what would if a machine failed.
+// What keeps visitors from an application now, and what would if a machine, a site or a provider failed.
 
 import { h } from "../core/dom.js";
 import { endMaintenance } from "../parts/actions.js";
@@ -24,9 +24,10 @@ export function maintenanceWindow({ app, releases, maintenance, maintenance_advi
 }
 
 /** The findings of an application, and the obstacles that are none, because they are chosen or uncertain. */
-export function safety(name, { obstacles = [] }) {
+export function safety(name, { obstacles = [], sites, providers }) {
   const { advice, unchecked } = askAdviceFor(name);
-  const unlisted = obstacles.filter(({ is_certain, is_chosen }) => !advice || !is_certain || is_chosen);
+  const all = [...obstacles, ...(sites?.obstacles ?? []), ...(providers?.obstacles ?? [])];
+  const unlisted = all.filter(({ is_certain, is_chosen }) => !advice || !is_certain || is_chosen);
   return [advicePanel(advice, unchecked), failoverObstacles(unlisted)];
 }
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleet.cluster.vote_spread import Location
+from fleet.cluster.failure_domains import Location
 from fleet.cluster.voters import REPLACE_S, VOTERS_ACCEPTED, Change, Member, next_change
 
 

@@ -17,7 +17,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     status = await apps.show_status(call, args)
     if args.findings and not status.clone_of and not call.fleet.is_outdated:
         with suppress(ArgosyError):  # The quorum was lost just now.
-            report = await check_application(call, args.name, status.survival.obstacles)
+            report = await check_application(call, args.name, status.survival.all_obstacles)
             status.findings = report.findings
             status.unchecked = list(dict.fromkeys(gap.reason for gap in report.unchecked))
     return status

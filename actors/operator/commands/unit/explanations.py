@@ -24,6 +24,7 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.unit import ExplainArguments
+from ..machine import brake
 from .edits import finished_run, is_timer
 from .snapshots import take_part
 
@@ -264,9 +265,10 @@ def _why_lost(fleet: FleetMirror, placed_on: list[str], snapshot: Placements, re
     then = "it will be moved"
     if refusals and all(refusals.values()):
         then = f"no other machine takes it now ({'; '.join(sorted(set(refusals.values()))[:REFUSALS_SHOWN])})"
-    if placement.brake(missing, len(known)):
+    if placement.brake(missing, len(known)) and brake.may_hold(fleet, snapshot):
         then = (
             f"{missing} of {len(known)} machines are lost, so nothing is moved until enough are back; "
+            "`argosy cluster release-brake` moves their units anyway, and "
             "`argosy machine remove` takes out those that will not return"
         )
     return f"its machine {', '.join(map(fleet.machine_name, placed_on))} is lost; {then}"
