@@ -60,9 +60,10 @@ def _run(journey_of: Callable[[int], Journey], seeds: list[int], shortens: bool,
         f"{counts['steps']} steps, {counts['faults']} faults, {counts['commands']} commands: {counts['refused']} "
         f"refused ({refused:.1%}), {counts['failed']} failed releases, {counts['interrupted']} ended by a fault"
     )
-    if counts["verdicts"]:
-        shares = (f"{counts[answer] / counts['verdicts']:.1%} {answer}" for answer in ("yes", "no", "unknown"))
-        print(f"{counts['verdicts']} verdicts before a loss: {', '.join(shares)}")
+    for level in ("machine", "site", "provider"):
+        if total := counts[f"{level} verdicts"]:
+            shares = (f"{counts[f'{level} {answer}'] / total:.1%} {answer}" for answer in ("yes", "no", "unknown"))
+            print(f"{total} verdicts before the loss of a {level}: {', '.join(shares)}")
     if failed:
         print("failed seeds:", *failed)
     return int(bool(failed) or refused >= REFUSED_SHARE_MAX)

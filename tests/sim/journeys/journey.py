@@ -16,6 +16,7 @@ from msgspec.structs import fields, replace
 from ..indexes import build_indexes, lasting_differences
 from . import rules
 from .model import Model
+from .pool import layouts
 from .pool import steps as pool_steps
 from .pool.admin import Admin
 from .pool.model import Pool, PoolModel, draw_pool
@@ -33,6 +34,8 @@ POOL_LENGTH = 5
 _FAULT_SHARE = 0.2
 #: One of so many journeys has three machines, which cost three times as much as one.
 _THREE_MACHINES_EVERY = 9
+#: One of so many journeys of the fleet has a single site, and so perhaps fewer than three voters.
+_ONE_SITE_EVERY = 5
 #: The seeds whose projects have plain files. Those of the mutants are among them.
 _PLAIN_SEEDS = range(17, 6000)
 
@@ -71,7 +74,13 @@ def travel(seed: int) -> Journey:
 def travel_in_pool(seed: int) -> Journey:
     """Run the random journey of a seed on unequal machines."""
     random = Random(seed)
-    return _run(draw_pool(seed, random), lambda model: _draw_steps(random, model, pool_steps.STEPS, POOL_LENGTH))
+    if seed < layouts.FIRST_SEED:
+        pool = draw_pool(seed, random)
+        kinds = pool_steps.STEPS
+    else:
+        pool = layouts.draw_sites(seed, random) if seed % _ONE_SITE_EVERY else draw_pool(seed, random)
+        kinds = pool_steps.STEPS_WITH_SITES
+    return _run(pool, lambda model: _draw_steps(random, model, kinds, POOL_LENGTH))
 
 
 def replay(setting: Setting | Pool, steps: Sequence[Step]) -> Journey:

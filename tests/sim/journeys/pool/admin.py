@@ -64,7 +64,10 @@ class Admin(Person):
             site.publish(image)
         site.ask("secret.set", {"name": "restic-password", "value": REPOSITORY_PASSWORD.encode()})
         if pool.has_storage:
-            self.insist("storage", "enable", *(f"--machine={name}" for name in self.model.members[:3]))
+            members = self.model.members if pool.has_sites else self.model.members[:3]
+            self.insist("storage", "enable", *(f"--machine={name}" for name in members))
+            has_three_sites = len({site.servers[name].site for name in members}) == 3
+            self.model.is_storage_spread = has_three_sites and (len(members) == 3 or not pool.is_labelled_late)
             self.model.has_storage = True
         for application in pool.applications:
             if application in projects.URLS:
@@ -74,6 +77,16 @@ class Admin(Person):
         if SEARCH in pool.applications:
             self._fill_index()
         self.settle()
+        if pool.is_labelled_late:
+            self._label_sites()
+
+    def _label_sites(self) -> None:
+        before = self.site.containers.running()
+        for server in self.pool.servers:
+            self.ask("machine.metadata", machine=server.name, metadata=self.pool.labels_of(server))
+        self.note("the machines get the labels of their sites")
+        self.site.world.run(_REST_S)
+        require(self.site.containers.running() == before, Rule.REST, "the labels have moved a unit")
 
     def take(self, step: Step) -> None:
         """Take a step, end its faults, and check the rules."""
@@ -89,6 +102,12 @@ class Admin(Person):
         self.counts["steps"] += 1
 
     def finish(self) -> None:
+        self.await_rest()
+        self.wait(lambda: "; ".join(problem.summary for problem in self.critical_problems()), Rule.STATUS, every_s=10)
+        check_alarms(self.pager)
+
+    def await_rest(self) -> None:
+        """Wait until no unit, vote or leadership moves any more."""
         fleet = self.site.fleet
 
         def positions() -> str:
@@ -102,13 +121,11 @@ class Admin(Person):
             return "" if after == before else f"{before} have become {after}"
 
         self.wait(movement, Rule.REST, seconds=2 * _REST_S)
-        self.wait(lambda: "; ".join(problem.summary for problem in self.critical_problems()), Rule.STATUS, every_s=10)
-        check_alarms(self.pager)
 
     def settle(self) -> None:
         """End all faults, and wait until everything works and the cluster says so."""
         self.site.repair()
-        self.wait(self._lack_of_leader, Rule.QUORUM)
+        self.wait(self.lack_of_leader, Rule.QUORUM)
         self.wait(self._outage_after_relief, Rule.PLACEMENT)
         self.wait(self._unfinished, Rule.STATUS, every_s=2)
         self.await_working(self.pool.applications, Rule.PLACEMENT)
@@ -145,7 +162,7 @@ class Admin(Person):
             memory.is_relieved = True
         return self.judge.outages(self.pool.applications)
 
-    def _lack_of_leader(self) -> str:
+    def lack_of_leader(self) -> str:
         return "" if self.site.fleet.leader() else "the cluster has no leader"
 
     def _unfinished(self) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from fleet.ingress.records import UNIT as INGRESS
 
@@ -33,7 +33,7 @@ class Judge:
                 return f"{service} of {application} does not work"
         if application not in URLS:
             return ""
-        entrances = sorted(site.fleet.books.running.get(INGRESS, {}).keys() - {site.isolated})
+        entrances = sorted(site.fleet.books.running.get(INGRESS, {}).keys() - site.isolated)
         for machine in entrances:
             response = visitors.visit(
                 site.proxies[machine].wanted, working["web"], URLS[application], visitors.Visitor()
@@ -54,17 +54,21 @@ class Judge:
 
     def can_spare(self, machine: str, application: str, moves_data: bool = False) -> bool:
         """Return whether each of an application's containers on a machine could run on another one."""
+        return self.can_spare_all({machine}, application, moves_data)
+
+    def can_spare_all(self, machines: Collection[str], application: str, moves_data: bool = False) -> bool:
+        """Return whether each of an application's containers on these machines could run on one of the others."""
         return all(
-            self.places(application, container.service, leaving=machine, moves_data=moves_data)
+            self.places(application, container.service, leaving=machines, moves_data=moves_data)
             for container in self._site.containers.running(application)
-            if container.machine == machine
+            if container.machine in machines
         )
 
-    def places(self, application: str, service: str, leaving: str = "", moves_data: bool = False) -> list[str]:
-        """Return the machines that could certainly run a service, even beside all others from a ``leaving`` machine."""
+    def places(self, application: str, service: str, leaving: Collection[str] = (), moves_data: bool = False) -> list[str]:
+        """Return the machines that could certainly run a service, even beside all others from ``leaving`` machines."""
         site = self._site
         model = self._model
-        names = {machine.name for machine in site.reachable()} - model.drained - {leaving}
+        names = {machine.name for machine in site.reachable()} - model.drained - set(leaving)
         if application == QUEUE and model.pool.is_constrained:
             names -= model.unlabelled
         if service != "web" and application in site.containers.homes and not moves_data:
@@ -72,7 +76,7 @@ class Judge:
         if site.registry.refusal:
             image = site.containers.images[application, service]
             names = {name for name in names if site.machines[name].place.images.has(image)}
-        needed = max(self._need(application, service), self._taken(leaving))
+        needed = max(self._need(application, service), sum(map(self._taken, leaving)))
         return [
             name
             for name in sorted(names)
@@ -92,7 +96,7 @@ class Judge:
         return [
             container
             for container in site.containers.of(application, service)
-            if container.machine != site.isolated
+            if container.machine not in site.isolated
             and container.number not in site.containers.unhealthy
             and container != site.memory.victim(container.machine)
             and (ROWS not in container.mounts or site.containers.commit(container))

@@ -19,7 +19,7 @@ QUEUE = "queue"
 #: A service without data, which uses much memory.
 SEARCH = "search"
 
-_SIZES_GIB = (2, 2, 4, 8, 8, 16, 64)
+SIZES_GIB = (2, 2, 4, 8, 8, 16, 64)
 #: The numbers of voters and agents, with their weights. Voters cost the most CPU time.
 _SHAPES = {(1, 0): 2, (1, 2): 2, (2, 0): 1, (3, 0): 9, (3, 1): 7, (3, 2): 3, (4, 0): 1, (3, 4): 0.5, (5, 2): 0.5}
 
@@ -30,6 +30,7 @@ class Server(NamedTuple):
     name: str
     gib: int
     has_docker: bool = True
+    site: str = ""  # a, b or c
 
     @property
     def is_agent(self) -> bool:
@@ -42,13 +43,25 @@ class Pool(Struct, frozen=True, repr_omit_defaults=True):
     seed: int
     servers: tuple[Server, ...]
     applications: tuple[str, ...] = (SHOP,)
-    has_storage: bool = False  # on the first three voters
+    has_storage: bool = False  # on the first three voters; with sites, on all machines that may vote
     replicas: int = 1  # of the web servers
     heals: bool = False  # the services of the shop's copies
     has_priority: bool = False  # the shop, whose database then reserves memory
     is_constrained: bool = False  # the queue, to machines with a label
     search_gib: int = 1  # what the search uses, if its first machine has that much
     search_states: Literal["", "limit", "generous limit", "reservation"] = ""
+    providers: str = ""  # of the sites a, b and c, one letter each
+    round_trip_ms: int = 0  # between two sites
+    is_labelled_late: bool = False  # the machines get the labels of their sites when everything runs
+
+    @property
+    def has_sites(self) -> bool:
+        return any(server.site for server in self.servers)
+
+    def labels_of(self, server: Server) -> dict[str, str]:
+        """Return the labels that say where a machine is."""
+        provider = dict(zip("abc", self.providers, strict=False)).get(server.site)
+        return {key: value for key, value in (("site", server.site), ("provider", provider)) if value}
 
 
 def draw_pool(seed: int, random: Random) -> Pool:
@@ -56,7 +69,7 @@ def draw_pool(seed: int, random: Random) -> Pool:
     names = [f"m{number + 1}" for number in range(voters)] + [f"a{number + 1}" for number in range(agents)]
     certain = random.choice(names)
     servers = tuple(
-        Server(name, random.choice(_SIZES_GIB), name == certain or random.random() < 0.88) for name in names
+        Server(name, random.choice(SIZES_GIB), name == certain or random.random() < 0.88) for name in names
     )
     others = random.choice([(SEARCH,), (SEARCH,), (QUEUE,), (STAGING,), (QUEUE, SEARCH), (STAGING, SEARCH)])
     sizes = sorted(server.gib for server in servers if server.has_docker)
@@ -81,6 +94,7 @@ class PoolModel:
     pool: Pool
     servers: dict[str, Server]
     has_storage: bool = False
+    is_storage_spread: bool = False
     has_grown: bool = False
     drained: set[str] = field(default_factory=set)
     unlabelled: set[str] = field(default_factory=set)
@@ -94,3 +108,10 @@ class PoolModel:
     def members(self) -> list[str]:
         """Return the machines that may vote."""
         return [name for name, server in self.servers.items() if not server.is_agent]
+
+    def domains(self, level: str) -> dict[str, set[str]]:
+        """Return the machines of each ``site``, or of each ``provider``."""
+        domains: dict[str, set[str]] = {}
+        for name, server in self.servers.items():
+            domains.setdefault(self.pool.labels_of(server).get(level, ""), set()).add(name)
+        return domains

@@ -40,8 +40,9 @@ class PoolSite(Site):
 
     def __init__(self, world: World, folder: Path, pool: Pool, patch: pytest.MonkeyPatch) -> None:
         self.servers = {server.name: server for server in pool.servers}
-        #: the machine that nobody reaches, if there is one
-        self.isolated = ""
+        #: the machines that only reach each other
+        self.isolated: set[str] = set()
+        self._pool = pool
         #: the machine that gets commands only if no other one can
         self.avoided = ""
         agents = sum(server.is_agent for server in pool.servers)
@@ -63,6 +64,7 @@ class PoolSite(Site):
         fleet.founders -= {self._spare_voter}
         self.discard(self._spare_voter)
         self.discard(self._spare_agent)
+        self._set_distances()
         ports_of = fleet._ports
 
         def with_hardware(machine: FleetMachine) -> tuple[Any, ...]:
@@ -70,21 +72,27 @@ class PoolSite(Site):
             server = self.servers[machine.name]
             ports = replace(ports, meter=SimMeter(machine, self.memory), distribution=self.systems[machine.name])
             machine.place.has_engine = server.has_docker
-            return ports, replace(identity, memory=server.gib * GIB, cpus=4.0, metadata={LABEL: "yes"}), fatal
+            is_late = self._pool.is_labelled_late and server in self._pool.servers
+            labels = {LABEL: "yes"} | ({} if is_late else self._pool.labels_of(server))
+            return ports, replace(identity, memory=server.gib * GIB, cpus=4.0, metadata=labels), fatal
 
         self._patch.setattr(fleet, "_ports", with_hardware)
+
+    def _set_distances(self) -> None:
+        sites = ({name for name, server in self.servers.items() if server.site == site} for site in "abc")
+        self.world.set_distance(*sites, round_trip_s=self._pool.round_trip_ms / 1000)
 
     def _block_isolated_senders(self) -> None:
         reach = senders.SimSender._reach
         unreachable = senders.Server(Outcome(error="the network is unreachable"))
 
         def reach_unless_isolated(sender: senders.SimSender, server: senders.Server, *rest: Any) -> None:
-            reach(sender, unreachable if sender._machine.name == self.isolated else server, *rest)
+            reach(sender, unreachable if sender._machine.name in self.isolated else server, *rest)
 
         self._patch.setattr(senders.SimSender, "_reach", reach_unless_isolated)
 
     def reachable(self) -> list[FleetMachine]:
-        machines = [machine for machine in super().reachable() if machine.name != self.isolated]
+        machines = [machine for machine in super().reachable() if machine.name not in self.isolated]
         return sorted(machines, key=lambda machine: (machine.name in self.fleet.agents, machine.name == self.avoided))
 
     def send(self, message: Any) -> Any:
@@ -99,10 +107,11 @@ class PoolSite(Site):
                 self.world.run(1)
 
     def add(self, is_agent: bool, gib: int, has_docker: bool) -> Server:
-        """Let a new machine join, as ``machine add`` does once it has installed Argosy."""
+        """Let a new machine join the first one's site, as ``machine add`` does once it has installed Argosy."""
         fleet = self.fleet
         name = self._spare_agent if is_agent else self._spare_voter
-        self.servers[name] = Server(name, gib, has_docker)
+        self.servers[name] = Server(name, gib, has_docker, site=self._pool.servers[0].site)
+        self._set_distances()
         fleet.machines.append(self.machines[name])
         if is_agent:
             fleet.agents.append(name)
@@ -129,15 +138,15 @@ class PoolSite(Site):
         leader = self.fleet.leader()
         leader.host.raft.view.log_clock.learn(int(leader.wall() * 1000), leader.monotonic())
 
-    def isolate(self, name: str) -> None:
-        """Cut a machine off from the others, the storage and the internet."""
-        self.isolated = name
-        self.world.partition({name})
-        self.fleet.storage.cut_off.add(name)
+    def isolate(self, *names: str) -> None:
+        """Cut machines off from the others, the storage and the internet."""
+        self.isolated = set(names)
+        self.world.partition(self.isolated)
+        self.fleet.storage.cut_off.update(names)
 
     def repair(self) -> None:
         """End all faults of machines, links and the registry."""
-        self.isolated = ""
+        self.isolated = set()
         self.world.heal()
         self.fleet.storage.cut_off.clear()
         self.registry.pull_s = PULL_S

@@ -5,6 +5,7 @@ from .applications import DisableIngress, HangJob, Release, Rest, Sicken
 from .losses import ColdStart, CutLink, Lose, LoseQuorum
 from .machines import Add, DisableStorage, Drain, Harden, Label, Rebalance, Reboot, Retire, SetVoters, Undrain
 from .secrets import DeleteSecret, RotateSecret
+from .sites import BreakPath, LoseSite, SpreadOut
 
 STEPS: tuple[type[Step], ...] = (
     *(DisableIngress, HangJob, Release, Rest, Sicken),
@@ -12,3 +13,5 @@ STEPS: tuple[type[Step], ...] = (
     *(Add, DisableStorage, Drain, Harden, Label, Rebalance, Reboot, Retire, SetVoters, Undrain),
     *(DeleteSecret, RotateSecret),
 )
+#: The steps of the seeds that draw several sites.
+STEPS_WITH_SITES = (*STEPS, BreakPath, LoseSite, SpreadOut)

@@ -16,7 +16,7 @@ FAILOVER_S = 30
 #: Virtual seconds of a slow download, which is too slow for that.
 SLOW_PULL_S = 40
 #: Virtual seconds after which the cluster has noticed a loss.
-_NOTICED_S = 8
+NOTICED_S = 8
 
 
 class Lose(MachineStep, frozen=True):
@@ -46,9 +46,9 @@ class Lose(MachineStep, frozen=True):
         voters = user.voters()
         may_remove = not user.needing(machine) and machine not in user.storage_members()
         survivors = _survivors(user)
-        self._strike(user, machine)
-        site.world.run(_NOTICED_S)
-        user.await_working(survivors, Rule.SURVIVAL, FAILOVER_S - _NOTICED_S)
+        strike(user, {machine}, self.is_cut_off, self.registry)
+        site.world.run(NOTICED_S)
+        user.await_working(survivors, Rule.SURVIVAL, FAILOVER_S - NOTICED_S)
         if machine in voters and len(voters) < 3:
             site.world.run(125 * self.lasts)  # Only the heartbeat can tell.
             return
@@ -65,22 +65,24 @@ class Lose(MachineStep, frozen=True):
             user.model.drained.discard(machine)
             user.insist(self.removal, "remove", machine)
 
-    def _strike(self, user: Admin, machine: str) -> None:
-        site = user.site
-        user.has_problem = True
-        if self.registry == "slow":
-            user.note(f"downloads take {SLOW_PULL_S} s")
-            site.registry.pull_s = SLOW_PULL_S
-        elif self.registry == "refuses":
-            user.note("the registry refuses all pulls")
-            site.registry.refusal = RATE_LIMITED
+
+def strike(user: Admin, machines: set[str], is_cut_off: bool, registry: str) -> None:
+    """Take machines away at the same moment, perhaps while the registry is ``slow`` or ``refuses``."""
+    site = user.site
+    user.has_problem = True
+    if registry == "slow":
+        user.note(f"downloads take {SLOW_PULL_S} s")
+        site.registry.pull_s = SLOW_PULL_S
+    elif registry == "refuses":
+        user.note("the registry refuses all pulls")
+        site.registry.refusal = RATE_LIMITED
+    for machine in sorted(machines):
         units = [container.unit for container in site.memory.users(machine)]
-        if self.is_cut_off:
-            user.note(f"{machine} is cut off, with {units}")
-            site.isolate(machine)
-        else:
-            user.note(f"{machine} loses power, with {units}")
+        user.note(f"{machine} {'is cut off' if is_cut_off else 'loses power'}, with {units}")
+        if not is_cut_off:
             site.machines[machine].crash(power=True)
+    if is_cut_off:
+        site.isolate(*machines)
 
 
 def _survivors(user: Admin) -> list[str]:
@@ -89,7 +91,7 @@ def _survivors(user: Admin) -> list[str]:
     for application in user.pool.applications:
         verdict = user.verdict(application)
         user.note(f"{application} survives a loss: {verdict.answer} {'; '.join(verdict.reasons)}")
-        user.counts.update(["verdicts", verdict.answer])
+        user.counts.update(["machine verdicts", f"machine {verdict.answer}"])
         if verdict.answer == "yes":
             survivors.append(application)
     return survivors
@@ -128,7 +130,7 @@ class CutLink(MachineStep, frozen=True):
         user.note(f"{machine} and {other} cannot reach each other")
         user.has_problem = True
         user.site.world.cut = {(machine, other), (other, machine)}
-        user.site.world.run(2 * _NOTICED_S)
+        user.site.world.run(2 * NOTICED_S)
 
 
 class LoseQuorum(PoolStep, frozen=True):
@@ -148,7 +150,7 @@ class LoseQuorum(PoolStep, frozen=True):
         user.has_problem = True
         for name in others:
             site.machines[name].crash(power=True)
-        site.world.run(_NOTICED_S)
+        site.world.run(NOTICED_S)
         site.containers.report_health(database, is_healthy=False)
         site.world.run(20)
         require(database in site.containers.running(), Rule.SERVICES, "a database that cannot start was stopped")
