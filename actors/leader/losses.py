@@ -13,9 +13,9 @@ from fleet.records import MACHINES, MachineRecord
 from fleet.scheduling import site_brake
 from fleet.scheduling.cold_start import ColdStart, Returns
 from fleet.scheduling.impairments import Impairment, lacks_engine, lacks_storage
-from fleet.unitfile.spec import UnitSpec
 from fleet.scheduling.obstacles import Obstacle, ObstacleKind, find_obstacle
 from fleet.scheduling.site_brake import BRAKE_RELEASE, BrakeRelease
+from fleet.unitfile.spec import UnitSpec
 
 from .leader_actor import Transaction
 from .view import View

@@ -48,7 +48,7 @@ from .commands.deployment import (
 )
 from .commands.image import image_digests, image_hosts, image_listings, image_pushes, image_volumes, images
 from .commands.kv import formats, keys, store
-from .commands.machine import cluster, drains, locks, machines, members, rebalancing, reboots, stalls
+from .commands.machine import brake, cluster, drains, locks, machines, members, rebalancing, reboots, stalls
 from .commands.monitoring import (
     actors,
     app_findings,
@@ -397,6 +397,7 @@ _ROWS = (
     _define(cluster_verbs.OPERATIONS, LOOK, operations.list_operations),
     _define(cluster_verbs.RAFT_STATUS, LOOK, cluster.show_raft),
     _define(cluster_verbs.STALL_GRACE, ADMINISTER, stalls.stall_grace, only_shows=lambda args: args.grace_s is None),
+    _define(cluster_verbs.RELEASE_BRAKE, ADMINISTER, brake.release),
     _define(cluster_verbs.VOTERS, ADMINISTER, members.voters, only_shows=lambda args: not args.size),
     _define(
         cluster_verbs.HISTORY,

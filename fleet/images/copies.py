@@ -67,7 +67,9 @@ def missing_bytes(blobs: Mapping[str, int], survey: Survey) -> int:
     return sum(blobs.values()) - sum(blobs[digest] for digest in set(survey.present))
 
 
-def choose(blobs: Mapping[str, int], surveys: Mapping[str, Survey], voters: Collection[str], domains: Sequence[Domain] = ()) -> list[str]:
+def choose(
+    blobs: Mapping[str, int], surveys: Mapping[str, Survey], voters: Collection[str], domains: Sequence[Domain] = ()
+) -> list[str]:
     """Choose among the machines with room for a new image: voters, in different sites, that lack the least of it."""
     lacking = {machine: missing_bytes(blobs, survey) for machine, survey in surveys.items()}
     fitting = [machine for machine in _ranked(surveys, blobs) if lacking[machine] <= max(surveys[machine].room, 0)]

@@ -217,6 +217,7 @@ NOT_RUN = {
     "cluster upgrade": "needs a machine with sshd",
     "ingress dns enable": "needs a DNS provider",
     "ingress test": "needs a floating address and a site to fetch",
+    "cluster release-brake": "needs the loss of most machines",
     "machine end-grace": "needs a stalled machine",
     "machine add": "needs a machine with sshd",
     "os build": "needs Debian packages and some minutes",

@@ -77,7 +77,9 @@ async def judge(call: Call, subject: Subject) -> Survival:
 async def _votes(call: Call) -> Votes:
     fleet = call.fleet
     status = await call.status()
-    members = [member for member in (*status.voters, *status.learners) if key_of(MACHINES, member) in fleet.items(MACHINES)]
+    members = [
+        member for member in (*status.voters, *status.learners) if key_of(MACHINES, member) in fleet.items(MACHINES)
+    ]
     return Votes(
         members={member: fleet.index(Locations).of(member) for member in members},
         voters=frozenset(status.voters),

@@ -39,7 +39,7 @@ class _Failover(NamedTuple):
 
 
 async def missing(call: Call, specs: Iterable[UnitSpec], domain: Domain | None = None) -> list[Obstacle]:
-    """Return an obstacle for each service on a single machine, or within ``domain``, whose successor lacks the image."""
+    """Return an obstacle for each service on one machine, or within ``domain``, whose successor lacks the image."""
     async with view_of(call) as view:
         if domain is None:
             failovers = await _failovers(call, specs, view.state)

@@ -8,7 +8,7 @@ import click
 
 from cli.main import cli
 
-from .pool.steps import STEPS as POOL_STEPS
+from .pool.steps import STEPS_WITH_SITES as POOL_STEPS
 from .steps import STEPS
 
 #: By the reason, the commands that have no step. Each is named, so that a new command of a group is not excused.

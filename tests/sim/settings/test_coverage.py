@@ -51,7 +51,7 @@ KEYS = {
     "temporary": """
         app-candidates app-clones app-restores rebalance reboot-round rebuild release-rollouts restarts rollouts
         retirement
-        app-remembered volume-operations
+        app-remembered brake-release volume-operations
     """,
     "state that the cluster keeps by itself": """
         alive audit done endpoints last-file-offer last-volume-operation machines moves past-clones past-stalls place
@@ -155,6 +155,7 @@ VERBS = {
         actor.ask actor.kill actor.tell app.cancel-rehearsal app.clone app.clone-deploy app.end-run app.rehearse
         app.restart app.restart-services app.restore app.run app.start app.stop cluster.promote cluster.rebalance
         cluster.rebuild cluster.transfer image.prune ingress.confirm ingress.test ingress.test.step lock.acquire
+        cluster.release-brake
         lock.release machine.cancel-reboots machine.drain machine.end-grace machine.reboot machine.undrain notify.test
         release.halt release.pause release.resume release.rollout unit.reload unit.restart unit.restart-rolling
         unit.start unit.stop volume.begin volume.cancel volume.copy volume.delete volume.delete-snapshot volume.finish

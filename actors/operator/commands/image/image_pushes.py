@@ -156,7 +156,9 @@ async def begin(call: Call, args: BeginArguments) -> Begun:
         if not call.keeps_rights:  # an operator must not displace the images of others by announcing a huge one
             await call.on_all([(one, image_verbs.CLEAN_HERE(needed=need)) for one, need in needs.items()], CLEAN_S)
             surveys = await _survey(call, able, blobs)
-    chosen = copies.choose(blobs, surveys, voters, await call.read(partial(stored.domains, machines=able), linearizable=False))
+    chosen = copies.choose(
+        blobs, surveys, voters, await call.read(partial(stored.domains, machines=able), linearizable=False)
+    )
     if len(chosen) < count:
         raise _no_space(call, args.name, blobs, surveys)
     ticket = call.host.ports.rng.token()

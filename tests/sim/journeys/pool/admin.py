@@ -63,6 +63,8 @@ class Admin(Person):
         for image in (project.DATABASE, projects.BROKER, projects.INDEX):
             site.publish(image)
         site.ask("secret.set", {"name": "restic-password", "value": REPOSITORY_PASSWORD.encode()})
+        if pool.has_sites and len(self.model.members) == 4:
+            self.ask("cluster.voters", size=3)  # A fourth founder votes, whereas a machine that joins would stand by.
         if pool.has_storage:
             members = self.model.members if pool.has_sites else self.model.members[:3]
             self.insist("storage", "enable", *(f"--machine={name}" for name in members))

@@ -64,7 +64,9 @@ class Judge:
             if container.machine in machines
         )
 
-    def places(self, application: str, service: str, leaving: Collection[str] = (), moves_data: bool = False) -> list[str]:
+    def places(
+        self, application: str, service: str, leaving: Collection[str] = (), moves_data: bool = False
+    ) -> list[str]:
         """Return the machines that could certainly run a service, even beside all others from ``leaving`` machines."""
         site = self._site
         model = self._model

@@ -68,9 +68,7 @@ def draw_pool(seed: int, random: Random) -> Pool:
     ((voters, agents),) = random.choices(list(_SHAPES), list(_SHAPES.values()))
     names = [f"m{number + 1}" for number in range(voters)] + [f"a{number + 1}" for number in range(agents)]
     certain = random.choice(names)
-    servers = tuple(
-        Server(name, random.choice(SIZES_GIB), name == certain or random.random() < 0.88) for name in names
-    )
+    servers = tuple(Server(name, random.choice(SIZES_GIB), name == certain or random.random() < 0.88) for name in names)
     others = random.choice([(SEARCH,), (SEARCH,), (QUEUE,), (STAGING,), (QUEUE, SEARCH), (STAGING, SEARCH)])
     sizes = sorted(server.gib for server in servers if server.has_docker)
     return Pool(

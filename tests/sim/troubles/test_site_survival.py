@@ -1,0 +1,100 @@
+"""What ``app status`` and ``doctor`` say about the loss of a site or provider, and that it is true."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+
+import pytest
+
+from fleet.ingress.records import UNIT as INGRESS
+
+from ..journeys.pool.admin import Admin
+from ..journeys.pool.layouts import servers_in
+from ..journeys.pool.model import SEARCH, SHOP, Pool
+from ..journeys.pool.steps.sites import LoseSite, SpreadOut
+
+
+@pytest.fixture
+def start(tmp_path):
+    with ExitStack() as stack:
+
+        def started(servers, application=SHOP, **options):
+            user = stack.enter_context(Admin(tmp_path, Pool(1, servers, (application,), **options)))
+            user.set_up()
+            return user
+
+        yield started
+
+
+def status(user):
+    return user.insist("app", "status", user.pool.applications[0]).output
+
+
+def test_three_sites_survive_a_loss_and_their_two_providers_do_not(start):
+    user = start(servers_in("abc"), has_storage=True, providers="xxy")
+    user.wait(lambda: "; ".join(user.verdict(SHOP).sites.reasons), every_s=5)
+    assert user.verdict(SHOP).providers.fatal == ("x",)
+    for output in (status(user), " ".join(user.run("doctor").output.split())):
+        assert "the loss of any one site: yes" in output
+        assert "any one provider: no (without provider x, 1 of 3 votes would remain" in output
+        assert "two providers can never both be expendable" in output
+        assert "argosy machine add --docker --storage USER@HOST --metadata provider=PROVIDER" in output
+    LoseSite(target="db", registry="refuses").take(user)
+
+
+@pytest.mark.thorough
+def test_the_verdict_follows_the_labels_and_names_the_site_of_a_local_volume(start):
+    user = start(servers_in("aaa"))
+    assert "any one site" not in status(user)
+    home = user.machine_of("db")
+    user.insist("machine", "metadata", home, "site=b")
+    assert user.verdict(SHOP).sites.reasons == (
+        "without site a, 1 of 3 votes would remain, which is no quorum",
+        "it needs site b, because shop.rows is not replicated",
+        "two sites can never both be expendable",
+    )
+    user.insist("machine", "metadata", min(user.model.servers.keys() - {home}), "site=")
+    verdict = user.verdict(SHOP)
+    assert verdict.sites.fatal == ("b",)
+    assert verdict.providers is None
+
+
+@pytest.mark.thorough
+def test_the_advice_spreads_the_votes_and_the_storage_of_an_existing_cluster(start):
+    user = start(servers_in("aaabc"), has_storage=True, is_labelled_late=True)
+    verdict = user.verdict(SHOP).sites
+    assert verdict.fatal == ("a",)
+    assert [obstacle.fix for obstacle in verdict.obstacles if obstacle.is_certain] == [
+        "argosy cluster voters 3",
+        "argosy storage spread sites",
+    ]
+    user.take(SpreadOut())
+    LoseSite(target="db").take(user)
+    assert user.counts["site yes"] == 1
+
+
+@pytest.mark.thorough
+def test_a_spare_image_leaves_the_site_and_votes_return_to_it(start):
+    """The two large machines are in one site, so each is the other's successor."""
+    servers = tuple(server._replace(gib=64) if server.site == "a" else server for server in servers_in("abcb+a"))
+    user = start(servers, SEARCH, search_states="reservation")
+    assert user.machine_of("index") in ("m1", "a1")
+    LoseSite(target="index", registry="refuses", lasts=True).take(user)
+    assert user.counts["site yes"] == 1
+    assert "m1" in user.voters()
+
+
+@pytest.mark.thorough
+def test_the_verdict_foresees_the_brake_and_a_confined_ingress(start):
+    servers = tuple(server._replace(gib=64) if server.site == "a" else server for server in servers_in("abc+aa"))
+    user = start(servers, SEARCH, search_gib=20, search_states="reservation")
+    verdict = user.verdict(SEARCH)
+    assert verdict.answer == "yes"
+    assert verdict.sites.fatal == ("a",)
+    assert [obstacle.kind for obstacle in verdict.sites.obstacles] == ["brake", "capacity"]
+
+    user.set_secret(SHOP)
+    user.insist(*user.prepare_release(SHOP))
+    user.insist("ingress", "enable", "--machine-metadata", "site=a")
+    user.wait(lambda: " ".join(user.site.fleet.books.running[INGRESS].keys() & {"m2", "m3"}))
+    assert "without site a, no machine would run the ingress" in status(user)
