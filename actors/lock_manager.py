@@ -457,8 +457,12 @@ class LockManager(StoreClient):
     def _current(self, group: str) -> locks.Group:
         """Return a group's state according to the mirrors, with any changes by locksmith merged in."""
         items = {**self._semaphores.items, **self._groups.items}
-        now_ms = int(self._ports.clock.wall() * 1000)
-        return locks.current(items.get, key_of(LOCKS, group), group, now_ms)
+        return locks.current(items.get, key_of(LOCKS, group), group, self._now_ms())
+
+    def _now_ms(self) -> int:
+        """Return the log's time, in which slots are dated. An agent has no replica, and uses its wall clock."""
+        replica = self.raft_ref.view
+        return replica.log_time_ms() if isinstance(replica, Replica) else int(self._ports.clock.wall() * 1000)
 
     @handles(LockStatus)
     async def _on_status(self, message: LockStatus) -> list[GroupStatus]:
@@ -477,7 +481,7 @@ class LockManager(StoreClient):
         """
         if self._groups is None:
             return []
-        now_ms = self._ports.clock.wall() * 1000
+        now_ms = self._now_ms()
 
         def age_s(since_ms: int) -> float:
             return round(max(0.0, (now_ms - since_ms) / 1000), 1)

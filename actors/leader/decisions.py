@@ -105,10 +105,16 @@ class Pass:
         self.moves_volumes = False
         #: replicated volumes that do not exist yet, and what their units wait for
         self.uncreated: dict[str, str] = {}
+        #: drained machines whose clearances this pass changes; their units stay until the next one
+        self.held_drains: set[str] = set()
         self.placed = 0
         #: the machines on which units were placed
         self.targets: set[str] = set()
         self.moved = Counter[Reason]()  # units that left machines, by reason
+
+    def is_drain_held(self, machine: str) -> bool:
+        """Whether nothing may leave a drained machine in this pass."""
+        return machine in self.held_drains or self.view.order(machine).is_drain_held
 
     def awaited_volume(self, unit: str) -> str:
         """Why a unit's file cannot be given to a machine before a volume is created; empty if it can."""

@@ -18,7 +18,7 @@ from . import pauses, sidecars
 from .decisions import Pass
 from .inventory import FAILED_THERE
 from .movable import move_along
-from .relations import must_linger
+from .relations import awaited_job, must_linger
 from .view import View
 
 #: Reschedule= counts the failures within this time; the delay before a move doubles with each.
@@ -83,12 +83,17 @@ def drain(turn: Pass) -> None:
     """Units leave drained machines: as many at once as their templates allow, global units last.
 
     A unit that can run nowhere else stays until the deadline and is stopped then.  The storage's daemons stay.
+    An updater's drain stops nothing for good while the services that have left are being tested.
     """
     view, here = turn.view, turn.view.placements
     for machine in sorted(view.draining):
         order = view.order(machine).drain
         assert order is not None
-        is_late = view.now >= order.stops_at
+        if turn.is_drain_held(machine):
+            continue
+        clearance = view.order(machine).clearance
+        is_testing = clearance is not None and bool(clearance.services) and order.by is not None
+        is_late = view.now >= order.stops_at and not is_testing
         may_wait = order.by is not None or not is_late  # An updater before 0.8.0 drops ``images`` when it writes.
         units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
         movable = [unit for unit in units if (spec := view.specs.get(unit)) is not None and not spec.is_global]
@@ -98,12 +103,14 @@ def drain(turn: Pass) -> None:
         for unit in movable:
             if may_wait and awaits_image(view.specs[unit], order):
                 continue
+            if not is_late and awaited_job(view, unit, machine):
+                continue
             if is_late or not must_stay(view, unit, machine):
                 reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
                 turn.leave(unit, machine, reason, "drain")
             elif not too_many_down(view, unit):
                 move_along(turn, view.specs[unit], machine)
-        if not is_late and pauses.needs_ingress(view, machine):
+        if is_testing or (not is_late and pauses.needs_ingress(view, machine)):
             continue
         leaving = here.leaving.get(machine, set())
         if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):

@@ -11,6 +11,7 @@ from brain import commands
 from brain.store import Item
 from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, Turn, key_of, name_in
 from fleet.updates import rounds
+from fleet.updates.order import canary_first
 from fleet.updates.policy import Policy
 from fleet.updates.rounds import ROUND, Cluster, RebootRound
 from fleet.version import REBOOTS_MACHINES, lacking
@@ -18,6 +19,7 @@ from fleet.version import REBOOTS_MACHINES, lacking
 from ..operator.verbs.machine import REBOOT_OUTAGE_HERE
 from .inventory import orders
 from .leader_actor import LeaderActor, Round
+from .standings import ask_standings
 
 logger = logging.getLogger("argosy.leader")
 
@@ -74,6 +76,11 @@ class Reboots(LeaderActor):
         for machine, turn in turns.items():
             if turn.installs and not turn.is_canceled:
                 turns[machine] = await self._with_outage(machine, turn)
+        if following.number != current.number and not following.has_canary:
+            standings = await ask_standings(self)
+            if not standings:
+                return Round(again_s=self.gather_s)
+            following = replace(following, left=tuple(canary_first(following.left, standings)))
         guards = [commands.modified_at(ROUND, item.mod if item is not None else 0)]
         changes = [commands.put(ROUND, following.dump())]
         for machine, turn in turns.items():

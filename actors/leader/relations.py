@@ -15,6 +15,7 @@ from fleet.volumes.writes import beyond, written, written_by
 
 from ..stored_units import dumped
 from . import sidecars
+from .new_jobs import reboot_hold
 from .view import View
 
 
@@ -54,6 +55,9 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None, c
                     view.dependencies.note_awaiting(unit)
             if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
                 return item.value
+    held_since = 0.0
+    if view.departures.orders and hold is None and wanted.desired is Desired.LAUNCHED:
+        hold, held_since = reboot_hold(view, unit, machine, item)
     writes: tuple[str, ...] = ()
     if spec is not None and wanted.desired is Desired.LAUNCHED and not is_skipped:
         writes = written(spec) if wanted.next is None else written_by(unit, wanted.content)
@@ -83,6 +87,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None, c
         awaits_stop=hold is not None and hold.awaits_stop,
         chosen_by=chosen_by if item is None else PlaceRecord.load(item.value).chosen_by,
         host_name=wanted.host_name,
+        held_since=held_since,
     )
     return dumped(record)
 
@@ -113,6 +118,19 @@ def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
                 return hold
             first = first or hold
     return first
+
+
+def awaited_job(view: View, unit: str, machine: str) -> str:
+    """The unfinished job that would keep a healthy service from starting again; empty if there is none."""
+    spec = view.specs.get(unit)
+    if spec is None or not spec.related or spec.type == "oneshot" or not view.is_well(unit):
+        return ""
+    for key in START_ORDER:
+        for service in spec.related.get(key, ()):
+            instance = _awaited(view, service, machine)
+            if instance is not None and instance.is_job and start_order.hold(key, instance, spec.retries) is not None:
+                return instance.unit
+    return ""
 
 
 def _is_failing_over(view: View, unit: str, machine: str) -> bool:

@@ -21,6 +21,7 @@ from fleet.volumes.usage import asked_for
 from . import new_volumes, pauses
 from .decisions import Pass
 from .leaving import awaits_image, too_many_down
+from .relations import awaited_job
 from .view import View
 
 logger = logging.getLogger("argosy.scheduler")
@@ -117,6 +118,10 @@ def _may_move(turn: Pass, group: Group) -> bool:
         elif home in view.draining:
             order = view.order(home).drain
             assert order is not None
+            if turn.is_drain_held(home):
+                return False
+            if view.now < order.stops_at and any(awaited_job(view, unit, home) for unit in units):
+                return False
             placed = [spec for spec in group.units if (home, spec.name.full) in view.places]
             if placed and pauses.awaits_address(view, home, order.since):
                 return False

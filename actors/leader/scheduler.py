@@ -40,6 +40,7 @@ from fleet.records import (
     PLACES,
     REACTED,
     REBALANCE,
+    ROLLOUTS_OF_RELEASES,
     STATES,
     UNITS,
     VOLUME_OPERATIONS,
@@ -58,6 +59,7 @@ from fleet.steering import records as steering
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import REPLICATED
+from fleet.updates.order import Standing
 from fleet.version import KEEPS_VOLUMES, lacking
 from kernel.actor import Ref, Timer, handles
 from kernel.stats import Histogram
@@ -65,6 +67,7 @@ from metrics.sample import Sample
 
 from ..ports import Ports
 from ..replica.messages import Silent
+from .clearances import Clearances, divert_jobs
 from .decisions import Pass, Reason
 from .downgrade import mark_volumes
 from .host_names import record_host_names, unrecorded_name
@@ -75,6 +78,8 @@ from .losses import Losses
 from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
 from .replicated import create_volumes, move_volumes
+from .running_work import InterruptedWork, RunningWork
+from .standings import Standings, standings
 from .successors import Forecast, Successors, UrgentMachines, forecast, holds_drain, leave_without_image
 from .view import View, spec_of
 
@@ -178,6 +183,7 @@ class Scheduler(LeaderActor):
         APPS,
         PAST_STALLS,
         HOLDERS,
+        ROLLOUTS_OF_RELEASES,
         ROUTES,
         PAUSES,
         steering.HOLDER,
@@ -197,6 +203,7 @@ class Scheduler(LeaderActor):
         self._is_view_new = False
         self._returns = Returns()
         self._losses = Losses(self._returns)
+        self._clearances = Clearances()
         #: The backlog of units that the coming passes must examine.
         self._due = Backlog()
         #: The units that the latest changes affected, oldest first.
@@ -305,9 +312,24 @@ class Scheduler(LeaderActor):
             self._failing_pulls.discard(message.machine)
         return found
 
+    @handles(InterruptedWork)
+    def _on_interrupted_work(self, message: InterruptedWork) -> list[str] | None:
+        """Reply with the work that needs a machine, or with None while the view is being loaded."""
+        if self._view is None or self._is_reading:
+            return None
+        return RunningWork(self._view).interrupted_by(message.machine)
+
+    @handles(Standings)
+    def _on_standings(self, _: Standings) -> dict[str, Standing] | None:
+        """Reply with what decides the order of a round, or with None while the view is being loaded."""
+        if self._view is None or self._is_reading:
+            return None
+        return standings(self._view)
+
     def on_lead(self) -> None:
         """Discard the previous term's bookkeeping when the leader changes. The view remains valid, and is kept."""
         self._losses = Losses(self._returns)
+        self._clearances = Clearances()
         self._recovering = {}
         self.unplaced = {}
         self._due = Backlog()
@@ -530,8 +552,12 @@ class Scheduler(LeaderActor):
         keep_data(turn)
         record_host_names(turn)
 
+        # Tell updaters whether their machines can be drained, and whether the services that have left work.
+        self._clearances.review(turn, self.now())
+
         # Take units off the machines that they must leave.
         drop_unwanted(turn)
+        divert_jobs(turn)
         drain(turn)
         leave_halted(turn)
         leave_stalled(turn)

@@ -141,6 +141,12 @@ def _needs_new_start(view: View, spec: UnitSpec, machine: str) -> bool:
     return bool(spec.application) and state.active == "failed" and view.now >= state.since + RETRY_S
 
 
+def drain_targets(view: View, machine: str) -> dict[str, str]:
+    """Return the next machine of each service that a drain of a live machine could move."""
+    specs = [view.specs[unit] for unit in view.placements.on.get(machine, ()) if unit in view.specs]
+    return _destinations(view, machine, specs)
+
+
 def _destinations(view: View, machine: str, leaving: Collection[UnitSpec]) -> dict[str, str]:
     """Units that are ``leaving`` a live machine take their movable volumes along."""
     state = view.placements

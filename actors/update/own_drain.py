@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fleet.records import BY_UPDATER, Drain
+from fleet.records import BY_UPDATER, Drain, Turn
+from fleet.records.clearances import Clearance, DrainRequest
 from fleet.records.machines import DrainImages
-from fleet.updates.states import Facts
+from fleet.updates.requests import next_request
+from fleet.updates.states import Decision, Facts, Step
 from fleet.volumes.movable import SETTLE_S
 from fleet.withdrawal import CONFIRM_S_MAX
 
@@ -20,6 +22,9 @@ DRAIN_RETRY_S = 300.0
 STOP_S = CONFIRM_S_MAX + 30.0
 #: Seconds between two extensions of the lock's phase while a drain waits for images.
 _EXTEND_S = 30.0
+#: Seconds after which a drain begins without a clearance: none is given while a voter is older than 0.8.0. A leader
+#: that is merely slow still holds the drain for running work.
+_ANSWER_S = 10.0
 
 
 class OwnDrain:
@@ -32,18 +37,22 @@ class OwnDrain:
         self._lock = lock
         self._began = actor.now()
         self._extend_at = 0.0
+        self._request: DrainRequest | None = None  # the one that should be stored
+        self._asked_at = actor.now()
         self._last_pull_failure = ""
         self._last_units: tuple[str, ...] = ()
         self._last_units_at = 0.0
 
     def add_facts(self, facts: Facts) -> Facts:
         """These facts, with those of the drain."""
-        drain = self._stored.orders()[0].drain
-        left = self._units_left()
+        orders, _ = self._stored.orders()
+        drain = orders.drain
+        clearance = orders.clearance or Clearance(DrainRequest(facts.now))
+        left = self._units_left() or tuple(clearance.services)
         images = DrainImages()
         if left and drain is not None and drain.images is not None:
             images = drain.images
-        if drain is None or not (facts.token or facts.foreign) or images.waiting:
+        if drain is None or not (facts.token or facts.foreign) or images.waiting or clearance.awaited:
             self.restart_clock()
         return replace(
             facts,
@@ -52,11 +61,35 @@ class OwnDrain:
             draining=drain is not None,
             drained_by_operator=drain is not None and drain.by != BY_UPDATER,
             left=left,
+            blocker=facts.blocker or ("it is taking its services back" if clearance.recalled else ""),
+            work=clearance.work,
+            awaited_service=clearance.awaited,
             awaited_image=images.summary,
             has_pull_failed=bool(images.failed),
             drained_for=self._actor.now() - self._began,
             drain_limit=self._stored.policy().drain_limit + STOP_S,
         )
+
+    def with_request(self, decision: Decision, facts: Facts, turn: Turn | None) -> Decision:
+        """This decision, but the request is brought up to date first, and a drain awaits the leader's answer."""
+        orders, _ = self._stored.orders()
+        since = round(facts.now, 3)
+        if turn is None:
+            fresh = DrainRequest(since, channel=self._stored.subscription().channel, version=facts.target)
+        else:
+            fresh = DrainRequest(since, round=turn.round, is_ordered=not turn.installs)
+        self._request = next_request(orders.request, fresh, facts, decision)
+        if self._request != orders.request:
+            return replace(decision, step=Step.REQUEST)
+        is_answered = orders.clearance is not None and orders.clearance.request == orders.request
+        if decision.step is Step.DRAIN and not is_answered and self._actor.now() < self._asked_at + _ANSWER_S:
+            return replace(decision, step=None)
+        return decision
+
+    async def store_request(self, _: Facts) -> None:
+        """Make, change or withdraw the request to be drained."""
+        self._asked_at = self._actor.now()
+        await self._lock.change_orders({"request": self._request})
 
     def restart_clock(self) -> None:
         """Count the drain limit from now."""
@@ -77,7 +110,7 @@ class OwnDrain:
 
     def postpone(self, facts: Facts) -> None:
         """Delay the next attempt, if this one has not emptied the machine."""
-        if facts.draining and facts.left:
+        if facts.draining and facts.left and not facts.work:
             self.again_at = facts.now + DRAIN_RETRY_S
             self._last_pull_failure = facts.awaited_image if facts.has_pull_failed else ""
 

@@ -199,6 +199,7 @@ class Updater(StoreClient):
         turn = self._follow_turn()
         facts = self._facts(self._lock.choose(claims, is_busy=bool(self._steps)))
         self.decision = states.decide(facts) if turn is None else turns.decide(facts, turn.facts(facts))
+        self.decision = self._drain.with_request(self.decision, facts, turn.record if turn is not None else None)
         if self.has_slots and turn is None:
             self._publish(facts)
         step = self.decision.step
@@ -306,6 +307,7 @@ class Updater(StoreClient):
             Step.STAGE: self._stage,
             Step.ACQUIRE: self._acquire,
             Step.LEAVE_QUEUE: self._lock.leave_queue,
+            Step.REQUEST: self._drain.store_request,
             Step.DRAIN: self._begin_drain,
             Step.AWAIT_IMAGES: self._drain.await_images,
             Step.GIVE_UP: self._give_up,

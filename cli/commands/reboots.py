@@ -38,7 +38,7 @@ _COLUMNS: show.Columns = [
 
 @click.command("reboot")
 @click.argument("names", metavar="[MACHINE]...", nargs=-1, shell_complete=complete.machines)
-@click.option("--all", "all_", is_flag=True, help="Reboot all machines, the leader last.")
+@click.option("--all", "all_", is_flag=True, help="Reboot all machines, beginning with one that has no database.")
 @click.option(
     "--cancel", is_flag=True, help="Cancel the current round of reboots or security updates, even if it has halted."
 )
@@ -50,7 +50,7 @@ def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, c
 
     Each machine holds the reboot lock until it and its units are healthy again. If a machine does not come back, no
     others are rebooted. The blockers of `release policy` apply, but its update windows do not. The cluster
-    continues if you interrupt the command.
+    continues if you interrupt the command. Running releases, restores, backups and jobs are named, but not waited for.
     """
     if bool(names) + all_ + cancel != 1:
         die("name the machines to reboot, or use either --all or --cancel", USAGE)
@@ -127,7 +127,7 @@ def machine_updates(session: ClientSession, choice: str | None, soak: str | None
         changes |= {"soak": syntax.duration(soak)} if soak else {}
     except ValueError as error:
         die(f"--soak: {error}", USAGE)
-    warnings = session.call(machine_verbs.OUTAGES(all=True)) if choice == "enable" else []
+    warnings = session.call(machine_verbs.OUTAGES(all=True, is_automatic=True)) if choice == "enable" else []
     if changes and not session.call(release_verbs.POLICY(policy=changes))["windows"] and choice == "enable":
         warnings.append("machines may reboot at any time; 'argosy release policy --window' limits that")
     updates = session.fetch(machine_verbs.UPDATES.query())

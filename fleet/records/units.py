@@ -106,6 +106,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     awaits_stop: bool = False  # ``hold`` is about a unit that has its storage, and is stopping
     chosen_by: str = ""  # the criterion that decided for this machine; see ``fleet/scheduling/criteria.py``
     host_name: str = ""  # as in the unit's record
+    held_since: float = 0.0  # when this job began to wait for an automatic reboot, in seconds since 1970
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""

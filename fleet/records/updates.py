@@ -40,3 +40,4 @@ class ReleaseRollout(Record, frozen=True, omit_defaults=True):
     reason: str
     began: float
     seen: tuple[str, ...] = ()  # machines whose failure an operator has acknowledged by resuming
+    first: tuple[str, ...] = ()  # the machines that precede all others, in their order

@@ -34,8 +34,9 @@ class Step(StrEnum):
     STAGE = "stage"  # download the image into the free slot
     ACQUIRE = "acquire"  # wait for the reboot lock
     LEAVE_QUEUE = "leave-queue"  # stop waiting for it
+    REQUEST = "request"  # store or change the request to be drained; see ``requests.py``
     DRAIN = "drain"
-    AWAIT_IMAGES = "await-images"  # keep the lock from becoming overdue while other machines download
+    AWAIT_IMAGES = "await-images"  # keep the lock from becoming overdue while other machines download or start units
     GIVE_UP = "give-up"  # end the drain, release the lock, and try again later
     TRANSFER = "transfer"  # of leadership
     REBOOT = "reboot"
@@ -97,6 +98,9 @@ class Facts:
     awaited_image: str = ""  # which unit stays for its image
     has_pull_failed: bool = False
     last_pull_failure: str = ""  # why the last drain was called off, if an image was the cause
+    # the leader's clearance
+    work: str = ""  # the releases, restores, backups and jobs that a drain would interrupt
+    awaited_service: str = ""  # it has left, and is not healthy on its new machine yet
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +143,7 @@ def _waiting(facts: Facts) -> Decision:
         (State.WAIT_PERMIT, facts.permit),
         (State.WAIT_WINDOW, facts.window),
         (State.WAIT_BLOCKER, facts.blocker),
+        (State.WAIT_BLOCKER, f"waiting for {facts.work}" if facts.work else ""),
         (State.WAIT_BLOCKER, f"{unfinished}; trying again in {again_s:.0f} s" if again_s > 0 else ""),
         (State.WAIT_LOCK, facts.no_quorum),
     ):
@@ -154,12 +159,17 @@ def _locked(facts: Facts) -> Decision:
     off = facts.halted or facts.window or facts.blocker or facts.no_quorum
     if off or not facts.staged:
         return Decision(State.DRAINING, f"called off: {off or 'the image is gone'}", Step.GIVE_UP)
+    if facts.work:
+        return Decision(State.DRAINING, f"called off: it would interrupt {facts.work}", Step.GIVE_UP)
     if not facts.draining:
         return Decision(State.DRAINING, "moving units to other machines", Step.DRAIN)
     if facts.has_pull_failed:
         return Decision(State.DRAINING, f"called off: {facts.awaited_image}", Step.GIVE_UP)
     if facts.awaited_image:
         return Decision(State.DRAINING, facts.awaited_image, Step.AWAIT_IMAGES)
+    if facts.awaited_service:
+        reason = f"waiting for {facts.awaited_service} to become healthy on another machine"
+        return Decision(State.DRAINING, reason, Step.AWAIT_IMAGES)
     units = ", ".join(facts.left[:5]) + (" and others" if len(facts.left) > 5 else "")
     if facts.left and facts.drained_for > facts.drain_limit:
         return Decision(

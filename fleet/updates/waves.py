@@ -6,7 +6,7 @@ Every machine derives this from the same records, so there is no controller that
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -83,7 +83,7 @@ def verdict_of(
         elif machine in alive or status.state in _AWAY:
             is_done = status.sequence >= target.sequence and status.state not in (State.TRIAL, State.SETTLING)
             outcomes[machine] = Outcome("committed" if is_done else "", name=status.name)
-    return verdict(how, target.version, outcomes, now)
+    return verdict(how, target.version, outcomes, now, rollout.first)
 
 
 def order(machines: Mapping[str, Outcome] | list[str], version: str) -> list[str]:
@@ -91,7 +91,7 @@ def order(machines: Mapping[str, Outcome] | list[str], version: str) -> list[str
     return sorted(machines, key=lambda machine: hashlib.sha256(f"{version}\0{machine}".encode()).digest())
 
 
-def verdict(how: Plan, version: str, machines: Mapping[str, Outcome], now: float) -> Verdict:
+def verdict(how: Plan, version: str, machines: Mapping[str, Outcome], now: float, first: Sequence[str] = ()) -> Verdict:
     """A wave begins when all machines of the waves before have finished, and have run for a while."""
     failed = sorted(outcome.name or m for m, outcome in machines.items() if outcome.result == "failed")
     finished = [m for m, outcome in machines.items() if outcome.result]
@@ -104,7 +104,7 @@ def verdict(how: Plan, version: str, machines: Mapping[str, Outcome], now: float
         halted = f"{share}: no other machine begins"
     if halted:
         return Verdict(frozenset(), halted, halted)
-    ordered = order(machines, version)
+    ordered = [machine for machine in dict.fromkeys([*first, *order(machines, version)]) if machine in machines]
     bounds = [min(how.canaries, len(ordered))] if how.canaries else []
     bounds += [max(1, -(-len(ordered) * share // 100)) for share in how.waves]
     begun = 0

@@ -49,6 +49,7 @@ class RebootArguments(Arguments, frozen=True):
 
     machines: list[str] = []
     all: bool = False
+    is_automatic: bool = False  # for ``machine.outages``: the question is about reboots that wait for work
 
 
 class RoundStatus(Struct):

@@ -67,3 +67,16 @@ def test_a_caller_whose_machine_is_removed_from_the_queue_is_told_and_forgotten(
         stage.wait(lambda: asked.done)
         assert "b was removed from the queue" in str(asked.error)
         assert stage.machine("m3").host.lock_manager.actor_inbox.actor._waiting == {}
+
+
+def test_a_jump_of_the_clock_does_not_make_a_new_lock_overdue() -> None:
+    with World(3, Faults()) as world:
+        stage = Stage(world, 3)
+        stage.fleet.do("lock.set-max", max=1)
+        for machine in stage.fleet.machines:
+            machine.offset += 86_400
+        stage.fleet.do("lock.acquire", machine="a")
+        world.run(1)
+        [holder] = _group(stage)["holders"]
+        assert holder["since_s"] < 10
+        assert not holder["overdue"]

@@ -8,11 +8,14 @@ from fleet.conflicts import Claim, Kind, Request
 from fleet.records import UPDATE_POLICY
 from fleet.troubles.report import some
 from fleet.updates import rounds, versions
+from fleet.updates.order import leader_last
 from fleet.updates.rounds import CANCEL, ROUND, Cluster, RebootRound
 from fleet.version import REBOOTS_MACHINES
 from kernel.errors import BadRequest, Failed
 
 from ....leader.reboots import cluster_of, policy_of, round_of
+from ....leader.running_work import InterruptedWork
+from ....leader.standings import ask_standings
 from ...arguments import Arguments, MachineArguments
 from ...call import Call
 from ...verbs.ingress import OutagesArguments
@@ -23,6 +26,7 @@ from .drains import stranded
 
 #: The most machines that are searched for units which cannot leave them.
 EXAMINED_MAX = 20
+_SCHEDULER_S = 5.0
 
 
 async def reboot(call: Call, args: RebootArguments) -> RoundStatus:
@@ -35,7 +39,7 @@ async def reboot(call: Call, args: RebootArguments) -> RoundStatus:
         raise Failed(f"{some(lost)}: lost; start or remove such machines, or name only the others")
     if args.all:
         leader = (await call.status()).leader
-        chosen.sort(key=lambda machine: machine == leader)
+        chosen = leader_last(chosen, await ask_standings(call.actor), leader)
     admission = admit(call, Request(Kind.REBOOT), [_claim(current, cluster)] if current.left else [])
     following = RebootRound(current.number + 1, tuple(chosen), since=cluster.now)
     return await _write(call, following, revision, cluster, admission)
@@ -52,11 +56,13 @@ def _claim(current: RebootRound, cluster: Cluster) -> Claim:
 
 
 async def outages(call: Call, args: RebootArguments) -> list[str]:
-    """What is down while these machines reboot."""
+    """What is down while these machines reboot, and the work that is interrupted."""
     chosen, status, found = _chosen(call, args), await call.status(), []
     if len(status.voters) < GUARDED_VOTERS_MIN and set(chosen) & set(status.voters):
         found.append("with fewer than three voters, the cluster has no quorum while one reboots")
     for machine in chosen[:EXAMINED_MAX]:
+        if not args.is_automatic:
+            found += await _interruptions(call, machine)
         if units := await stranded(call, machine):
             found.append(f"{some(units)} cannot leave {call.fleet.machine_name(machine)}: down while it reboots")
             sites = await list_outages(call, OutagesArguments(units=tuple(units)))
@@ -83,6 +89,15 @@ async def outage_of(call: Call, args: MachineArguments) -> str:
     if machine in voters and len(voters) < GUARDED_VOTERS_MIN:
         return "a reboot would leave the cluster without a quorum"
     return ""
+
+
+async def _interruptions(call: Call, machine: str) -> list[str]:
+    name = call.fleet.machine_name(machine)
+    scheduler = call.actor.system.find("scheduler")
+    work: list[str] | None = await call.ask(scheduler, InterruptedWork(machine), _SCHEDULER_S) if scheduler else None
+    if work is None:
+        return [f"the work on {name} was not examined, because this host is still reading the units"]
+    return [f"rebooting {name} interrupts {some(work)}"] if work else []
 
 
 async def cancel(call: Call, _: Arguments) -> RoundStatus:

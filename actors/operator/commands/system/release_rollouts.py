@@ -10,13 +10,19 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.records import ALIVE, ROLLOUTS_OF_RELEASES, UPDATES, ReleaseRollout, key_of, name_in
 from fleet.updates import release, waves
+from fleet.updates.order import canary_first
 from fleet.updates.release import ReleaseError
+from fleet.version import JUDGES_UPDATES
 from kernel.errors import BadRequest, Failed, Missing
 
+from ....leader.standings import ask_standings
 from ....update.mirror import updates_of
 from ...call import Call, plain
 from ...verbs.release import ChannelArguments, ReleaseRolloutArguments, StateArguments
 from .releases import Channel, read_channel
+
+#: The most machines after the canaries whose order is stored.
+_FOLLOWERS_MAX = 100
 
 
 async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
@@ -33,7 +39,19 @@ async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
     if call.wall() >= channel.releases[sequence].signed["expires"]:
         raise Failed(f"version {args.version} expired: no machine would install it")
     rollout = ReleaseRollout(sequence, args.version, plain(plan), "running", "", round(call.wall(), 3))
-    return await _put_rollout(call, channel, rollout)
+    first = await _first_machines(call, channel, args.version, plan)
+    return await _put_rollout(call, channel, replace(rollout, first=first))
+
+
+async def _first_machines(call: Call, channel: Channel, version: str, plan: waves.Plan) -> tuple[str, ...]:
+    """Return the canaries and their followers, unless they are the usual ones, or a machine would not heed them."""
+    usual = waves.order(list(updates_of(channel.name, call.fleet.items(UPDATES))), version)
+    standings = await ask_standings(call.actor)
+    alive = [machine for machine in usual if machine in standings]
+    ordered = canary_first(alive, standings, max(plan.canaries, 1))
+    if ordered == alive or call.fleet.lacking(JUDGES_UPDATES):
+        return ()
+    return tuple(ordered[: plan.canaries + _FOLLOWERS_MAX])
 
 
 async def _put_rollout(call: Call, channel: Channel, rollout: ReleaseRollout) -> dict[str, Any]:

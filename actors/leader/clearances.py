@@ -1,0 +1,241 @@
+"""The scheduler's phase that answers updaters: may a machine be drained, and do its services work elsewhere?
+
+An agent can read only its own orders, so the answer is stored there. See ``fleet/records/clearances.py``.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.records import (
+    BY_UPDATER,
+    MACHINES,
+    ORDERS,
+    ROLLOUTS_OF_RELEASES,
+    Desired,
+    Drain,
+    Orders,
+    PlaceRecord,
+    ReleaseRollout,
+    key_of,
+)
+from fleet.records.clearances import Clearance
+from fleet.scheduling import placement
+from fleet.troubles.report import some
+from fleet.updates.fitness import UNITS_MAX
+from fleet.updates.second_test import Arrival, Condition, SecondTest, arrival_of
+from fleet.version import JUDGES_UPDATES, older_voters
+
+from .decisions import Pass
+from .new_jobs import awaited_reboot, is_job, reboot_hold
+from .relations import awaited_job
+from .running_work import RunningWork, offered_by
+from .successors import drain_targets
+from .view import View
+
+logger = logging.getLogger("argosy.scheduler")
+
+#: Seconds for which no other machine accepts the services that one takes back.
+_RECALL_S = 120.0
+#: The jobs, units and machines that are examined in a second. In a large cluster, most passes skip this phase.
+_EXAMINED_PER_S = 2_000
+
+
+class Clearances:
+    """Keeps the clearances of all machines up to date during one term."""
+
+    def __init__(self) -> None:
+        self._tests: dict[str, SecondTest] = {}
+        self._due_at = 0.0
+
+    def review(self, turn: Pass, now: float) -> None:
+        """Add the writes of the clearances that have changed. ``now`` is monotonic."""
+        view = turn.view
+        due = {machine: order for machine, order in view.departures.orders.items() if not _is_at_rest(order)}
+        turn.is_pending = turn.is_pending or bool(due)
+        if not due or now < self._due_at:
+            return
+        units = sum(len(view.by_machine.get(machine, ())) for machine in due)
+        self._due_at = now + (units + len(view.watched) + len(view.alive)) / _EXAMINED_PER_S
+        self._tests = {machine: test for machine, test in self._tests.items() if machine in due}
+        # An older leader would leave a clearance as it is, so none is given while there could be one.
+        is_asked = any(order.clearance is None for order in due.values())
+        if is_asked and older_voters((item.value for item in view.items(MACHINES).values()), JUDGES_UPDATES):
+            due = {machine: order for machine, order in due.items() if order.clearance is not None}
+        work = RunningWork(view)
+        view.departures.endangered = {}
+        for machine, order in sorted(due.items()):
+            self._review(turn, machine, order, work, now)
+
+    def _review(self, turn: Pass, machine: str, order: Orders, work: RunningWork, now: float) -> None:
+        view = turn.view
+        drain = order.drain if order.drain is not None and order.drain.by == BY_UPDATER else None
+        clearance = _with_work(view, machine, order, work)
+        if drain is not None and order.request and drain.since != clearance.drain_since and not clearance.work:
+            services = clearance.services | _movable_services(view, machine)
+            clearance = replace(clearance, drain_since=drain.since, services=services, passed=())
+            self._tests.pop(machine, None)
+
+        test = self._tests.setdefault(machine, SecondTest())
+        services = [unit for unit, file_hash in clearance.services.items() if _is_wanted(view, unit, file_hash)]
+        arrivals = [_arrival(view, unit) for unit in services if _has_left(view, unit, machine)]
+        passed = test.observe(arrivals, now)
+        if failures := test.failures(arrivals, now):
+            _take_back(turn, machine, replace(order, clearance=clearance), arrivals, failures)
+            return
+        if _is_over(drain, view.now) and not arrivals:
+            services = [unit for unit in services if (machine, unit) not in view.places]
+        returning = [unit for unit in clearance.recalled if unit in view.units and (machine, unit) not in view.places]
+        turn.waiting.update(returning)
+        clearance = replace(
+            clearance,
+            services={unit: clearance.services[unit] for unit in services if unit not in passed},
+            awaited=min((arrival.unit for arrival in arrivals if arrival.unit not in passed), default=""),
+            passed=(*clearance.passed, *passed),
+            recalled=clearance.recalled if returning and view.now < clearance.recalled_until else (),
+        )
+        is_needed = order.request or clearance.services or clearance.recalled
+        following = replace(order, clearance=clearance if is_needed else None)
+        if following != order:
+            turn.steps.add([view.unchanged(ORDERS, machine)], [commands.put(key_of(ORDERS, machine), following.dump())])
+            turn.held_drains.add(machine)
+
+
+def _is_at_rest(order: Orders) -> bool:
+    """Return whether a request is suspended, and its clearance has nothing left to follow."""
+    clearance = order.clearance
+    if clearance is None or clearance.request != order.request:
+        return False
+    return clearance.request.is_suspended and not clearance.services and not clearance.recalled
+
+
+def _is_over(drain: Drain | None, now: float) -> bool:
+    """Return whether the services that are still on the machine will stay, or be stopped without a test."""
+    return drain is None or now >= drain.stops_at
+
+
+# -- work ---------------------------------------------------------------------------------------------
+
+
+def _with_work(view: View, machine: str, order: Orders, work: RunningWork) -> Clearance:
+    """Return a machine's clearance with the work that it waits for, and note which new jobs it would interrupt."""
+    if order.request is None:
+        assert order.clearance is not None
+        return replace(order.clearance, work="")
+    clearance = order.clearance or Clearance(order.request)
+    found = []
+    if order.request.waits_for_work:
+        units = view.placements.on.get(machine, set())
+        for name in offered_by(view, units.union(clearance.services)):
+            view.departures.endangered.setdefault(name, set()).add(machine)
+        found = work.interrupted_by(machine, clearance.services)
+        for unit in sorted(units) if not found and order.drain is None else ():
+            if job := awaited_job(view, unit, machine):
+                found.append(f"the job {job}, without which {unit} could not start again")
+    return replace(clearance, request=order.request, work=some(found))
+
+
+def divert_jobs(turn: Pass) -> None:
+    """A job that would have to wait for its machine's reboot leaves, if it can start on another machine at once."""
+    view = turn.view
+    for machine, unit, item in view.places_of(turn.units) if view.departures.orders else ():
+        if machine not in view.departures.orders or unit not in view.specs:
+            continue
+        if view.units[unit].desired is not Desired.LAUNCHED or reboot_hold(view, unit, machine, item)[0] is None:
+            continue
+        view.unassume(unit, machine)
+        target = placement.choose(view.specs[unit], view.placements).machine
+        view.assume(unit, machine)
+        if target and not awaited_reboot(view, unit, target):
+            turn.leave(unit, machine, "its machine is about to reboot", "rebalance")
+
+
+# -- the second test ----------------------------------------------------------------------------------
+
+
+def _movable_services(view: View, machine: str) -> dict[str, str]:
+    """Return the healthy services that another machine would take, the most important first, with their hashes."""
+    services = [
+        unit
+        for unit in view.ranked(drain_targets(view, machine))
+        if (machine, unit) in view.places and not is_job(view, unit)
+        if view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit) and not view.is_over(unit)
+    ]
+    return {unit: view.units[unit].hash for unit in services[:UNITS_MAX]}
+
+
+def _is_wanted(view: View, unit: str, file_hash: str) -> bool:
+    """A service that somebody has stopped or changed says nothing about its new machine."""
+    return unit in view.specs and view.units[unit].desired is Desired.LAUNCHED and view.units[unit].hash == file_hash
+
+
+def _has_left(view: View, unit: str, machine: str) -> bool:
+    """Return whether a service has ended on a machine, and its data is not being copied."""
+    volumes = view.placements.volumes
+    operations = (operation for volume in view.specs[unit].volumes for operation in volumes.operations(volume))
+    return unit not in view.by_machine.get(machine, ()) and all(operation.phase.is_over for operation in operations)
+
+
+def _arrival(view: View, unit: str) -> Arrival:
+    limit_s = view.specs[unit].update.deadline
+    machine = min(view.placed.get(unit, ()), default="")
+    if machine not in view.alive:
+        return Arrival(unit, "", Condition.WAITING, "no live machine has taken it", limit_s)
+    place = PlaceRecord.load(view.places[machine, unit].value)
+    if place.hold:
+        return Arrival(unit, machine, Condition.WAITING, place.hold, limit_s)
+    return arrival_of(unit, machine, view.units[unit], view.states(unit).get(machine), limit_s)
+
+
+def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival], failures: list[Arrival]) -> None:
+    """End the drain, recall the services, and halt the round or the rollout, all in one transaction."""
+    view = turn.view
+    machines = view.placements.machines
+    assert order.clearance is not None
+    request = order.clearance.request
+    blamed = [failure for failure in failures if failure.machine and failure.condition is not Condition.WAITING]
+    on_updated = [failure for failure in blamed if request.update in machines[failure.machine].updates]
+    first = (on_updated or failures)[0]
+    place = f"on {machines[first.machine].name}" if first.machine else "elsewhere"
+    why = f"it has taken its services back, because {first.unit} does not work {place}: {first.reason}"
+    logger.warning("%s: %s", machines[machine].name, why)
+
+    recalled = _recalled(view, [arrival.unit for arrival in arrivals], order.clearance.passed)
+    clearance = Clearance(request, recalled=recalled, recalled_until=round(view.now + _RECALL_S, 3))
+    order = replace(order, request=None, clearance=clearance)
+    if order.drain is not None and order.drain.by == BY_UPDATER:
+        order = replace(order, drain=None)
+    if order.turn is not None and order.turn.round == request.round:
+        suspects = sorted({failure.machine for failure in on_updated})
+        order = replace(order, turn=replace(order.turn, failure=why, suspects=tuple(suspects)))
+    guards = [view.unchanged(ORDERS, machine)]
+    changes = [commands.put(key_of(ORDERS, machine), order.dump())]
+    item = view.kept(ROLLOUTS_OF_RELEASES, request.channel)
+    if item is not None and ReleaseRollout.load(item.value).version == request.version:
+        halted = replace(ReleaseRollout.load(item.value), state="halted", reason=f"{machines[machine].name}: {why}")
+        guards.append(view.unchanged(ROLLOUTS_OF_RELEASES, request.channel))
+        changes.append(commands.put(key_of(ROLLOUTS_OF_RELEASES, request.channel), halted.dump()))
+    turn.steps.add(guards, changes)
+    turn.held_drains.add(machine)
+    turn.waiting.update(recalled)
+
+
+def _recalled(view: View, unwell: list[str], passed: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the services that go back. One that has passed does if an unwell one may need it: it may be unreachable.
+
+    Replicas stay, since they would all stop at once.
+    """
+    applications = {view.specs[unit].application for unit in unwell}
+    leaders = {leader for unit in unwell for leader in view.specs[unit].machine_of}
+    recalled = set(unwell)
+    for unit in passed:
+        spec = view.specs.get(unit)
+        if spec is None:
+            continue
+        has_siblings = bool(spec.name.template) and len(view.dependencies.members(spec.name.template)) > 1
+        if unit in leaders or (spec.application in applications and not has_siblings):
+            recalled.add(unit)
+    return tuple(sorted(recalled))

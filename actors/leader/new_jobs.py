@@ -1,0 +1,74 @@
+"""Keeps new jobs from starving an automatic reboot that waits for work."""
+
+from __future__ import annotations
+
+from brain.store import Item
+from fleet.apps.backups.tasks import is_backup
+from fleet.apps.records import APPS, AppRecord
+from fleet.records import PlaceRecord
+from fleet.scheduling.dependencies import Hold
+from fleet.unitfile.spec import UnitSpec
+
+from .view import View
+
+#: The longest time, in seconds, that a new job waits for reboots.
+JOB_WAIT_S = 600.0
+
+
+def is_job(view: View, unit: str) -> bool:
+    """Return whether a unit is expected to end: it is a oneshot, or a timer starts it and nothing restarts it."""
+    spec = view.specs.shared.get(unit)
+    return spec is not None and (spec.type == "oneshot" or (view.timers_of[unit] > 0 and not spec.retries))
+
+
+def needs_of(spec: UnitSpec) -> set[str]:
+    """Return the application of a job, and the services that it names. It may use any of them while it runs."""
+    keys = ("After", "Requires", "Requisite", "BindsTo", "StartAfter", "StartRequires")
+    return {spec.application, *(service for key in keys for service in spec.related.get(key, ()))} - {""}
+
+
+def running_release(view: View, application: str) -> int:
+    """Return the number of the release that an application is deploying or rolling back, or 0."""
+    item = view.kept(APPS, application)
+    if item is None or b'"deployment"' not in item.value:
+        return 0
+    record = AppRecord.load(item.value)
+    return record.releases[-1].number if record.deployment is not None else 0
+
+
+def awaited_reboot(view: View, unit: str, machine: str) -> str:
+    """Return the name of a waiting machine whose reboot would interrupt a job on ``machine``, if there is one."""
+    machines = {machine}
+    for need in needs_of(view.specs[unit]):
+        machines.update(view.departures.endangered.get(need, ()))
+    known = (view.placements.machines.get(other) for other in machines)
+    return min((other.name for other in known if other is not None and other.awaits_reboot), default="")
+
+
+def reboot_hold(view: View, unit: str, machine: str, item: Item | None) -> tuple[Hold | None, float]:
+    """Return why a launched unit may not start before a reboot, and since when. ``item`` is its stored placement."""
+    if not _can_wait(view, unit):
+        return None, 0.0
+    since = round(view.now, 3)
+    if item is not None:
+        place = PlaceRecord.load(item.value)
+        if place.launched and place.run_id == view.units[unit].run_id:
+            return None, 0.0
+        since = place.held_since or since
+    name = awaited_reboot(view, unit, machine)
+    if not name or abs(view.now - since) >= JOB_WAIT_S:
+        return None, 0.0
+    view.successors.add(unit)
+    return Hold(f"{name} is about to reboot; the job waits for that, {JOB_WAIT_S / 60:g} minutes at most"), since
+
+
+def _can_wait(view: View, unit: str) -> bool:
+    """No job waits that a release, a restore, a backup, another unit or a person at a terminal is waiting for."""
+    if not is_job(view, unit) or view.job_end(unit) is not None:
+        return False
+    spec = view.specs[unit]
+    if spec.is_global or spec.remain_after_exit or spec.one_off or is_backup(spec):
+        return False
+    if view.dependencies.services_of(unit) or running_release(view, spec.application):
+        return False
+    return not (view.dependencies.is_involved(unit) and view.dependencies.graph_of(unit).followers.get(unit))

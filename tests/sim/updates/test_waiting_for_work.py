@@ -1,0 +1,174 @@
+"""Automatic reboots wait for releases, restores, backups and jobs, and new jobs do not starve them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from actors.leader.new_jobs import JOB_WAIT_S
+from cli.apps.folder import units_of
+from fleet.troubles.postponed_reboots import POSTPONED_S
+from kernel.sim import Faults, World
+
+from ...fleet.compose.projects import project
+from ..apps.test_depends_on import CHECKED, SHOP, Composed
+from .estate import Estate
+
+thorough = pytest.mark.thorough
+JOB = "[Container]\nImage=job:1\n[Service]\nType=oneshot\n"
+PINNED_JOB = f"{JOB}[X-Fleet]\nMachineID=m1\n"
+NIGHTLY = {"x-argosy": {"schedule": "2040-01-01 03:30:00"}}
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    with World(1, Faults()) as world:
+        yield world
+
+
+@pytest.fixture
+def estate(world: World) -> Estate:
+    return Estate(world)
+
+
+@pytest.fixture
+def shop(estate: Estate, monkeypatch: pytest.MonkeyPatch) -> Composed:
+    return Composed(estate, monkeypatch)
+
+
+def begin_migration(shop: Composed) -> None:
+    services = SHOP | {"migrate": SHOP["migrate"] | {"image": "app:2"}}
+    units = units_of(project({name: {"network_mode": "none"} | keys for name, keys in services.items()}))
+    shop.started.clear()
+    shop.fleet.do("app.deploy", name="shop", files=msgspec.to_builtins(units.files), replicas=units.replicas)
+    shop.stage.wait(lambda: shop.stage.where("shop-migrate"))
+
+
+def test_a_round_waits_for_a_migration_undrained_and_without_the_lock(estate: Estate, shop: Composed) -> None:
+    shop.up(SHOP, "migrate")
+    begin_migration(shop)
+    estate.offer("linux")
+    estate.round("waiting for release 2 of shop")
+    estate.world.run(5)
+    assert shop.started == ["migrate"]
+    assert not estate.holders()
+    assert {row["state"] for row in estate.ask("machine.list")} == {"ready"}
+    shop.complete("shop-migrate.service")
+    assert not shop.ended()["reason"]
+    estate.wait(lambda: any(event == "reboot" for _, event, _ in estate.events))
+    assert shop.started.count("migrate") == 1
+
+
+@thorough
+def test_an_ordered_reboot_names_the_work_and_does_not_wait(estate: Estate, shop: Composed) -> None:
+    shop.up(SHOP, "migrate")
+    begin_migration(shop)
+    home = estate.where("shop-migrate")
+    warning = f"rebooting {home} interrupts release 2 of shop, the job shop-migrate.service"
+    assert estate.ask("machine.outages", machines=[home]) == [warning]
+    assert not estate.ask("machine.outages", all=True, is_automatic=True)
+    estate.ask("machine.reboot", machines=[home])
+    estate.round("done")
+
+
+@thorough
+def test_a_drain_keeps_a_service_that_could_not_start_during_a_migration(estate: Estate, shop: Composed) -> None:
+    shop.up(SHOP, "migrate")
+    begin_migration(shop)
+    home = estate.where("shop-web")
+    estate.ask("machine.drain", machine=home, no_block=True)
+    estate.world.run(10)
+    assert estate.where("shop-web") == home
+    shop.complete("shop-migrate.service")
+    estate.wait(lambda: estate.where("shop-web") not in ("", home))
+
+
+@thorough
+def test_new_jobs_go_elsewhere_or_wait_ten_minutes(estate: Estate, shop: Composed) -> None:
+    estate.run_containers(free=JOB, pinned=PINNED_JOB, long=PINNED_JOB)
+    assert estate.where("free") == "m1"
+    shop.complete("free.service")
+    shop.complete("pinned.service")
+    estate.update()
+    estate.round("m1: waiting for the job long.service")
+    estate.do("unit.start", "free", "pinned", no_block=True)
+    estate.wait(lambda: estate.where("free") in ("m2", "m3"), 5)
+    estate.skip(JOB_WAIT_S - 15)
+    estate.world.run(5)
+    assert "m1 is about to reboot" in estate.why("pinned")
+    estate.wait(lambda: estate.where("pinned"), 15)
+    shop.complete("pinned.service")
+    estate.world.run(1)
+
+    estate.do("unit.start", "pinned", no_block=True)
+    estate.world.run(1)
+    shop.complete("long.service")
+    estate.wait(lambda: estate.where("pinned"), 90)
+    assert ("m1", "reboot", 0) in estate.events
+    assert estate.starts("long") == 1
+
+
+@thorough
+def test_a_database_stays_for_a_job_on_another_machine(estate: Estate, shop: Composed) -> None:
+    shop.up({"db": CHECKED, "report": NIGHTLY, "mail": NIGHTLY, "web": CHECKED})
+    estate.do("unit.start", "shop-report", no_block=True)
+    estate.wait(lambda: estate.where("shop-report"))
+    assert estate.where("shop-db") == "m1" != estate.where("shop-report")
+    estate.update()
+    estate.round("m1: waiting for the job shop-report.service")
+    estate.do("unit.start", "shop-mail", no_block=True)
+    estate.world.run(5)
+    assert not estate.where("shop-mail")
+    shop.started.clear()
+    shop.complete("shop-report.service")
+    estate.wait(lambda: "mail" in shop.started)
+    assert shop.started.index("db healthy") < shop.started.index("mail")
+
+
+@thorough
+def test_a_release_that_begins_during_a_drain_calls_it_off(estate: Estate, shop: Composed) -> None:
+    estate.ask("machine.drain", machine="m2")
+    estate.ask("machine.drain", machine="m3")
+    shop.up(SHOP, "migrate")
+    estate.systems["m1"].available = ["docker.io"]
+    estate.ask("release.policy", policy={"security_updates": True})
+    estate.wait(lambda: estate.state("m1") == "draining", 60)
+    begin_migration(shop)
+    estate.world.run(25)
+    estate.round("waiting for release 2 of shop")
+    assert estate.running() == {"shop-db", "shop-migrate", "shop-web"}
+    assert shop.started == ["migrate"]
+
+
+@thorough
+@pytest.mark.parametrize("has_window", [False, True])
+def test_a_postponed_reboot_is_reported(estate: Estate, shop: Composed, has_window: bool) -> None:
+    estate.run_containers(long=PINNED_JOB)
+    estate.update()
+    estate.round("waiting for the job long.service")
+    assert "updates-overdue/postponed/m1" not in estate.problems()
+    if has_window:
+        estate.ask("release.policy", policy={"windows": ["2040-01-01 00:00 UTC for 1h"]})
+        estate.await_alert("its window ended while it was waiting for the job long.service")
+        estate.run_containers(other=PINNED_JOB)
+    else:
+        estate.skip(POSTPONED_S)
+        estate.await_alert("more than 6 hours, and is waiting for the job long.service")
+    estate.ask("machine.cancel-reboots")
+    estate.world.run(5)
+    assert "updates-overdue/postponed/m1" not in estate.problems()
+
+
+@thorough
+def test_a_system_release_waits_for_a_job(world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    estate = Estate(world, tmp_path)
+    shop = Composed(estate, monkeypatch)
+    estate.run_containers(long=PINNED_JOB)
+    estate.update()
+    estate.wait(lambda: estate.ask("release.status")["machines"][0]["reason"] == "waiting for the job long.service", 90)
+    shop.complete("long.service")
+    estate.wait(lambda: "m1" in estate.updated(), 60)
+    assert estate.starts("long") == 1
