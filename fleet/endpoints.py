@@ -56,6 +56,7 @@ def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointReco
         routes=offers.write(spec.routes),
         withdrawal=withdrawal,
         follows_storage=True if place.follows_storage and spec.routes else UNSET,
+        ignores_sites=UNSET if spec.prefers_site else True,
     )
 
 

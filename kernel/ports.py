@@ -93,6 +93,10 @@ class Net(Protocol):
     def round_trip_s(self, machine: str) -> float:
         """The measured round trip to a machine; 0 if it is not known."""
 
+    def measure(self, addresses: Mapping[str, str], done: Callable[[dict[str, float], None], None]) -> None:
+        """Find the shortest round trip to each of these machines that answers, even if no link leads there."""
+        done({}, None)
+
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         """Where incoming frames go: ``on_frame(machine, frame)``."""
 

@@ -17,7 +17,7 @@ import heapq
 import math
 import random
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
 from itertools import permutations, product
@@ -429,6 +429,13 @@ class SimNet(Net):
     def round_trip_s(self, machine: str) -> float:
         world = self._machine.world
         return 2 * world.distance_s(self._machine.name, machine) + world.faults.delay_s_max  # twice the mean delay
+
+    def measure(self, addresses: Mapping[str, str], done: Callable[[dict[str, float], None], None]) -> None:
+        """The shortest round trip has no drawn delay."""
+        world = self._machine.world
+        name = self._machine.name
+        answering = [machine for machine in addresses if world.round_trip(name, machine) is not None]
+        done({machine: 2 * (_WIRE_S + world.distance_s(name, machine)) for machine in answering}, None)
 
     def silent_s(self, machine: str) -> float:
         """A link is probed once a second, and a probe's fate is drawn when somebody asks."""

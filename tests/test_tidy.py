@@ -36,7 +36,7 @@ PROTOCOL = re.compile(r"actors\.((?!agent)\w+\.messages|blobs\.pieces|operator\.
 FLOORS = """
     protocol ports pace unit_keys volume_pauses backup_listings
     replica raft_peer store_client
-    record_index stored_units stored_verdicts stored_versions fleet_indexes
+    record_index stored_geography stored_units stored_verdicts stored_versions fleet_indexes
     secret_keys repositories notify_urls lock_manager events blobs volume_worker agent images local
     leader network ingress storage
     unit unit_manager machine figures update

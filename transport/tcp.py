@@ -33,6 +33,7 @@ from .guard_reports import GuardReports
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
 from .knocks import Knocker
 from .peer_tls import PeerTls
+from .round_trips import Meter, round_trips_s
 from .router import ClientIdentity, agent_sender
 from .silence import limit_unacknowledged, probe_when_idle, unaccepted, unacknowledged_s
 from .stream import Stream, accept, connect
@@ -72,9 +73,6 @@ RECONNECT_S_FIRST, RECONNECT_S_LAST = 0.05, 1.0
 SILENT_S, BULK_SILENT_S = 5, 20
 #: Seconds after which an idle link between machines is probed.
 IDLE_S = 30
-
-#: The smoothed and the shortest recent round trip (microseconds) in ``struct tcp_info``.
-_TCP_ROUND_TRIPS = struct.Struct("@68xI76xI")
 
 
 class Counters:
@@ -258,8 +256,7 @@ class _Link:
         if self.peer is None or self.stream is None:
             return []
         try:
-            answer = self.stream.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_ROUND_TRIPS.size)
-            return [microseconds / 1e6 for microseconds in _TCP_ROUND_TRIPS.unpack(answer)]
+            return round_trips_s(self.stream.socket)
         except (OSError, struct.error):  # closed just now, or the kernel's struct is shorter
             return []
 
@@ -416,6 +413,7 @@ class TcpNet:
         self.held_bytes = 0
         self._attendant = Attendant(self.lock)
         self._knocker = Knocker(loop)
+        self._meter = Meter(loop)
         self._guard_reports = GuardReports(loop)
         self._peers: dict[tuple[str, int], _Peer] = {}
         self._clients: dict[str, _Link] = {}
@@ -477,6 +475,10 @@ class TcpNet:
         """The shortest round trip of the control link to a machine, which ignores its load; 0 without a link."""
         link = self._control_link(machine)
         return min(link.round_trips_s(), default=0.0) if link is not None else 0.0
+
+    def measure(self, addresses: Mapping[str, str], done: Callable[[dict[str, float], None], None]) -> None:
+        """Find the shortest round trip to each of these machines that answers, even if no link leads there."""
+        self._meter.measure(addresses, {machine: self.round_trip_s(machine) for machine in addresses}, done)
 
     def _control_link(self, machine: str) -> _Link | None:
         peer = self._peers.get((machine, CONTROL))
@@ -761,6 +763,7 @@ class TcpNet:
         self.tls_thread.close()
         self._attendant.close()
         self._knocker.close()
+        self._meter.close()
 
 
 __all__ = ["BULK", "CLIENT", "CONTROL", "GUEST", "Counters", "TcpNet"]

@@ -170,6 +170,13 @@ class FollowedService(_Followed):
             self._instances = None
         self._on_change()
 
+    def created(self, name: str, every: EveryService | None) -> int:
+        """Return the revision at which the service got its virtual address, or 0 if it has none."""
+        key = key_of(SERVICES, name)
+        records = every._records if every is not None and every.is_ready else self._mirrors.get(key)
+        item = records.items.get(key) if records is not None else None
+        return item.create if item is not None else 0
+
     def entry(self, name: str, config: NetworkConfig | None, every: EveryService | None) -> Service | None:
         """The service as the table must have it; None if it does not exist.  Raises :class:`NotRead`.
 

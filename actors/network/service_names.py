@@ -14,6 +14,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 
+from msgspec.structs import replace
+
 from brain.store import Item
 from fleet.cluster.leases import FleetSize
 from fleet.network.attachments import Attached
@@ -31,6 +33,7 @@ from ..agent.agent import Voters
 from ..ports import Ports
 from ..replica.messages import Range
 from ..store_client import Mirror, StoreClient
+from ..stored_geography import GeographyMirror
 from .attachments import Memberships
 from .departures import Departures
 from .followed import EveryService, FollowedNetwork, FollowedService, NotRead
@@ -58,11 +61,13 @@ TRANSLATION = "services"
 class ServiceNames(StoreClient):
     """The services and networks that this machine uses."""
 
-    def __init__(self, ports: Ports, raft_ref: Ref, is_voter: bool) -> None:
+    def __init__(self, ports: Ports, raft_ref: Ref, is_voter: bool, machine: str = "") -> None:
         super().__init__(raft_ref)
         assert ports.names is not None
         self._names, self._table = ports.names, ports.names.table
         self._is_voter = is_voter
+        self._machine = machine
+        self._sites: GeographyMirror | None = None  # from when a service has instances to choose from
         self._state = NetworkState(is_known=ports.network is None)
         self._translator = Translator(self, ports.network) if ports.network is not None else None
         self._departures = Departures(self, ports.names)
@@ -317,10 +322,25 @@ class ServiceNames(StoreClient):
                     self._seek(name)
                 else:
                     self._sought.pop(name, None)
+                    service = self._with_distances(name, service)
                 if service is None or service != self._table.services.get(name):
                     found[name] = service
         self._updates += len(found)
         return found
+
+    def _with_distances(self, name: str, service: Service) -> Service:
+        """Note which instances of a service are distant from this machine."""
+        if not service.address or len(service.instances) < 2:
+            return service
+        if self._sites is None:
+            self._sites = GeographyMirror(self, self._on_every_reset)
+        geography = self._sites.geography
+        if not geography.distances:
+            return service
+        created = self._services[name].created(name, self._every)
+        hosts = sorted({instance.machine for instance in service.instances if not instance.ignores_sites})
+        distant = tuple(host for host in hosts if geography.separates(self._machine, host, created))
+        return replace(service, distant=distant)
 
     def _read_networks(self) -> dict[str, NetworkNames | None]:
         stale, found = sorted(self._stale_networks), {}

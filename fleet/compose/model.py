@@ -25,6 +25,7 @@ class Extension(Struct):
     max_unavailable: int = 0
     heal: bool | None = None  # None: the kind of the file decides
     priority: int = DEFAULT_PRIORITY
+    prefer_site: bool = True
 
 
 class Grant(Struct):

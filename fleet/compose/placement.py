@@ -29,6 +29,8 @@ def translate(context: Context, needs: Mapping[str, Needs]) -> None:
         _spread(unit)
         _add_to_all(unit, f"{EXTENSION}.lost_after", "LostAfter", unit.service.extension.lost_after)
         unit.text.add(f"{EXTENSION}.on_partition", "X-Argosy.OnPartition", unit.service.extension.on_partition)
+        if not unit.service.extension.prefer_site:
+            _add_to_all(unit, f"{EXTENSION}.prefer_site", "PreferSite", "no")
         if unit.is_global:
             unit.text.add_switch("deploy.mode", "X-Fleet.Global", True)
             _add_rules(unit, list(_rules(unit)))

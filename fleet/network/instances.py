@@ -48,7 +48,14 @@ def instance_of(record: EndpointRecord, containers: IPv4Network | None, bridge: 
     ports = _own_ports(record) if has_own_address else _machine_ports(record)
     if not address or not (ports or has_own_address):
         return None
-    return Instance(record.machine, address, tuple(ports), has_own_address, record.withdrawal != 0)
+    return Instance(
+        machine=record.machine,
+        address=address,
+        ports=tuple(ports),
+        has_own_address=has_own_address,
+        is_withdrawn=record.withdrawal != 0,
+        ignores_sites=record.ignores_sites is True,
+    )
 
 
 def _own_ports(record: EndpointRecord) -> list[ServicePort]:

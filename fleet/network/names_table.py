@@ -29,6 +29,7 @@ class Instance(Record, frozen=True, omit_defaults=True):
     ports: tuple[ServicePort, ...] = ()
     has_own_address: bool = False  # all ports of the service lead to it, not only those listed
     is_withdrawn: bool = False  # it gets no new connections
+    ignores_sites: bool = False  # it never counts as distant
 
 
 class Service(Record, frozen=True, omit_defaults=True):
@@ -36,11 +37,21 @@ class Service(Record, frozen=True, omit_defaults=True):
 
     address: str = ""  # the virtual one; empty without the private network
     instances: tuple[Instance, ...] = ()
+    distant: tuple[str, ...] = ()  # the machines of instances that are in distant sites
 
     @property
     def serving(self) -> list[Instance]:
-        """The instances that get new connections."""
+        """The instances that may get new connections."""
         return [instance for instance in self.instances if not instance.is_withdrawn]
+
+    @property
+    def preferred(self) -> list[Instance]:
+        """Those of them to which the virtual address leads: the distant ones only for lack of others."""
+        serving = self.serving
+        if not self.distant:
+            return serving
+        distant = set(self.distant)
+        return [instance for instance in serving if instance.machine not in distant] or serving
 
 
 class NetworkNames(Record, frozen=True, omit_defaults=True):

@@ -159,13 +159,16 @@ def changes(before: Mapping[str, Service], after: Mapping[str, Service], pools: 
             lines.append(f"add chain {_TABLE} {chain}\n")
             lines.append(f"add element {_TABLE} services {{ {address} : goto {chain} }}\n")
             lines.append(f"add element {_TABLE} known {{ {address} }}\n")
-            lines.append(_fill(address, service.serving, pools))
+            lines.append(_fill(address, service.preferred, pools))
     return "".join(lines)
 
 
 def _change(address: str, before: Service, after: Service, pools: dict[str, Pool] | None) -> str:
     """Return the commands that change the instances of one service."""
-    removed, added = difference(before.instances, after.instances)
+    if before.distant or after.distant:
+        removed, added = difference(before.preferred, after.preferred)
+    else:
+        removed, added = difference(before.instances, after.instances)
     removed = [instance for instance in removed if not instance.is_withdrawn]
     added = [instance for instance in added if not instance.is_withdrawn]
     if not removed and not added:
@@ -175,7 +178,7 @@ def _change(address: str, before: Service, after: Service, pools: dict[str, Pool
         edits = pools[address].edit(removed, added)
         if edits is not None:
             return flush + edits + pools[address].rules()
-    return flush + _fill(address, after.serving, pools)
+    return flush + _fill(address, after.preferred, pools)
 
 
 def _fill(address: str, serving: list[Instance], pools: dict[str, Pool] | None) -> str:

@@ -48,6 +48,8 @@ class EndpointRecord(Record, frozen=True):
     follows_storage: bool | msgspec.UnsetType = msgspec.UNSET
     #: stored only while its check fails: the routes with ``fail-open``, which use it if they have no healthy instance
     fallback_for: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    #: stored only if true: it gets its share of the traffic of distant sites, too
+    ignores_sites: bool | msgspec.UnsetType = msgspec.UNSET
 
     def offers(self, route: str) -> bool:
         """Return whether the unit has a route, and its health allows it to get the requests."""

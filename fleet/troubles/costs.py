@@ -26,6 +26,8 @@ class Cost(IntEnum):
     UNGUARDED_SERVICE = auto()
     #: A precaution has been taken, but never tested.
     UNTESTED = auto()
+    #: Everything works, but more slowly than it could.
+    SLOW = auto()
 
 
 #: By the first part of its id, the cost of each problem that is only a risk so far.
@@ -49,6 +51,10 @@ _OF_RISKS = {
     "low-memory-limit": Cost.UNGUARDED_SERVICE,
     "weak-health-check": Cost.UNGUARDED_SERVICE,
     "unverified-backups": Cost.UNTESTED,
+    "site-labels": Cost.OUTAGE,
+    "far-from-data": Cost.SLOW,
+    "far-from-storage": Cost.SLOW,
+    "unused-sites": Cost.SLOW,
 }
 
 

@@ -508,6 +508,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "Reachable": _choice("reachable", ("healthy", "running")),
+        since("0.8.0", "PreferSite"): _flag("prefers_site"),
         "HealthCheck": _health_check,
         "HealthInterval": _health_setting("interval", syntax.duration),
         "HealthTimeout": _health_setting("timeout", syntax.duration),

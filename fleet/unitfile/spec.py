@@ -278,6 +278,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     is_stop_implied: bool = False
     #: whether it is a service of a Compose file, which is only reported when its start outlasts ``timeout_start_sec``
     is_compose_service: bool = False
+    #: whether names and ingresses in distant sites prefer their own instances to this one
+    prefers_site: bool = True
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""
