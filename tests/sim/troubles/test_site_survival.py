@@ -27,7 +27,7 @@ def start(tmp_path):
 
 
 def status(user):
-    return user.insist("app", "status", user.pool.applications[0]).output
+    return user.insist("app", "status", SHOP).output
 
 
 def test_three_sites_survive_a_loss_and_their_two_providers_do_not(start):
