@@ -53,7 +53,8 @@ from fleet.records import (
 )
 from fleet.scheduling.backlog import Backlog
 from fleet.scheduling.cold_start import Returns
-from fleet.scheduling.obstacles import Obstacle, find_obstacle
+from fleet.scheduling.obstacles import Obstacle
+from fleet.scheduling.site_brake import BRAKE_RELEASE
 from fleet.scheduling.unconfirmed import Unconfirmed
 from fleet.steering import records as steering
 from fleet.storage.cluster import CLUSTER
@@ -74,11 +75,12 @@ from .host_names import record_host_names, unrecorded_name
 from .impaired import leave_engineless
 from .leader_actor import LeaderActor, NotWritten
 from .leaving import drain, drop_unwanted, leave_failed, leave_halted, leave_stalled, rebalance
-from .losses import Losses
+from .losses import Losses, prune_release
 from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
 from .replicated import create_volumes, move_volumes
 from .running_work import InterruptedWork, RunningWork
+from .site_spares import with_site_spares
 from .standings import Standings, standings
 from .successors import Forecast, Successors, UrgentMachines, forecast, holds_drain, leave_without_image
 from .view import View, spec_of
@@ -183,6 +185,7 @@ class Scheduler(LeaderActor):
         APPS,
         PAST_STALLS,
         HOLDERS,
+        BRAKE_RELEASE,
         ROLLOUTS_OF_RELEASES,
         ROUTES,
         PAUSES,
@@ -278,7 +281,7 @@ class Scheduler(LeaderActor):
         if view is None:
             return {}
         specs = {unit: view.specs.get(unit) for unit in message.units if unit in self.unplaced}
-        return {unit: find_obstacle(spec, view.placements) for unit, spec in specs.items() if spec is not None}
+        return {unit: self._losses.obstacle(view, spec) for unit, spec in specs.items() if spec is not None}
 
     @handles(Stranded)
     def _on_stranded(self, message: Stranded) -> set[str]:
@@ -310,7 +313,7 @@ class Scheduler(LeaderActor):
             self._failing_pulls.add(message.machine)
         else:
             self._failing_pulls.discard(message.machine)
-        return found
+        return with_site_spares(self._view, message.machine, found)
 
     @handles(InterruptedWork)
     def _on_interrupted_work(self, message: InterruptedWork) -> list[str] | None:
@@ -541,10 +544,13 @@ class Scheduler(LeaderActor):
         view = self._current_view()
         units = self._next_units(view)
         self._losses.note(view, self.now())
+        was_braking = self.braking
         self._losses.brake(view, silent_leases)
-        machines_changed = self._machines_changed
+        machines_changed = self._machines_changed or was_braking != self.braking
         self._machines_changed = False
         turn = Pass(view, units, self._losses)
+        if pruning := prune_release(view):
+            turn.steps.add(*pruning)
 
         # Bring the records of volumes up to date, since they restrict where units can run.
         mark_volumes(turn)
