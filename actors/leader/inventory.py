@@ -8,6 +8,7 @@ from sys import intern
 
 from brain.store import Item
 from fleet.apps.records import APPS, AppRecord
+from fleet.cluster.geography import DISTANCES, GEOGRAPHY
 from fleet.cluster.leases import LEASE_S
 from fleet.images.holders import HOLDERS
 from fleet.network.attachments import ADDRESSES_MAX
@@ -37,6 +38,7 @@ from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile.spec import UnitSpec
 from kernel.host_port import host_of, is_loopback
 
+from ..stored_geography import note_geography
 from ..stored_verdicts import verdict_on
 
 #: Why units left machines, where that matters for later decisions.
@@ -197,6 +199,7 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
     found.volumes.set_operations(volume_operations(items))
     for key, item in items(APPS).items():
         note_platforms(found, key, item)
+    note_geography(found.geography, DISTANCES, items(GEOGRAPHY).get(DISTANCES))
     for key, item in items(HOLDERS).items():
         found.images.update(name_in(HOLDERS, key), item.value)
     return found

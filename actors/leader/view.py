@@ -298,7 +298,10 @@ class View(ViewIndex):
                     if peer in rank:
                         rank[peer] = max(rank[peer], follower.priority)
                     followed += peers.machine_of
-        return sorted(specs, key=lambda u: (-rank[u], bool(specs[u].machine_of)))
+        names = list(specs)
+        if self.placements.geography.distances:  # Those with data choose their sites before their clients do.
+            names.sort(key=lambda name: not specs[name].volumes)
+        return sorted(names, key=lambda name: (-rank[name], bool(specs[name].machine_of)))
 
     def _wanted(self, unit: str) -> UnitSpec | None:
         """The spec of a unit that belongs on a machine, perhaps with the name of another instance."""

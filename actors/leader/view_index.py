@@ -10,6 +10,7 @@ from itertools import chain, islice
 from brain.commands import Operation
 from brain.store import Item
 from fleet.apps.records import APPS
+from fleet.cluster.geography import DISTANCES, GEOGRAPHY
 from fleet.cluster.stalls import STALLS
 from fleet.figures.estimates import Feed
 from fleet.images.holders import HOLDERS
@@ -51,6 +52,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.volumes.usage import asked_for
 
 from ..replica.window import scan
+from ..stored_geography import note_geography
 from ..stored_units import StoredUnits, template_of, unit_record
 from .handovers import Handovers
 from .inventory import Items, Setbacks, candidate, note_platforms, orders, placements, volume_operations
@@ -273,6 +275,8 @@ class ViewIndex:
         if key.startswith(HOLDERS):
             holders = self._items(HOLDERS).get(key)
             self.placements.images.update(name_in(HOLDERS, key), holders.value if holders is not None else None)
+        elif key == DISTANCES:
+            note_geography(self.placements.geography, key, self._items(GEOGRAPHY).get(key))
         elif key.startswith(APPS):
             note_platforms(self.placements, key, self._items(APPS).get(key))
         elif key.startswith(MOVES):

@@ -12,6 +12,7 @@ from brain.store import Item, prefix_end
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, RELEASES
 from fleet.apps.rehearsals.records import REHEARSALS
+from fleet.cluster.geography import GEOGRAPHY
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.deploy.restart import RESTARTS
@@ -101,6 +102,7 @@ MIRRORED = (
     STALLS,
     PROBES,
     HOLDERS,
+    GEOGRAPHY,
     SECRETS,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.

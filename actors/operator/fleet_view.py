@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 
 from brain.store import Item
 from fleet.apps.records import APPS
+from fleet.cluster.geography import GEOGRAPHY
 from fleet.cluster.stalls import STALLS
 from fleet.figures.estimates import Feed
 from fleet.images.holders import HOLDERS
@@ -41,6 +42,7 @@ from ..leader import inventory
 from ..pace import Pace, emptying
 from ..replica.messages import OVERLOADED, ReplicaError
 from ..replica.window import scan, scan_items
+from ..stored_geography import note_geography
 from ..stored_units import StoredUnits, template_of, unit_record
 from .call import Call
 from .fleet_mirror import FleetMirror
@@ -60,7 +62,7 @@ _CHANGED_MAX = 250_000
 #: The records that describe a machine.
 _OF_MACHINES = (MACHINES, ALIVE, ORDERS, STALLS)
 #: The other records that a view reads, apart from those of units.
-_OTHERS = (MOVES, VOLUMES, REPLICATED, APPS, HOLDERS)
+_OTHERS = (MOVES, VOLUMES, REPLICATED, APPS, HOLDERS, GEOGRAPHY)
 
 
 class _TrackedVolumes(Volumes):
@@ -168,6 +170,8 @@ class FleetView:
             self._setbacks.update(key, item)
         elif prefix == HOLDERS:
             self.state.images.update(name_in(HOLDERS, key), item.value if item is not None else None)
+        elif prefix == GEOGRAPHY:
+            note_geography(self.state.geography, key, item)
         elif prefix == APPS:
             inventory.note_platforms(self.state, key, item)
         elif prefix == REPLICATED:

@@ -11,6 +11,8 @@ from functools import partial
 
 from sortedcontainers import SortedList
 
+from ..cluster.geography import Geography
+from ..cluster.sites import site_of
 from ..figures.memory import MemoryUse
 from ..network import attachments
 from ..records.machines import Devices
@@ -20,8 +22,9 @@ from ..volumes.usage import Links, Volumes
 from .footprints import SPARE_SHARE, Footprint, service_of
 from .image_facts import ImageFacts
 from .load import Load
-from .machine_order import MachineOrder, Position, size_class
+from .machine_order import MachineClass, MachineOrder, Position, size_class
 from .members import Members, keep
+from .site_index import ServiceIndex, SiteIndex
 from .specs import Specs
 
 #: The maximum number of templates whose machines are cached for ``Spread=``.
@@ -30,6 +33,8 @@ _TEMPLATES_MAX = 4_096
 _OWN_ORDERS_MAX = 8
 #: The metadata key that stands for a machine's name in ``Spread=`` and ``Affinity=``.
 MACHINE_KEY = "machine"
+#: Stands for a machine's site among the failure domains. No file can name it.
+SITE_KEY = "\nsite"
 #: The metadata key that is set on the machines that have a copy of the store, which are all but the agents.
 STORE_FACT = "argosy.store"
 
@@ -185,6 +190,11 @@ class Placements:
     evacuees: set[str] = field(default_factory=set)
     #: By unit, the machine that takes it back after a failed drain.
     recalled: dict[str, str] = field(default_factory=dict)
+    geography: Geography = field(default_factory=Geography)
+    _sites: SiteIndex | None = None
+    _services: ServiceIndex | None = None
+    #: For each metadata key that ``Spread=`` names, its values among the machines of each site.
+    _site_domains: dict[str, Members] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """Return a unit's spec for reading its rules, or None if it has none.
@@ -200,6 +210,7 @@ class Placements:
             self._links = Links(self.units.values())
         self._members_of_pods()
         self._application_volumes()
+        self.services()
         self._hosts_of("")
         for machine in machines:
             self.load(machine)
@@ -254,9 +265,39 @@ class Placements:
             self._by_load.add((len(self.on.get(candidate.id, ())), candidate.id))
         self.machines[candidate.id] = candidate
         self.architectures[candidate.id] = candidate.architecture
+        self._note_machine(candidate.id, site_of(dict(candidate.metadata)))
+
+    def _note_machine(self, machine: str, site: str | None) -> None:
+        """Update the indexes that depend on a machine's labels. ``site`` is None if the machine is gone."""
         self._domains = {}
+        self._site_domains = {}
         self._spreads = {}
-        self._note_resized(candidate.id)
+        self._note_resized(machine)
+        if self._sites is not None:
+            were_too_many = self._sites.are_too_many
+            self._sites.update(machine, site)
+            if self._sites.are_too_many != were_too_many:
+                self._orders = {}
+
+    def sites(self) -> SiteIndex:
+        """Return the sites of the live machines."""
+        if self._sites is None:
+            self._sites = SiteIndex()
+            for machine, candidate in self.machines.items():
+                self._sites.update(machine, site_of(dict(candidate.metadata)))
+        return self._sites
+
+    def services(self) -> ServiceIndex:
+        """Return the services of the applications."""
+        if self._services is None:
+            self._services = ServiceIndex()
+            for spec in self.units.values():
+                self._services.count(spec, 1)
+        return self._services
+
+    def machines_of(self, service: str) -> AbstractSet[str]:
+        """Return the machines of a service, which is named after its template or its only unit."""
+        return self._hosts_of(service) if "@." in service else self.where.get(service, frozenset())
 
     def set_update(self, update: str) -> None:
         """Name the update for which machines are being drained. Those that have it form size classes of their own."""
@@ -266,9 +307,7 @@ class Placements:
 
     def drop_machine(self, machine: str) -> None:
         """Remove a machine from the candidates. The caller removes its units separately."""
-        self._domains = {}
-        self._spreads = {}
-        self._note_resized(machine)
+        self._note_machine(machine, None)
         if self.machines.pop(machine, None) is not None and self._by_load is not None:
             self._by_load.discard((len(self.on.get(machine, ())), machine))
 
@@ -288,6 +327,8 @@ class Placements:
         for known, is_member in ((before, False), (spec, True)):
             if self._neighbours is not None and known is not None:
                 self._neighbours.count(known, 1 if is_member else -1)
+            if self._services is not None and known is not None:
+                self._services.count(known, 1 if is_member else -1)
             if self._pods is not None and known is not None and known.container is not None and known.container.pod:
                 keep(self._pods, known.container.pod, unit, is_member)
         for machine in self.where.get(unit, ()):
@@ -337,14 +378,14 @@ class Placements:
         share = round(self.footprint(machine.id).claimed / machine.memory, 3) if machine.memory else 0.0
         return share if figure is Figure.MEMORY_SHARE else max(share, reserved_share(machine, self))
 
-    def most(self, figure: Figure, size: int) -> float:
-        """Return the largest amount of memory of some kind that any machine of a size class has."""
-        for position in self.ordered(figure)[size]:
+    def most(self, figure: Figure, among: MachineClass) -> float:
+        """Return the largest amount of memory of some kind that any machine of a class has."""
+        for position in self.ordered(figure)[among]:
             return -position[1]
         return 0.0
 
-    def ordered(self, figure: Figure, template: str = "") -> Mapping[int, Iterable[Position]]:
-        """Return the machines of each size class by a figure, then by their number of units, then by id.
+    def ordered(self, figure: Figure, template: str = "") -> Mapping[MachineClass, Iterable[Position]]:
+        """Return the machines of each class by a figure, then by their number of units, then by id.
 
         Once the searches for a template have passed over as many machines as there are, it is worth an order of its
         own, in which its number of instances counts first. Until then, all positions state 0 instances.
@@ -375,7 +416,7 @@ class Placements:
             self.figure(figure, candidate),
             len(self.on.get(machine, ())),
             machine,
-            2 * size_class(candidate.memory) + int(self.update in candidate.updates),
+            (2 * size_class(candidate.memory) + int(self.update in candidate.updates), self.sites().class_of(machine)),
         )
 
     def note_detour(self, template: str) -> None:
@@ -395,10 +436,20 @@ class Placements:
 
     def _domains_of(self, key: str) -> tuple[dict[str, str], int]:
         """Return each machine's value of a key, and the number of different values."""
+        if key == SITE_KEY:
+            return self.sites().by_machine, len(self.sites().sizes)
         if key not in self._domains:
             values = {machine: candidate.facts.get(key, "") for machine, candidate in self.machines.items()}
             self._domains[key] = (values, len(set(values.values())))
         return self._domains[key]
+
+    def _domains_in(self, key: str, among: MachineClass) -> AbstractSet[str]:
+        """Return the values that a key has in the site of a class."""
+        if key not in self._site_domains:
+            self._site_domains[key] = {}
+            for machine, value in self._domains_of(key)[0].items():
+                keep(self._site_domains[key], self.sites().class_of(machine), value, True)
+        return self._site_domains[key][among[1]]
 
     def _spread_of(self, template: str, key: str) -> dict[str, int]:
         """Return the number of a template's instances for each value of a key. The caller must not change it."""
@@ -533,7 +584,7 @@ class Placements:
             self.estimates[service] = size
         else:
             self.estimates.pop(service, None)
-        for machine in self._hosts_of(service) if "@." in service else self.where.get(service, ()):
+        for machine in self.machines_of(service):
             if machine not in self.usage or service not in self.usage[machine].services:
                 self._estimate_again(machine)
 

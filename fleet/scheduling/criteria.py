@@ -52,8 +52,12 @@ class Rank(NamedTuple):
     changes_architecture: bool
     #: The fit by measurements and reservations.
     memory: int
+    far_from_storage: bool
+    #: How many of the services that keep its application's data are in distant sites.
+    far_from_data: int
     #: Whether the whole service would stay down during a download.
     prolongs_outage: bool
+    site_replicas: int
     replicas: int
     #: The fit if limits count too. They are often generous, so they must not bring replicas together.
     claims: int
@@ -85,7 +89,10 @@ EXPLANATIONS = {
     "spread": "its failure domain had fewer replicas of the service",
     "changes_architecture": "it has the architecture that wrote the unit's data",
     "memory": "the next best one was short of memory",
+    "far_from_storage": "it was near the replicated storage",
+    "far_from_data": "it was near the data or the other services of the application",
     "prolongs_outage": "it had the image, and the service was down",
+    "site_replicas": "its site had fewer replicas of the service",
     "replicas": "it had fewer replicas of the service",
     "claims": "limits and reservations exceeded the memory of the next best one",
     "is_outdated": "it had had its turn in the round of updates or reboots",

@@ -13,10 +13,11 @@ from typing import Final
 
 from ..unitfile.spec import UnitSpec
 from ._placement_rules import sibling_count
-from ._placement_state import MACHINE_KEY, Candidate, Figure, Placements, add_count, reserved_share
+from ._placement_state import MACHINE_KEY, SITE_KEY, Candidate, Figure, Placements, add_count, reserved_share
 from .criteria import CROWDED, FIRST_START, FITS, TIGHT, TOO_SMALL, Occasion, Outage, Rank
 from .footprints import NOMINAL_BYTES
-from .machine_order import Position
+from .locality import ANY_SITE, SiteRank, rank_sites
+from .machine_order import MachineClass, Position
 
 #: Up to this many machines with the image are ranked at once. If there are more, the walk soon meets one.
 _HOLDERS_MAX: Final = 64
@@ -77,11 +78,20 @@ class Ranking:
         self._template = spec.name.template if separates_replicas else ""
         self._domain_key = spec.spread if spec.name.template and spec.spread != MACHINE_KEY else ""
         self._by_domain = self._replicas_by(self._domain_key) if self._domain_key else {}
+        self._by_site: dict[str, SiteRank] = {}
+        if state.sites().are_ranked:
+            replicas = self._replicas_by(SITE_KEY) if self._template and not self._packs else {}
+            self._by_site = rank_sites(group, state, replicas)
+
+    def of_site(self, machine: str) -> SiteRank:
+        """Return how well the site of a live machine suits the unit."""
+        return self._by_site.get(self._state.sites().by_machine[machine], ANY_SITE) if self._by_site else ANY_SITE
 
     def rank(self, machine: str) -> Rank:
         """Return how well a live machine suits the unit."""
         state = self._state
         candidate = state.machines[machine]
+        site = self.of_site(machine)
         replicas = self._replicas_on(machine)
         lacks_image = bool(self._holders) and machine not in self._holders
         units = len(state.on.get(machine, ()))
@@ -98,7 +108,10 @@ class Ranking:
             spread=replicas if self._must_spread else self._replicas_near(machine),
             changes_architecture=bool(self._architecture) and candidate.architecture != self._architecture,
             memory=self._fit_of_use(candidate),
+            far_from_storage=site.far_from_storage,
+            far_from_data=site.far_from_data,
             prolongs_outage=lacks_image and self._is_service_down,
+            site_replicas=site.site_replicas,
             replicas=replicas,
             claims=self._fit_of_claims(candidate),
             is_outdated=self._is_outdated(candidate),
@@ -119,7 +132,7 @@ class Ranking:
         """Yield all machines by their rank, but rank only about as many as the caller consumes."""
         if self._packs:
             return iter(sorted(self._state.machines, key=self.rank))
-        if self._is_sized or self._is_evacuee or self._architecture or has_preferences(self._spec):
+        if self._is_sized or self._is_evacuee or self._architecture or self._by_site or has_preferences(self._spec):
             return self._search()
         return self._emptiest_first()
 
@@ -191,15 +204,15 @@ class Ranking:
                     yield machine
 
     def _search(self) -> Iterator[str]:
-        """Always advance in the size class with the lowest bound, and yield the machines that are below all bounds."""
+        """Always advance in the class with the lowest bound, and yield the machines that are below all bounds."""
         state = self._state
         holders = self._leading_holders()
         # The index counts the unit among the replicas of its own machine, so that position is no bound.
         early = {machine for machine in state.where.get(self._spec.name.full, ()) if machine in state.machines}
         early.update(holders or ())
         ranks = sorted([self.rank(machine) for machine in early])
-        classes = state.ordered(self._figure, self._template).values()
-        unstarted = [self._walk(positions, early, holders is not None) for positions in classes]
+        classes = state.ordered(self._figure, self._template).items()
+        unstarted = [self._walk(among, positions, early, holders is not None) for among, positions in classes]
         walks: list[tuple[Rank, Iterator[tuple[Rank, Rank]]]] = []
         while unstarted or walks:
             walk = unstarted.pop() if unstarted else heappop(walks)[1]
@@ -211,14 +224,14 @@ class Ranking:
                 yield heappop(ranks).machine
 
     def _walk(
-        self, positions: Iterable[Position], skipped: set[str], are_holders_ranked: bool
+        self, among: MachineClass, positions: Iterable[Position], skipped: set[str], are_holders_ranked: bool
     ) -> Iterator[tuple[Rank, Rank]]:
-        """Yield the rank of each machine of a size class, with the bound for those that follow.
+        """Yield the rank of each machine of a class, with the bound for those that follow.
 
         It takes one round for each number of replicas that a failure domain has, lowest first.
         """
         best_fits: tuple[int, int] | None = None
-        for level in self._domain_levels():
+        for level in self._domain_levels(among):
             postponed: list[Position] = []
             for position in positions:
                 machine = position[3]
@@ -231,15 +244,18 @@ class Ranking:
                 if rank.replicas > position[0]:
                     self._state.note_detour(self._template)
                 if best_fits is None and (rank.memory != FITS or rank.claims != FITS):
-                    best_fits = self._best_fits(position[4])
+                    best_fits = self._best_fits(among)
                 yield rank, self._bound(position, level, best_fits or (FITS, FITS), are_holders_ranked)
             positions = postponed
 
-    def _domain_levels(self) -> list[int]:
-        levels = set(self._by_domain.values())
-        if not levels or len(self._by_domain) < self._state._domains_of(self._domain_key)[1]:
-            levels.add(0)
-        return sorted(levels)
+    def _domain_levels(self, among: MachineClass) -> list[int]:
+        if not self._by_domain:
+            return [0]
+        domains = self._state._domains_in(self._domain_key, among)
+        levels = [count for domain, count in self._by_domain.items() if domain in domains]
+        if len(levels) < len(domains):
+            levels.append(0)
+        return sorted(set(levels))
 
     def _leading_holders(self) -> list[str] | None:
         """Return the machines that their image may put ahead of one without replicas, or None if they are many."""
@@ -251,20 +267,21 @@ class Ranking:
                     return None
         return found
 
-    def _best_fits(self, size: int) -> tuple[int, int]:
-        """Return the best values of ``memory`` and ``claims`` that any machine of a size class has."""
+    def _best_fits(self, among: MachineClass) -> tuple[int, int]:
+        """Return the best values of ``memory`` and ``claims`` that any machine of a class has."""
         state = self._state
-        largest = state.most(Figure.SIZE, size)
+        largest = state.most(Figure.SIZE, among)
         memory = FITS
-        if self._need.used > state.most(Figure.SPARE, size):
-            memory = max(_fit(self._need.used, state.most(Figure.UNUSED, size), largest), TIGHT)
+        if self._need.used > state.most(Figure.SPARE, among):
+            memory = max(_fit(self._need.used, state.most(Figure.UNUSED, among), largest), TIGHT)
         if not self._is_sized:
             return memory, FITS
-        return memory, _fit(self._need.claimed, state.most(Figure.UNCLAIMED, size), largest)
+        return memory, _fit(self._need.claimed, state.most(Figure.UNCLAIMED, among), largest)
 
     def _bound(self, position: Position, level: int, fits: tuple[int, int], are_holders_ranked: bool) -> Rank:
         """Return the best rank that a machine at or after a position of the index could have."""
         replicas, share, units, machine, _ = position
+        site = self.of_site(machine)
         lacks_image = bool(self._holders) and are_holders_ranked and (self._is_service_down or not replicas)
         return Rank(
             is_quarantined=False,
@@ -274,7 +291,10 @@ class Ranking:
             spread=replicas if self._must_spread else level,
             changes_architecture=False,
             memory=fits[0],
+            far_from_storage=site.far_from_storage,
+            far_from_data=site.far_from_data,
             prolongs_outage=lacks_image and self._is_service_down,
+            site_replicas=site.site_replicas,
             replicas=replicas,
             claims=fits[1],
             is_outdated=self._is_outdated(self._state.machines[machine]),

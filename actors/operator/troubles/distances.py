@@ -1,0 +1,158 @@
+"""The doctor's checks of distance, and the measurement that they and the leader ask hosts for."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+
+import msgspec
+from msgspec.structs import replace
+
+from fleet.cluster.geography import DISTANCES, GEOGRAPHY, SITES_MAX
+from fleet.cluster.sites import site_of
+from fleet.container.mounts import PATH_VOLUME
+from fleet.records import UNITS
+from fleet.scheduling import placement, relocation
+from fleet.scheduling.locality import located_volumes, machines_with_data
+from fleet.scheduling.placement import Placements
+from fleet.scheduling.ranking import Ranking
+from fleet.storage import homes
+from fleet.storage.daemons import Daemon
+from fleet.troubles import distances
+from fleet.troubles.report import Check, Findings, Problem
+from fleet.troubles.trouble import argosy
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import KNOWS_SITES
+
+from ...pace import Pace
+from ..call import Call
+from ..fleet_view import LARGE_UNITS, view_of
+from ..misplaced import Placed, far_from_data, placed_units, safe_move, unadopted_services
+from ..verbs.distances import MEASURE_S, ROUND_TRIPS_HERE, RoundTripArguments
+
+#: The most units of an application for which a better site is sought.
+_TRIED_MAX = 20
+
+
+async def measure_here(call: Call, args: RoundTripArguments) -> dict[str, float]:
+    """Return the shortest round trip, in seconds, to each of some machines that answers."""
+    addresses = dict(islice(args.addresses.items(), SITES_MAX))
+    addresses.pop(call.host.machine, None)
+    measured: dict[str, float] = await call.actor.outcome(partial(call.host.ports.net.measure, addresses))
+    return measured
+
+
+async def check_sites(call: Call, findings: Findings, silent: set[str]) -> None:
+    """Check that the labels match the round trips, and that services use the sites. ``silent`` machines are skipped."""
+    fleet = call.fleet
+    if fleet.lacking(KNOWS_SITES):
+        return
+    pace = Pace(call.actor)
+    sites: dict[str, dict[str, str]] = {}
+    for machine, record in sorted(fleet.machines().items(), key=lambda pair: pair[1].name):
+        if fleet.is_alive(machine) and machine not in silent:
+            sites.setdefault(site_of(fleet.orders(machine).merged(record.metadata)), {})[machine] = record.address
+        await pace.count()
+    if len(sites) > SITES_MAX:
+        findings.skip(Check.NETWORK, f"with more than {SITES_MAX} sites, they are neither measured nor used to place")
+        return
+    findings.add(await _wrong_labels(call, sites))
+    if len(sites) > 1:
+        findings.miss(distances.unused_sites(await unadopted_services(call), await _bunched_services(call)))
+
+
+async def _wrong_labels(call: Call, sites: dict[str, dict[str, str]]) -> list[Problem]:
+    """Have the first machine of each site measure the way to an even sample of the others."""
+    name = call.fleet.machine_name
+    requests = {}
+    for site, addresses in sites.items():
+        if len(addresses) > 1:
+            sample = islice(addresses.items(), 0, None, math.ceil(len(addresses) / SITES_MAX))
+            requests[site] = (next(iter(addresses)), ROUND_TRIPS_HERE(dict(sample)))
+    problems = []
+    answers = await call.on_all(list(requests.values()), MEASURE_S) if requests else []
+    for (site, (origin, _)), answer in zip(requests.items(), answers, strict=True):
+        with suppress(msgspec.ValidationError):  # The check of the network reports a host that does not answer.
+            measured = msgspec.convert(answer, dict[str, float]).items()
+            by_name = {name(machine): seconds for machine, seconds in measured if machine in sites[site]}
+            problems += distances.of_round_trips(site, name(origin), by_name)
+    return problems
+
+
+async def _bunched_services(call: Call) -> list[str]:
+    """Return the services of applications whose replicas share one site, although they need not."""
+    if len(call.fleet.items(UNITS)) > LARGE_UNITS:
+        return []
+    pace = Pace(call.actor)
+    found = []
+    async with view_of(call) as view:
+        state = view.state
+        services = state.services()
+        for service in sorted(name for application in services.applications() for name in services.of(application)):
+            replicas = list(islice(placed_units(call.fleet, service, state), 2))
+            sites = {state.sites().by_machine[machine] for machine in state.machines_of(service)}
+            if len(replicas) > 1 and len(sites) == 1 and safe_move(call.fleet, replicas[0], state):
+                found.append(replicas[0].spec.service)
+            await pace.rows()
+    return found
+
+
+async def check_applications(call: Call, findings: Findings) -> None:
+    """Name the applications that are split between distant sites. If that may be intended, it is no problem."""
+    if DISTANCES not in call.fleet.items(GEOGRAPHY):
+        return
+    pace = Pace(call.actor)
+    async with view_of(call) as view:
+        state = view.state
+        for application in [findings.application] if findings.application else state.services().applications():
+            for keeper in state.services().keepers(application).values():
+                findings.miss(_far_from_storage(keeper, state))
+            distant = (await far_from_data(call, application, state, pace))[:_TRIED_MAX]
+            movable = next((placed for placed in distant if safe_move(call.fleet, placed, state)), None)
+            if movable is not None:
+                findings.add(_far_from_data(movable, state, is_movable=True))
+            elif distant:
+                findings.miss(_far_from_data(distant[0], state, is_movable=False))
+
+
+def _far_from_data(placed: Placed, state: Placements, is_movable: bool) -> list[Problem]:
+    spec = placed.spec
+    separation = next(relocation.separations(spec, placed.machine, state), None)
+    if separation is None:
+        return []
+    home = state.machines[separation.home].name
+    problem = distances.far_from_data(
+        spec.application,
+        unit=spec.name.full,
+        machine=state.machines[placed.machine].name,
+        home=home,
+        round_trip_s=separation.round_trip_s,
+    )
+    if is_movable:
+        return [problem]
+    volumes = located_volumes(spec, state)
+    if volumes and _may_move_with_volumes(spec, separation.home, state):
+        remedy = "Move it with its volumes, which stops it meanwhile"
+        return [replace(problem, remedy=remedy, fix=argosy("volume", "move", min(volumes), home), details="")]
+    remedy = "If that is not intended, see which rule or lack of room keeps it away"
+    return [replace(problem, remedy=remedy, fix=argosy("unit", "why", spec.name.full), details="")]
+
+
+def _may_move_with_volumes(spec: UnitSpec, target: str, state: Placements) -> bool:
+    if any(PATH_VOLUME in volume for volume in spec.volumes):
+        return False
+    return not placement.refusal(replace(spec, volumes=()), state.machines[target], state)
+
+
+def _far_from_storage(keeper: UnitSpec, state: Placements) -> list[Problem]:
+    volumes = homes.block_volumes(keeper, state)
+    machines = machines_with_data(keeper, state)
+    if not volumes or not machines or not Ranking(keeper, state).of_site(machines[0]).far_from_storage:
+        return []
+    source = state.machines[machines[0]].name
+    for member in sorted(state.where[Daemon.DISK.unit], key=Ranking(keeper, state).rank):
+        if _may_move_with_volumes(keeper, member, state):
+            return [distances.far_from_storage(keeper.application, volumes[0], source, state.machines[member].name)]
+    return []
