@@ -16,6 +16,7 @@ from fleet.records import ENDPOINTS, EndpointRecord, name_in
 
 from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
+from ..stored_geography import GeographyMirror
 from .certificate_mirror import CertificateMirror
 from .lost_instances import LostInstances
 from .password_mirror import PasswordMirror
@@ -48,6 +49,7 @@ class Sources:
         self._pems: Mapping[str, bytes] | None = None
         self._is_outdated = True  # the two above
         self._pauses = PausedRoutes(owner, wall, on_change)
+        self._sites = GeographyMirror(owner, self._on_sites)
         self._routes = owner.mirror(ROUTES, self._on_routes, self._on_route)
         self._endpoints = owner.mirror(ENDPOINTS, self._on_endpoints, self._on_endpoint)
         self._place = owner.mirror(place, is_single=True)
@@ -65,6 +67,7 @@ class Sources:
         self._certificates.stop()
         self._passwords.follow(set())
         self._lost.stop()
+        self._sites.stop()
         self._pauses.stop()
         self.notice.stop()
 
@@ -131,17 +134,24 @@ class Sources:
         self._is_outdated = True
         self._on_change()
 
+    def _on_sites(self) -> None:
+        self.table.set_geography(self._sites.geography)
+        self._on_change()
+
     def _on_routes(self, items: dict[bytes, Item]) -> None:
         for name in self.table.routes.keys() - {name_in(ROUTES, key) for key in items}:
             self.table.set_route(name, None)
         for key, item in items.items():
-            self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value))
+            self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value), item.create)
         self._outdate()
 
     def _on_route(self, key: bytes, item: Item | None, _: Item | None) -> None:
         if name_in(ROUTES, key) in self.table.routes:
             self._handovers.note_route(name_in(ROUTES, key), self._owner.now())
-        self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value) if item is not None else None)
+        if item is None:
+            self.table.set_route(name_in(ROUTES, key), None)
+        else:
+            self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value), item.create)
         self._outdate()
 
     def _on_endpoints(self, items: dict[bytes, Item]) -> None:

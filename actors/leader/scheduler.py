@@ -23,6 +23,7 @@ from typing import Any, ClassVar, get_args
 
 from brain.store import Item
 from fleet.apps.records import APPS
+from fleet.cluster.geography import GEOGRAPHY
 from fleet.cluster.grace import PAST_STALLS
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_large_fleet
 from fleet.cluster.stalls import STALLS
@@ -185,6 +186,7 @@ class Scheduler(LeaderActor):
         APPS,
         PAST_STALLS,
         HOLDERS,
+        GEOGRAPHY,
         BRAKE_RELEASE,
         ROLLOUTS_OF_RELEASES,
         ROUTES,

@@ -229,15 +229,37 @@ def cluster_operations(session: ClientSession) -> Answer:
     type=click.IntRange(1, 600),
     help="The maximum number of moves per minute.",
 )
+@click.option(
+    "--sites",
+    is_flag=True,
+    help="Instead, move services to their data, spread replicas over sites, and let traffic prefer near instances.",
+)
 @answers
 @pass_session
-def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int) -> Answer:
+def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int, sites: bool = False) -> Answer:
     """Plan or apply moves that spread units evenly across machines."""
+    if sites:
+        return _rebalance_sites(session, apply_, per_minute)
     answer = session.call(cluster_verbs.REBALANCE(apply=apply_, per_minute=per_minute))
     if not answer["moves"]:
         return Answer([], "the machines are even: nothing would move")
     result = f"moving, {per_minute} a minute" if answer["applied"] else "nothing was moved; --apply does it"
     return Answer(answer["moves"], Table(answer["moves"], _MOVE_COLUMNS), result)
+
+
+def _rebalance_sites(session: ClientSession, apply_: bool, per_minute: int) -> Answer:
+    answer = session.call(cluster_verbs.REBALANCE(apply=apply_, per_minute=per_minute, sites=True))
+    moves = answer["moves"]
+    if not moves and not answer["services"]:
+        return Answer(answer, "no unit can move to a better site, and no traffic would change")
+    parts: list[Table | str] = [Table(moves, _MOVE_COLUMNS)] if moves else []
+    tense = "is now" if answer["applied"] else "would be"
+    parts += [f"the traffic of {service} {tense} balanced by the present sites" for service in answer["services"]]
+    if not answer["applied"]:
+        parts.append("nothing was changed; --apply does it")
+    elif moves:
+        parts.append(f"moving, {per_minute} a minute")
+    return Answer(answer, *parts)
 
 
 @cluster.command("format")

@@ -74,6 +74,7 @@ _TCP_DEFAULTS = """\
 defaults tcp
   mode tcp
   balance leastconn
+  option allbackups
   retries 10
   option redispatch 1
   timeout connect 1500ms
@@ -102,6 +103,8 @@ def backend_name(route: str) -> str:
 def server_name(server: Server) -> str:
     """The name changes with the address, so that a server is only ever added or removed."""
     traits = join_host_port(server.host, server.port) + server.protocol + ("+" if server.is_substitute else "")
+    if server.is_backup:  # No command changes that.
+        traits += " backup"
     return f"{server.instance}:{short_digest(traits.encode())}"
 
 
@@ -142,7 +145,9 @@ def _definition(server: Server, sharing: int) -> str:
     interval_s = math.ceil(sharing / ROUTE_CHECKS_PER_S)
     checks = _SHARED_CHECKS.format(interval_s) if interval_s > _CHECK_S and not server.is_substitute else _CHECKS
     address = join_host_port(server.host, server.port)
-    return f"{server_name(server)} {address} {checks} {_POOL}{_PROTOCOLS[server.protocol]}"
+    weight = f" weight {server.weight}" if server.weight != 1 else ""
+    backup = " backup" if server.is_backup else ""
+    return f"{server_name(server)} {address} {checks} {_POOL}{_PROTOCOLS[server.protocol]}{weight}{backup}"
 
 
 def add_server(backend: str, server: Server, sharing: int = 1) -> str:

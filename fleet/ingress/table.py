@@ -6,8 +6,10 @@ from collections.abc import Mapping
 
 from kernel.host_port import is_loopback
 
+from ..cluster.geography import Geography
 from ..records import EndpointRecord
 from . import offers
+from .nearness import prefer_near
 from .proxy import Server, short_digest
 from .records import RouteRecord
 from .routes import DISCARD_PORT
@@ -40,12 +42,22 @@ class RouteTable:
         #: by route without instances, the last one, if it left unannounced
         self._last: dict[str, EndpointRecord] = {}
         self._lost: set[str] = set()  # those of their machines that are known to be lost
+        self._geography = Geography()
+        self._created: dict[str, int] = {}  # by route, the revision that created it
+        self._hosts: dict[str, str] = {}  # by instance, its machine, unless it ignores sites
 
-    def set_route(self, name: str, record: RouteRecord | None) -> None:
-        """Add, change or remove (None) a route."""
+    def set_geography(self, geography: Geography) -> None:
+        """Weigh all servers anew, because the distances between machines have changed."""
+        self._geography = geography
+        self._changed.update(self.routes)
+
+    def set_route(self, name: str, record: RouteRecord | None, created: int = 0) -> None:
+        """Add, change or remove (None) a route, which was ``created`` at a revision."""
         if record is None:
             self.routes.pop(name, None)
+            self._created.pop(name, None)
         else:
+            self._created[name] = created
             self.routes[name] = record
         if record is None or record.is_stopped:
             self._last.pop(name, None)
@@ -58,6 +70,7 @@ class RouteTable:
         if before is not None:
             self.required.pop(instance_id(key), None)
             self._failing.discard(instance_id(key))
+            self._hosts.pop(instance_id(key), None)
         for route, server in self._servers_of(key, before):
             del self._offered[route][server]
             if not self._offered[route]:
@@ -68,6 +81,8 @@ class RouteTable:
         self._endpoints[key] = record
         if required := offers.required(record.routes):
             self.required[instance_id(key)] = required
+        if not record.ignores_sites:
+            self._hosts[instance_id(key)] = record.machine
         if record.fallback_for:
             self._failing.add(instance_id(key))
         if record.withdrawal:
@@ -141,6 +156,14 @@ class RouteTable:
             if found is not None and record.offers(route)
         ]
 
+    def _weighed(self, route: str, servers: frozenset[Server]) -> frozenset[Server]:
+        if not self._geography.distances:
+            return servers
+        hosts = ((server, self._hosts.get(server.instance, "")) for server in servers)
+        created = self._created[route]
+        distant = {server for server, host in hosts if self._geography.separates(self._machine, host, created)}
+        return prefer_near(route, servers, distant)
+
     def servers(self) -> Mapping[str, frozenset[Server]]:
         """A snapshot; the servers of a route that has not changed are the same object as in the last one."""
         for route in self._changed:
@@ -150,6 +173,6 @@ class RouteTable:
                 offered = (self._offered.get(route) or self._kept(route)).items()
                 admitted = frozenset(server for server, service in offered if record.admits(service))
                 healthy = frozenset(server for server in admitted if server.instance not in self._failing)
-                self._servers[route] = healthy or admitted
+                self._servers[route] = self._weighed(route, healthy or admitted)
         self._changed = set()
         return dict(self._servers)

@@ -289,3 +289,4 @@ class RebalancePlan(Record, frozen=True):
     moves: tuple[PlannedMove, ...]
     per_minute: int
     next: float  # when the next one is due
+    follows_data: bool | msgspec.UnsetType = msgspec.UNSET  # stored only if true: the cluster has planned the moves

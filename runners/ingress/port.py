@@ -23,7 +23,7 @@ from .driver import Driver
 from .files import Files
 
 _RESPONSES = tuple(f"hrsp_{digit}xx" for digit in range(1, 6))
-_COLUMNS = ("pxname", "scur", "stot", "act", *_RESPONSES)
+_COLUMNS = ("pxname", "scur", "stot", "act", "bck", *_RESPONSES)
 
 
 class HaproxyPort(Proxy):
@@ -140,8 +140,10 @@ class HaproxyPort(Proxy):
 
 def _route_counts(backend: list[int], hold: list[int]) -> RouteCounts:
     """A held request passes its backend twice, unless the waiting room answers it with 503."""
-    _, _, up, *responses = backend
-    repeated = zip_longest(responses, hold[3:-1], fillvalue=0)
+    _, _, up, backups, *responses = backend
+    if not hold:  # The backups of a TCP route are its distant instances.
+        up += backups
+    repeated = zip_longest(responses, hold[4:-1], fillvalue=0)
     return RouteCounts(tuple(max(0, count - twice) for count, twice in repeated), up)
 
 

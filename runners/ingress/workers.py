@@ -57,7 +57,9 @@ class CurrentWorker:
         #: those of them that are being stopped on purpose, and may use their whole grace period
         self._finishing: set[ServerId] = set()
         self._is_held: dict[str, bool] = {}  # by backend; empty if an earlier version has written the configuration
-        for backend, name, status in control.table(SERVERS, ("pxname", "svname", "status")):
+        self._weights: dict[ServerId, int] = {}
+        for backend, name, status, weight in control.table(SERVERS, ("pxname", "svname", "status", "uweight")):
+            self._weights[backend, name] = int(weight)
             if name == haproxy.HOLD:
                 self._is_held[backend] = not status.startswith("MAINT")
             elif backend in self._used:
@@ -110,6 +112,7 @@ class CurrentWorker:
                     if shares_checks and (backend, name) in self._leaving and (backend, name) not in self._unsure:
                         self._delete(backend, name)  # It would keep the result of its predecessor's check for long.
                     self._use(backend, name, servers[name], len(servers) if shares_checks else 1)
+                self._weigh(backend, servers)
                 for name in used - servers.keys():
                     self._drain(backend, name)
                 self._applied[backend] = servers
@@ -120,10 +123,17 @@ class CurrentWorker:
     def _use(self, backend: str, name: str, server: Server, sharing: int) -> None:
         if self._leaving.pop((backend, name), None) is None:
             self._control.run(haproxy.add_server(backend, server, sharing), "New server registered")
+            self._weights[backend, name] = server.weight
         else:
             self._control.run(haproxy.use_server(backend, server))
             self._control.ask(haproxy.note_draining(backend, name, False))
         self._used[backend].add(name)
+
+    def _weigh(self, backend: str, servers: Mapping[str, Server]) -> None:
+        for name, server in servers.items():
+            if self._weights[backend, name] != server.weight:
+                self._control.run(f"set server {backend}/{name} weight {server.weight}")
+                self._weights[backend, name] = server.weight
 
     def _drain(self, backend: str, name: str) -> None:
         """Not the state ``maint``, which would end the checks."""
@@ -153,6 +163,7 @@ class CurrentWorker:
         answer = self._control.ask(f"set server {backend}/{name} state maint; del server {backend}/{name}")
         if "Server deleted" in answer:
             del self._leaving[backend, name]
+            del self._weights[backend, name]
             self._control.ask(haproxy.note_draining(backend, name, False))
         else:
             self._leaving[backend, name] = time.monotonic() + DELETE_AGAIN_S

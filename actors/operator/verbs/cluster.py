@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from msgspec import Struct
+
+from fleet.version import KNOWS_SITES, Since
 
 from ..arguments import Arguments, MachineArguments
 from ..verb import Verb
@@ -87,6 +91,8 @@ class RebalanceArguments(Arguments, frozen=True):
 
     apply: bool = False
     per_minute: int = PER_MINUTE
+    #: Adapt placement and traffic to the sites, instead of evening out the machines.
+    sites: Annotated[bool, Since(KNOWS_SITES)] = False
 
 
 class ReleaseBrakeArguments(Arguments, frozen=True):

@@ -1,24 +1,29 @@
-"""The command that evens out the load of the machines."""
+"""The command that evens out the load of the machines, or adapts running services to the sites."""
 
 from __future__ import annotations
 
 from msgspec import Struct
 
 from brain import commands
+from fleet.cluster.geography import ADOPTED
 from fleet.conflicts import Kind, Request
 from fleet.records import REBALANCE, PlannedMove, RebalancePlan
-from fleet.scheduling import placement
+from fleet.scheduling import placement, relocation
+from fleet.version import KNOWS_SITES
 from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
 from ...call import Call
 from ...fleet_view import view_of
+from ...misplaced import Placed, safe_move, unadopted_services
 from ...secret_users import missing_secrets
 from ...verbs.cluster import PER_MINUTE, RebalanceArguments
 from ..admission import admit_and_commit
 
 #: The highest rate of a rebalance, in moves per minute.
 PER_MINUTE_MAX = 600
+#: The most moves between sites in one plan.
+_MOVES_MAX = 10_000
 
 
 class MoveRow(Struct, rename={"source": "from", "target": "to"}):
@@ -34,6 +39,8 @@ class Rebalance(Struct):
 
     moves: list[MoveRow]
     applied: bool
+    #: The services whose traffic is balanced differently afterwards.
+    services: list[str] = []
 
 
 async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
@@ -44,14 +51,41 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
     per_minute, name = args.per_minute or PER_MINUTE, call.fleet.machine_name
     if not 1 <= per_minute <= PER_MINUTE_MAX:
         raise BadRequest(f"--per-minute: 1 to {PER_MINUTE_MAX}, not {per_minute}")
-    moves, pace = list[PlannedMove](), Pace(call.actor)
+    if args.sites:
+        call.fleet.require(KNOWS_SITES)
+    moves = await (_moves_between_sites(call) if args.sites else _evening_moves(call))
+    services = await unadopted_services(call) if args.sites else []
+    steps = [commands.put(ADOPTED, b"")] if args.sites else []
+    if moves:
+        steps.append(commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()))
+    is_applied = args.apply and bool(steps)
+    if is_applied and not await admit_and_commit(call, Request(Kind.REBALANCE), [], steps):
+        raise Failed("other operations are beginning right now; try again")
+    return Rebalance([MoveRow(move.unit, name(move.source), name(move.target)) for move in moves], is_applied, services)
+
+
+async def _evening_moves(call: Call) -> list[PlannedMove]:
+    moves = []
+    pace = Pace(call.actor)
     async with view_of(call) as view:
         for move in placement.rebalancing(view.state):
             if move is not None and not missing_secrets(call.fleet, move.unit, move.source):
                 moves.append(move)
             await pace.count(len(view.state.machines))
-    if args.apply and moves:
-        step = commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump())
-        if not await admit_and_commit(call, Request(Kind.REBALANCE), [], [step]):
-            raise Failed("other operations are beginning right now; try again")
-    return Rebalance([MoveRow(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))
+    return moves
+
+
+async def _moves_between_sites(call: Call) -> list[PlannedMove]:
+    moves: dict[str, PlannedMove] = {}
+    pace = Pace(call.actor)
+    async with view_of(call) as view:
+        state = view.state
+        for machine in state.machines if state.sites().are_ranked else ():
+            for unit in sorted(state.on.get(machine, ())):
+                if unit in state.units and unit not in moves and len(moves) < _MOVES_MAX:
+                    move = safe_move(call.fleet, Placed(state.units[unit], machine), state)
+                    if move is not None:
+                        moves[unit] = move
+                        relocation.assume(move, state)
+                await pace.rows()
+    return list(moves.values())

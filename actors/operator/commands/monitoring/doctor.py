@@ -35,6 +35,7 @@ from ...arguments import Arguments
 from ...call import Call
 from ...fleet_view import LARGE_UNITS
 from ...troubles import (
+    distances,
     equipment,
     failover,
     host_paths,
@@ -103,6 +104,7 @@ async def check(call: Call, _: Arguments) -> Report:
         findings.add(await unevenness(call))
         findings.add(await limits.problems(call))
         if status.leader:
+            await distances.check_sites(call, findings, network.silent())
             await _check_targets(call, findings)
             await failover.check(call, findings)
         for one in _OF_RECORDS if not status.leader else ():
@@ -178,6 +180,7 @@ async def _check_applications(call: Call, findings: Findings, troubles: Troubles
     await _check_units(call, findings)
     findings.add(list(hung_services.problems(call.fleet, troubles.troubles)))
     findings.add(list(refusing_routes.problems(call.fleet, troubles.troubles)))
+    await distances.check_applications(call, findings)
     await _check_rehearsals(call, findings)
 
 
