@@ -72,6 +72,7 @@ from ..replica.messages import Silent
 from .clearances import Clearances, divert_jobs
 from .decisions import Pass, Reason
 from .downgrade import mark_volumes
+from .forecasts import Forecasts
 from .host_names import record_host_names, unrecorded_name
 from .impaired import leave_engineless
 from .leader_actor import LeaderActor, NotWritten
@@ -81,9 +82,8 @@ from .placing import is_stranded, keep_data, place_globals, place_missing, updat
 from .reactions import finish_jobs, forget_destroyed, react
 from .replicated import create_volumes, move_volumes
 from .running_work import InterruptedWork, RunningWork
-from .site_spares import with_site_spares
 from .standings import Standings, standings
-from .successors import Forecast, Successors, UrgentMachines, forecast, holds_drain, leave_without_image
+from .successors import Forecast, Successors, UrgentMachines, leave_without_image
 from .view import View, spec_of
 
 logger = logging.getLogger("argosy.scheduler")
@@ -128,8 +128,6 @@ RETRY_MIN = 50
 RETRY_MAX = 2_000
 #: The maximum number of machines and services whose measured memory is copied into the view at a time.
 _MEASUREMENTS_MAX = 200
-#: The most machines with failed pulls that count as urgent at once. The others wait for the sweep of standby images.
-_FAILING_PULLS_MAX = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,8 +236,7 @@ class Scheduler(LeaderActor):
         self._recovering: dict[str, float] = {}
         #: Units that every machine refuses, and about which a warning has been logged already.
         self._refused: set[str] = set()
-        #: Machines that have reported a failed pull, until a forecast finds none.
-        self._failing_pulls: set[str] = set()
+        self._forecasts = Forecasts()
         #: The units that could not be placed, each with the reason.
         self.unplaced: dict[str, str] = {}
         #: The time from the loss of a machine until each of its units was running elsewhere.
@@ -296,26 +293,21 @@ class Scheduler(LeaderActor):
     @handles(UrgentMachines)
     def _on_urgent_machines(self, _: UrgentMachines) -> list[str]:
         """Reply with the machines whose units may be waiting for an image on another."""
-        view = self._view
-        if view is None or self._is_reading:
+        if self._view is None or self._is_reading:
             return []
-        drained = sorted(machine for machine in view.draining if holds_drain(view, machine))
-        return drained + sorted(self._failing_pulls)[:_FAILING_PULLS_MAX]
+        return self._forecasts.urgent_machines(self._view)
 
     @handles(Successors)
     def _on_successors(self, message: Successors) -> Forecast:
         """Reply with the machines to which the containers of one would move, and queue those that lack an image."""
         if self._view is None or self._is_reading:
             return Forecast([])
-        found = forecast(self._view, message.machine)
+        found = self._forecasts.of(self._view, message.machine)
         stuck = [need.unit for need in found.needs if need.failure]
         if stuck:
             self._due.add(stuck)
             self._schedule_pass()
-            self._failing_pulls.add(message.machine)
-        else:
-            self._failing_pulls.discard(message.machine)
-        return with_site_spares(self._view, message.machine, found)
+        return found
 
     @handles(InterruptedWork)
     def _on_interrupted_work(self, message: InterruptedWork) -> list[str] | None:
@@ -380,8 +372,7 @@ class Scheduler(LeaderActor):
             return
         if key.startswith(STATES):
             machine, unit = names_in(STATES, key)
-            if item is not None and b'"cause"' in item.value and StateRecord.load(item.value).pull_failure:
-                self._failing_pulls.add(machine)
+            self._forecasts.note_state(machine, item)
             self._on_state(unit, item)
             return
         if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
@@ -572,7 +563,7 @@ class Scheduler(LeaderActor):
         leave_engineless(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
-        leave_without_image(turn, self._failing_pulls)
+        leave_without_image(turn, self._forecasts.failing_pulls)
 
         # Update the remaining placements, and find machines for the units and volumes that need one.
         update_places(turn)

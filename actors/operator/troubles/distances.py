@@ -11,7 +11,6 @@ import msgspec
 from msgspec.structs import replace
 
 from fleet.cluster.geography import DISTANCES, GEOGRAPHY, SITES_MAX
-from fleet.cluster.sites import site_of
 from fleet.container.mounts import PATH_VOLUME
 from fleet.records import UNITS
 from fleet.scheduling import placement, relocation
@@ -29,6 +28,7 @@ from fleet.version import KNOWS_SITES
 from ...pace import Pace
 from ..call import Call
 from ..fleet_view import LARGE_UNITS, view_of
+from ..locations import Locations
 from ..misplaced import Placed, far_from_data, placed_units, safe_move, unadopted_services
 from ..verbs.distances import MEASURE_S, ROUND_TRIPS_HERE, RoundTripArguments
 
@@ -53,7 +53,7 @@ async def check_sites(call: Call, findings: Findings, silent: set[str]) -> None:
     sites: dict[str, dict[str, str]] = {}
     for machine, record in sorted(fleet.machines().items(), key=lambda pair: pair[1].name):
         if fleet.is_alive(machine) and machine not in silent:
-            sites.setdefault(site_of(fleet.orders(machine).merged(record.metadata)), {})[machine] = record.address
+            sites.setdefault(fleet.index(Locations).of(machine).site, {})[machine] = record.address
         await pace.count()
     if len(sites) > SITES_MAX:
         findings.skip(Check.NETWORK, f"with more than {SITES_MAX} sites, they are neither measured nor used to place")
