@@ -48,6 +48,7 @@ from fleet.records import (
 )
 from fleet.retirement.records import RETIREMENT
 from fleet.scheduling.placement import Placements
+from fleet.scheduling.site_brake import BRAKE_RELEASE
 from fleet.steering.records import PROBES
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
@@ -102,6 +103,7 @@ MIRRORED = (
     STALLS,
     PROBES,
     HOLDERS,
+    BRAKE_RELEASE,
     GEOGRAPHY,
     SECRETS,
 )
