@@ -45,7 +45,7 @@ class RunningWork:
         self._jobs = defaultdict[str, list[str]](list)
         #: Backups and restores, by their application and by the users of their volumes, even if those are stopped.
         self._tasks = defaultdict[str, list[str]](list)
-        for unit in view.watched.union(view.timers_of):
+        for unit in view.watched.union(view.timers_of, view.one_offs):
             if any(self._runs(unit, machine) for machine in view.placements.where.get(unit, ())):
                 self._add(unit)
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from itertools import islice
+from heapq import nsmallest
 
 from fleet.records import Desired
 from fleet.scheduling.impairments import lacks_engine
+from fleet.unitfile.spec import UnitSpec
 from fleet.updates.order import Burden, Standing
 from fleet.volumes import databases
 from kernel.actor import Actor
@@ -14,8 +15,8 @@ from kernel.actor import Actor
 from ..images.messages import UNAVAILABLE
 from .view import View
 
-#: The number of a machine's units among which a service is sought.
-_UNITS_MAX = 20
+#: The number of a machine's units that are examined, besides those with volumes.
+_UNITS_MAX = 10
 _SCHEDULER_S = 5.0
 
 
@@ -39,21 +40,26 @@ async def ask_standings(actor: Actor) -> dict[str, Standing]:
 def standings(view: View) -> dict[str, Standing]:
     """Return the standing of each live machine."""
     state = view.placements
-    burdens = {}
-    for machine, units in state.on.items():
-        if any(_is_service(view, unit) for unit in islice(units, _UNITS_MAX)):
-            burdens[machine] = Burden.SERVICES
-    for users in view.volume_users.values():
-        for unit in users:
-            for machine in state.where.get(unit, ()) if _is_service(view, unit) else ():
-                burden = Burden.DATABASE if databases.written(view.specs[unit]) else Burden.VOLUMES
-                burdens[machine] = max(burden, burdens.get(machine, Burden.NOTHING))
+    with_volumes = {unit for users in view.volume_users.values() for unit in users}
     found = {}
     for machine, known in state.machines.items():
+        here = state.on.get(machine, set())
+        units = (here & with_volumes).union(nsmallest(_UNITS_MAX, here))
+        services = [view.specs[unit] for unit in units if _is_service(view, unit)]
+        movable = [spec for spec in services if not spec.machine_id and not state.volumes.fixed(spec)]
         has_storage = bool(state.volumes.replicated) and not known.cannot_mount
-        takes_databases = has_storage and known.has_engine and not lacks_engine(known) and not known.draining
-        found[machine] = Standing(burdens.get(machine, Burden.NOTHING), takes_databases)
+        found[machine] = Standing(
+            burden=max(map(_burden, services), default=Burden.NOTHING),
+            movable=max(map(_burden, movable), default=Burden.NOTHING),
+            takes_databases=has_storage and known.has_engine and not lacks_engine(known) and not known.draining,
+        )
     return found
+
+
+def _burden(spec: UnitSpec) -> Burden:
+    if not spec.volumes:
+        return Burden.SERVICES
+    return Burden.DATABASE if databases.written(spec) else Burden.VOLUMES
 
 
 def _is_service(view: View, unit: str) -> bool:

@@ -20,6 +20,6 @@ def is_rebooting(fleet: FleetMirror, machine: str) -> bool:
     name = fleet.machine_name(machine)
     for key, item in fleet.items(LOCKS).items():
         holder = locks.load(item.value, name_in(LOCKS, key)).holders.get(name)
-        if holder is not None and fleet.wall() <= holder.since_ms / 1000 + holder.deadline_s:
+        if holder is not None and fleet.log_time() <= holder.since_ms / 1000 + holder.deadline_s:
             return True
     return False

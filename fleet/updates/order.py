@@ -20,12 +20,18 @@ class Standing(NamedTuple):
     """What decides a machine's place in a round."""
 
     burden: Burden = Burden.NOTHING
+    #: The same, of the services that are not tied to it.
+    movable: Burden = Burden.NOTHING
     #: Whether it could run a container with a replicated volume.
     takes_databases: bool = False
 
 
 def canary_first(machines: Sequence[str], standings: Mapping[str, Standing], canaries: int = 1) -> list[str]:
-    """Put machines without data first, and let those with the heaviest burden follow. Ties keep their order."""
+    """Put machines without data first, and let those follow that have most to move. Ties keep their order."""
+
+    def delay(machine: str) -> tuple[int, Burden]:
+        standing = standings.get(machine, Standing())
+        return -standing.movable, standing.burden
 
     def risk(machine: str) -> tuple[bool, bool, bool]:
         standing = standings.get(machine, Standing())
@@ -36,7 +42,7 @@ def canary_first(machines: Sequence[str], standings: Mapping[str, Standing], can
     busy = [machine for machine in machines if standings.get(machine, Standing()).burden]
     if len(busy) == 1:
         by_risk.sort(key=lambda machine: machine in busy)
-    followers = sorted(by_risk[canaries:], key=lambda machine: -standings.get(machine, Standing()).burden)
+    followers = sorted(by_risk[canaries:], key=delay)
     return by_risk[:canaries] + followers
 
 

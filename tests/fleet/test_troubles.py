@@ -34,6 +34,7 @@ from fleet.records import (
     Run,
     StateRecord,
 )
+from fleet.records.clearances import DrainRequest
 from fleet.storage import notices
 from fleet.storage.cluster import Member, Phase, StorageCluster
 from fleet.storage.ledger import Ledger
@@ -54,6 +55,7 @@ from fleet.troubles import (
     unpatched,
 )
 from fleet.troubles.links import Reading
+from fleet.troubles.postponed_reboots import postponed
 from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
 from fleet.troubles.trouble import Kind, Severity, Troubles
 from fleet.troubles.units import Copy
@@ -138,6 +140,7 @@ def everything() -> Iterator[Any]:
     )
     kinds = (notices.CLOCK, notices.DAMAGE, notices.NO_MANAGER, notices.HOUSEKEEPING)
     yield from storage.of_notices(Notice(kind, "s0", "m1", NOW, "why") for kind in kinds)
+    yield postponed("m1", Orders(request=DrainRequest(NOW, channel="stable", missed_window_for="a job")), NOW)
     yield distributions.halted("c", RebootRound(failure="m1 has not returned"))
     systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
     yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])

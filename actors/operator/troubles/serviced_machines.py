@@ -56,7 +56,7 @@ class ServicedMachines:
         found = {}
         for key, item in list(self._fleet.items(LOCKS).items()):
             for name, holder in locks.load(item.value, name_in(LOCKS, key)).holders.items():
-                since = holder.since_ms / 1000
+                since = now - (self._fleet.log_time() - holder.since_ms / 1000)
                 deadline = since + holder.deadline_s
                 if holder.by != BY and now < deadline:
                     found[name] = Orders(drain=Drain(since, deadline, holder.reason))

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from fleet.records import MACHINES, UPDATE_POLICY, DistributionState, MachineRecord, name_in
+from fleet.records import MACHINES, ORDERS, UPDATE_POLICY, DistributionState, MachineRecord, name_in
 from fleet.troubles import unpatched
+from fleet.troubles.postponed_reboots import postponed
 from fleet.troubles.trouble import Trouble
 from fleet.updates import restarts
 from fleet.updates.policy import Policy
@@ -83,6 +84,20 @@ class UnpatchedMachines:
         return found + [unpatched.skipped(package, reasons) for package, reasons in skipped.items()]
 
 
+async def postponed_reboots(call: Call) -> list[Trouble]:
+    """Return the automatic reboots that have waited too long for work."""
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    found = []
+    for key in list(fleet.items(ORDERS)):
+        machine = name_in(ORDERS, key)
+        orders = fleet.orders(machine)
+        if orders.request is not None and fleet.is_alive(machine):
+            found.append(postponed(fleet.machine_name(machine), orders, call.wall()))
+        await pace.count()
+    return [trouble for trouble in found if trouble is not None]
+
+
 def _is_notable(system: DistributionState) -> bool:
     is_unknown = system.is_managed and system.updates is None
     return is_unknown or bool(system.problem or system.skipped or restarts.essential(system.outdated))
@@ -97,6 +112,8 @@ def _of_round(call: Call, current: RebootRound, policy: Policy) -> list[Trouble]
     turn = call.fleet.orders(machine).turn
     if not call.fleet.is_alive(machine):
         reason = "is down"
+    elif postponed(call.fleet.machine_name(machine), call.fleet.orders(machine), call.wall()):
+        return []
     elif turn is None or turn.round != current.number:
         reason = "another machine has not finished its turn"
     else:

@@ -107,6 +107,7 @@ def test_a_machine_that_does_not_return_from_a_reboot_is_lost(monkeypatch, lock)
         site.pager.note_problem()
         if lock == "overdue":
             site.skip(15 * MINUTE_S)
+            site.age_locks()
         else:
             site.ask("lock.release", machine="a1", force=True)
         site.wait(lambda: "a1 is lost" in site.text, TOLD_S)

@@ -67,6 +67,11 @@ class Watched(Edge):
         for machine in self.fleet.machines:
             machine.offset += seconds
 
+    def age_locks(self) -> None:
+        """Let the log's time, by which locks are dated, catch up with the skipped time."""
+        leader = self.fleet.leader()
+        leader.host.raft.view.log_clock.learn(int(leader.wall() * 1000), leader.monotonic())
+
     def expect_outage(self) -> None:
         self.pager.note_problem()
         self.pager.watch(SITE, self.serves)

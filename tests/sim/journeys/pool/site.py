@@ -133,11 +133,6 @@ class PoolSite(Site):
         else:
             del fleet.members[name]
 
-    def synchronize_log_time(self) -> None:
-        """Let the log's time catch up with skipped time, as after an election. Otherwise a new lock looks old."""
-        leader = self.fleet.leader()
-        leader.host.raft.view.log_clock.learn(int(leader.wall() * 1000), leader.monotonic())
-
     def isolate(self, *names: str) -> None:
         """Cut machines off from the others, the storage and the internet."""
         self.isolated = set(names)

@@ -119,7 +119,6 @@ class Reboot(MachineStep, frozen=True):
         site.systems[name].returns = returns
         needing = user.needing(name)
         user.has_problem = SEARCH in needing  # It may have to start on too small a machine.
-        site.synchronize_log_time()
         user.ask("release.policy", policy={"commit_after": 2.0, "drain_limit": 20.0, "soak": 0.0})
         user.insist("machine", "reboot", name, "--no-block")
         user.wait(lambda: f"{name} has not rebooted" * site.machines[name].alive, seconds=_REBOOT_S)
