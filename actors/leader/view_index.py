@@ -170,6 +170,7 @@ class ViewIndex:
         self.followers: set[str] = set()
         self.globals: set[str] = set()
         self.watched: set[str] = set()
+        self.one_offs: set[str] = set()  # the containers of ``app run``
         self._targets: dict[str, str] = {}  # the service that each timer starts
         self.timers_of = Counter[str]()  # the number of timers that start a service
         #: the units of each volume, and those with VolumeStorage=
@@ -332,6 +333,7 @@ class ViewIndex:
     def _classify(self, unit: str, spec: UnitSpec | None) -> None:
         _mark(self.related, unit, spec is not None and bool(spec.related))
         _mark(self.followers, unit, spec is not None and bool(spec.machine_of))
+        _mark(self.one_offs, unit, spec is not None and bool(spec.one_off))
         _mark(self.globals, unit, spec is not None and spec.is_global)
         _mark(self.watched, unit, spec is not None and bool(spec.reschedule or spec.is_job))
 

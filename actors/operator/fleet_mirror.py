@@ -66,6 +66,7 @@ from ..figures.collector import COLLECTOR
 from ..fleet_indexes import FleetIndexes
 from ..leader.inventory import orders, placements
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
+from ..replica.state import Replica
 from ..replica.window import Window, scan
 from ..store_client import PER_UNIT, Mirror, ReplicaMirror, StoreClient
 from ..stored_units import StoredUnits, template_of, unit_record
@@ -234,6 +235,11 @@ class FleetMirror:
     def wall(self) -> float:
         """The Unix time."""
         return self._clock.wall()
+
+    def log_time(self) -> float:
+        """The log's time in seconds, by which reboot locks are dated.  It does not follow a jump of the clock."""
+        replica = self._actor.raft_ref.view
+        return replica.log_time_ms() / 1000 if isinstance(replica, Replica) else self.wall()
 
     @property
     def figures(self) -> Board:
