@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from .problem_codes import ProblemCode
+from .reach.records import INTACT, Reach
 from .records import MachineRecord, Orders
 from .steering.records import Probe
 from .storage.doubts import CUT_OFF
@@ -35,6 +36,8 @@ class MachineVerdict(NamedTuple):
     ingress_answers: bool | None = None
     #: An update has failed on it, so it is the last choice for units and for visitors.
     is_quarantined: bool = False
+    #: Its broken paths to voters, to other machines and to instances. This is also known without its lease.
+    reach: Reach = INTACT
 
     @property
     def is_ingress_silent(self) -> bool:
@@ -50,12 +53,16 @@ class MachineVerdict(NamedTuple):
             "write": self.cannot_write,
             "start-containers": self.lacks_engine,
             "reach-storage": self.lacks_storage,
+            "reach-machines": self.reach.is_avoided,
+            "reach-instances": bool(self.reach.better_ingresses),
             "serve-visitors": self.is_ingress_silent,
         }
         return [ability for ability, is_lost in is_unable.items() if is_lost]
 
 
-def judge(record: MachineRecord, orders: Orders, is_stalled: bool, probe: Probe | None) -> MachineVerdict:
+def judge(
+    record: MachineRecord, orders: Orders, is_stalled: bool, probe: Probe | None, reach: Reach = INTACT
+) -> MachineVerdict:
     """Combine a machine's own report, the orders for it, and what the leader has observed."""
     codes = [problem.partition(": ")[0] for problem in record.problems]
     needs_probe = is_stalled or ProblemCode.INGRESS_OUTDATED in codes
@@ -70,6 +77,7 @@ def judge(record: MachineRecord, orders: Orders, is_stalled: bool, probe: Probe 
         needs_probe=needs_probe,
         is_quarantined=bool(orders.quarantine),
         ingress_answers=probe.is_answered if needs_probe and probe is not None else None,
+        reach=reach,
     )
 
 

@@ -27,6 +27,7 @@ from transport.router import Router
 from ..agent.agent import Voters
 from ..blobs.kinds import LAYER
 from ..blobs.pieces import Sink, Source
+from ..blobs.read_ahead import ReadAhead
 from ..blobs.remote import RemoteStore
 from ..blobs.transfer import Progress, Transfer, Unavailable
 from ..pace import Pace
@@ -86,7 +87,7 @@ class ImageCopier(StoreClient):
         lost = {one for one, got in zip(others, leases, strict=True) if isinstance(got, BaseException) or not got[1]}
         controls = [self._router.ref(machine, "control") for machine in sorted(others, key=lost.__contains__)]
         here = LayerStore(self, self._images, compresses=False)
-        return [here, *(RemoteStore(self, control, LAYER) for control in controls)]
+        return [here, *(ReadAhead(self, RemoteStore(self, control, LAYER)) for control in controls)]
 
     async def _copy(self, blobs: Iterable[str], sink: Sink, is_wanted: Callable[[], bool] = lambda: True) -> None:
         async def report(_: Progress) -> bool:

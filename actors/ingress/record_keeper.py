@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.machine_verdict import MachineVerdict
 from fleet.steering import dns
-from fleet.steering.election import Candidate, is_known_to_serve, staying
+from fleet.steering.election import Candidate, is_known_to_serve
 from fleet.steering.ports import DNS_S, DnsJob, Obstacle, SteeringError
 from fleet.steering.records import DNS_SECRET, DNS_SETTINGS, DNS_STATE, STEERING, DnsSettings, DnsState
 
@@ -68,8 +68,9 @@ class RecordKeeper(SteeringActor):
         candidates = self._candidates()
         if not any(map(is_known_to_serve, candidates.values())):
             candidates = {}  # Without a better machine, the records stay as they are.
+        listed = dns.listed(candidates, self._state.addresses)
         # A new verdict that leaves the same machines is no reason to call the provider.
-        healthy = {machine: candidates[machine]._replace(verdict=MachineVerdict()) for machine in staying(candidates)}
+        healthy = {machine: candidates[machine]._replace(verdict=MachineVerdict()) for machine in listed}
         due_at = self._due_at if healthy == self._applied else min(self._earliest, self._due_at)
         if self.now() < due_at:
             return Round(again_s=due_at - self.now())

@@ -143,6 +143,8 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         is_stalled=verdict.is_stalled,
         ingress_ports=about.ingress_ports,
         lacks_emulator=about.lacks_emulator,
+        broken_tunnels=tuple(verdict.reach.broken_tunnels),
+        lacks_tunnels=verdict.reach.is_avoided,
         engine_is_slow=verdict.engine_is_slow,
         is_quarantined=verdict.is_quarantined,
         admits_ingress=order.drain is not None and order.drain.admits_ingress is True,

@@ -31,6 +31,7 @@ from fleet.figures.board import Board
 from fleet.images.holders import HOLDERS
 from fleet.ingress.pauses import PAUSES
 from fleet.ingress.records import ROUTES
+from fleet.reach.records import REACH
 from fleet.records import (
     ALIVE,
     DONE,
@@ -82,6 +83,7 @@ from .placing import is_stranded, keep_data, place_globals, place_missing, updat
 from .reactions import finish_jobs, forget_destroyed, react
 from .replicated import create_volumes, move_volumes
 from .running_work import InterruptedWork, RunningWork
+from .split_applications import leave_split
 from .standings import Standings, standings
 from .successors import Forecast, Successors, UrgentMachines, leave_without_image
 from .view import View, spec_of
@@ -183,6 +185,7 @@ class Scheduler(LeaderActor):
         STALLS,
         APPS,
         PAST_STALLS,
+        REACH,
         HOLDERS,
         GEOGRAPHY,
         BRAKE_RELEASE,
@@ -375,7 +378,7 @@ class Scheduler(LeaderActor):
             self._forecasts.note_state(machine, item)
             self._on_state(unit, item)
             return
-        if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
+        if key.startswith((MACHINES, ALIVE, ORDERS, STALLS, REACH)):
             self._machines_changed = True
             self._room_changed = True
         elif key.startswith((VOLUME_OPERATIONS, REPLICATED)) or (item is None and key.startswith((PLACES, VOLUMES))):
@@ -561,6 +564,7 @@ class Scheduler(LeaderActor):
         leave_halted(turn)
         leave_stalled(turn)
         leave_engineless(turn)
+        leave_split(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
         leave_without_image(turn, self._forecasts.failing_pulls)

@@ -16,6 +16,7 @@ from fleet.cluster.geography import GEOGRAPHY
 from fleet.cluster.stalls import STALLS
 from fleet.figures.estimates import Feed
 from fleet.images.holders import HOLDERS
+from fleet.reach.records import REACH
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -60,7 +61,7 @@ _KEPT_S = 24 * 3600.0
 #: A kept view is dropped once more records than this have changed.
 _CHANGED_MAX = 250_000
 #: The records that describe a machine.
-_OF_MACHINES = (MACHINES, ALIVE, ORDERS, STALLS)
+_OF_MACHINES = (MACHINES, ALIVE, ORDERS, STALLS, REACH)
 #: The other records that a view reads, apart from those of units.
 _OTHERS = (MOVES, VOLUMES, REPLICATED, APPS, HOLDERS, GEOGRAPHY)
 

@@ -112,6 +112,10 @@ class Candidate:
     is_quarantined: bool = False
     #: Whether it runs the ingress although it is drained, in order to probe it after an update.
     admits_ingress: bool = False
+    #: The ids of the machines to which its tunnel is broken.
+    broken_tunnels: tuple[str, ...] = ()
+    #: Whether it is the worse connected end of such a tunnel, so that networked containers prefer other machines.
+    lacks_tunnels: bool = False
 
     @property
     def facts(self) -> dict[str, str]:

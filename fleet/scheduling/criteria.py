@@ -84,7 +84,7 @@ EXPLANATIONS = {
     BY_PACKING: "it was the fullest, and the unit has Placement=pack",
     "is_quarantined": "an update had failed on the next best one",
     "has_failed": "the unit or its pull had failed on the next best one",
-    "is_avoided": "the next best one was lost repeatedly, had a slow container engine, or was about to reboot",
+    "is_avoided": "the next best one was lost repeatedly, had a slow engine or a broken tunnel, or was about to reboot",
     "missed_affinity": "it met more of the unit's affinities",
     "spread": "its failure domain had fewer replicas of the service",
     "changes_architecture": "it has the architecture that wrote the unit's data",

@@ -11,6 +11,7 @@ from collections.abc import Set as AbstractSet
 from heapq import heappop, heappush
 from typing import Final
 
+from ..network.attachments import joins_bridge
 from ..unitfile.spec import UnitSpec
 from ._placement_rules import sibling_count
 from ._placement_state import MACHINE_KEY, SITE_KEY, Candidate, Figure, Placements, add_count, reserved_share
@@ -143,6 +144,8 @@ class Ranking:
 
     def _is_avoided(self, machine: Candidate) -> bool:
         if machine.awaits_reboot and self._spec.type == "oneshot":
+            return True
+        if machine.lacks_tunnels and joins_bridge(self._spec):
             return True
         return machine.flapping or (machine.engine_is_slow and self._spec.container is not None)
 

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 
-from .election import Candidate, is_public
+from .election import Candidate, better_ingresses, is_public, staying
 from .records import DnsSettings, DnsState
 
 #: The most names that follow the machines.
@@ -80,6 +80,16 @@ def addresses_of(machines: Mapping[str, Candidate], own: Mapping[str, Sequence[s
     """The public addresses of these machines, given those on their interfaces."""
     found = (public_addresses(own.get(machine, ()), candidate.metadata) for machine, candidate in machines.items())
     return tuple(sorted({address for addresses in found for address in addresses}))
+
+
+def listed(candidates: Mapping[str, Candidate], own: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return the machines that belong into the records. One gives way only to a better one that visitors can reach."""
+    public = {
+        machine
+        for machine, candidate in candidates.items()
+        if public_addresses(own.get(machine, ()), candidate.metadata)
+    }
+    return [machine for machine in staying(candidates) if public.isdisjoint(better_ingresses(machine, candidates))]
 
 
 def wanted_records(current: Collection[str], healthy: Collection[str]) -> tuple[str, ...]:

@@ -37,18 +37,33 @@ def is_known_to_serve(candidate: Candidate) -> bool:
     return not verdict.is_stalled if verdict.ingress_answers is None else verdict.ingress_answers
 
 
+def better_ingresses(machine: str, able: Mapping[str, Candidate]) -> list[str]:
+    """Return the machines that serve all routes of this one and more, and that can take its visitors."""
+    found = able[machine].verdict.reach.better_ingresses if machine in able else ()
+    return [other for other in found if other in able and is_known_to_serve(able[other]) and not able[other].is_leaving]
+
+
 def choose(holder: Holder, able: Mapping[str, Candidate], avoided: Collection[str] = (), wish: str = "") -> str:
     """Return the machine that should hold the address.  Every move breaks connections, so it needs a better machine.
 
     ``avoided`` are the machines to which a move has failed recently, and ``wish`` is the one that a test asks for.
     """
+    successors = better_ingresses(holder.arrived, able)
 
     def drawbacks(machine: str) -> tuple[bool, ...]:
         """Return what speaks against a machine, the worst first.  A stall alone does not count against the holder."""
         candidate = able[machine]
         has_address = machine == holder.arrived
         may_be_down = candidate.verdict.is_ingress_silent if has_address else not is_known_to_serve(candidate)
-        return may_be_down, candidate.is_leaving, machine in avoided, candidate.verdict.is_stalled and not has_address
+        may_lose_routes = bool(successors) and not has_address and machine not in successors
+        return (
+            may_be_down,
+            candidate.is_leaving,
+            may_lose_routes,
+            machine in avoided,
+            bool(better_ingresses(machine, able)),
+            candidate.verdict.is_stalled and not has_address,
+        )
 
     by_name = sorted(able, key=lambda machine: able[machine].name)
     ordered = [machine for machine in (wish, holder.chosen, holder.arrived, *by_name) if machine in able]

@@ -13,6 +13,7 @@ from ..machine_verdict import MachineVerdict
 from ..problem_codes import ProblemCode
 from ..records import Orders
 from ..volumes import missing_paths, presence
+from . import broken_paths
 from .missing_volumes import missing, missing_path
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
@@ -97,7 +98,7 @@ def lost(machine: str, name: str, orders: Orders, is_overdue: bool = False) -> T
 def observed_problems(verdict: MachineVerdict) -> list[str]:
     """Return the problems that the leader has observed, because the machine cannot report them itself."""
     applies = {STALLED: verdict.is_stalled, SILENT_INGRESS: verdict.is_ingress_silent}
-    return [problem for problem, is_present in applies.items() if is_present]
+    return [problem for problem, is_present in applies.items() if is_present] + broken_paths.problems(verdict.reach)
 
 
 def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: bool) -> list[Trouble]:
@@ -133,6 +134,11 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
             fix="systemctl disable argosy && poweroff",
             fix_on="each old machine",
         )
+    if summary == ProblemCode.LINK_BROKEN:
+        return replace(found, remedy=broken_paths.REPAIR_LINK, fix=argosy("cluster", "status"))
+    if summary == ProblemCode.TUNNEL_BROKEN:
+        fix = argosy("network", "check")
+        return replace(found, remedy=broken_paths.REPAIR_TUNNEL, fix=fix, severity=Severity.WARNING)
     if summary in _BEYOND_REPAIR:
         return replace(found, remedy="Drain the machine, and repair it", fix=argosy("machine", "drain", name))
     is_urgent = cannot_write or kind is not Kind.CERTIFICATE

@@ -11,8 +11,10 @@ from msgspec.structs import replace
 from ..causes import Cause
 from ..container import host_names
 from ..ingress.claims import family
+from ..reach.records import Reach
 from ..records import StateRecord
 from ..scheduling.obstacles import Obstacle, ObstacleKind
+from . import broken_paths
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
 #: What systemd's results of a failed unit mean.
@@ -214,6 +216,16 @@ def unplaced(copy: Copy, volume: str = "") -> Trouble:
         )
     found = _trouble(copy, Kind.UNIT_UNPLACED, "cannot be scheduled", reason, remedy, fix)
     return replace(found, details=argosy("unit", "why", copy.unit))
+
+
+def behind_broken_link(copy: Copy, reach: Reach) -> Trouble:
+    """A unit waits for a machine that has no lease, but is up."""
+    return replace(
+        unplaced(copy),
+        reason=broken_paths.partly_heard(f"its machine {copy.machine}", reach),
+        remedy=broken_paths.REPAIR_LINK,
+        fix=argosy("machine", "show", copy.machine),
+    )
 
 
 def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) -> Trouble:

@@ -46,7 +46,7 @@ from fleet.volumes import backups, old_copies
 from ..commands.app.app_records import rehearsals_of
 from ..commands.unit.edits import is_timer
 from ..completion import Completion
-from ..conditions import PROBLEMS_MAX, MachineCondition
+from ..conditions import PROBLEMS_MAX, MachineCondition, reach_of
 from ..fleet_mirror import FleetMirror
 from ..reboot_deadlines import is_rebooting
 from ..secret_users import missing_secrets, specifiers_of
@@ -189,6 +189,8 @@ class Examiner:
             keep(self.expected, machine, unit, True)
         if any(map(fleet.is_alive, placed_on)):
             return _FINE
+        if placed_on and (reach := reach_of(fleet, placed_on[0])).heard_by:
+            return Verdict([units.behind_broken_link(self.copy(unit, placed_on[0]), reach)])
         volume = _first_volume(unit, record) if placed_on else ""
         return Verdict([units.unplaced(self.copy(unit, placed_on[0] if placed_on else ""), volume)])
 
@@ -263,7 +265,7 @@ class Examiner:
         problems, cannot_write = self.told.get(machine) or (record.problems[:PROBLEMS_MAX], record.cannot_write)
         problems = [*machines.observed_problems(fleet.verdict(machine, record)), *problems]
         found = machines.of_problems(machine, record.name, problems, cannot_write)
-        if fleet.is_alive(machine):
+        if fleet.is_alive(machine) or reach_of(fleet, machine).heard_by:
             return Verdict(found)
         lost = machines.lost(machine, record.name, fleet.orders(machine), is_overdue=not is_rebooting(fleet, machine))
         if lost is None:

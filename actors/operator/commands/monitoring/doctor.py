@@ -16,6 +16,7 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.figures.values import SAMPLE_S
 from fleet.ingress.records import CONFIG
 from fleet.programs import HAPROXY, LEGO, Program
+from fleet.reach.records import REACH
 from fleet.records import DONE, UNITS, JobEnd, MachineRecord, Role, name_in
 from fleet.steering.dns import caveat
 from fleet.steering.records import DNS_SETTINGS, DnsSettings
@@ -33,6 +34,7 @@ from ....pace import Pace
 from ....storage.access import cluster_of
 from ...arguments import Arguments
 from ...call import Call
+from ...conditions import reach_of
 from ...fleet_view import LARGE_UNITS
 from ...troubles import (
     distances,
@@ -164,7 +166,9 @@ def _with_options(call: Call, finding: Problem) -> Problem:
 async def _of_quorum(call: Call, voters: advice.Voters) -> list[Problem]:
     if voters.margin != 0:
         return advice.of_quorum(voters)
-    return advice.of_quorum(voters, await equipment.needed(call))
+    troubled = (name_in(REACH, key) for key in call.fleet.items(REACH))
+    running = [call.fleet.machine_name(machine) for machine in troubled if reach_of(call.fleet, machine).heard_by]
+    return advice.of_quorum(voters, await equipment.needed(call), running)
 
 
 async def _check_targets(call: Call, findings: Findings) -> None:

@@ -21,6 +21,7 @@ from fleet.volumes.usage import UNIT_VOLUMES_MAX
 from ....leader import new_volumes
 from ....pace import Pace
 from ...call import Call
+from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.unit import ExplainArguments
@@ -191,6 +192,8 @@ def _why_nowhere(
         return SKIPPED
     if end is not None:
         return f"it has done its work on {fleet.machine_name(end.machine)} at {_utc(end.at)}"
+    if why := broken_link_to(fleet, unit):
+        return f"{why}; repair the link between them"
     if spec is not None and (asked := new_volumes.lacking(spec, snapshot.volumes)):
         return new_volumes.plan(asked, fleet.items).reason
     if spec is not None and (why := homes.obstacle(spec, snapshot)):

@@ -1,0 +1,89 @@
+"""Moves a service without data off a machine from which it cannot reach the rest of its application.
+
+See docs/decisions/failover.md#broken-paths.
+"""
+
+from __future__ import annotations
+
+from fleet.network.attachments import joins_bridge
+from fleet.scheduling import placement
+from fleet.scheduling.host_ports import fixed_ports
+from fleet.scheduling.ranking import Ranking
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import missing_paths
+
+from .decisions import Pass
+from .impaired import has_unnamed_volumes
+from .leaving import too_many_down
+from .view import View
+
+
+def leave_split(turn: Pass) -> None:
+    """A service leaves a badly connected machine only if its next one reaches the services that will stay."""
+    view = turn.view
+    services = _Services(view)
+    for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
+        spec = view.specs.get(unit) if machine in view.impaired else None
+        if spec is None or not _may_leave(view, spec, machine) or not services.out_of_reach(spec, machine):
+            continue
+        if turn.losses.braking or too_many_down(view, unit):
+            turn.waiting.add(unit)
+            continue
+        view.unassume(unit, machine)
+        target, _ = placement.choose(spec, view.placements)
+        if _is_better(view, spec, target, services):
+            view.assume(unit, target)
+            turn.leave(unit, machine, "its machine cannot reach the rest of its application", "constraint")
+        else:
+            view.assume(unit, machine)
+            turn.waiting.add(unit)
+
+
+def _is_service(spec: UnitSpec) -> bool:
+    return bool(spec.application) and joins_bridge(spec) and not (spec.is_global or spec.type == "oneshot")
+
+
+def _may_leave(view: View, spec: UnitSpec, machine: str) -> bool:
+    """Return whether a machine is badly connected, and neither data, ports nor other units tie a service to it."""
+    if not view.placements.machines[machine].lacks_tunnels or not _is_service(spec) or spec.one_off:
+        return False
+    if spec.volumes or has_unnamed_volumes(view, spec, machine) or missing_paths.guarded(spec):
+        return False
+    if spec.machine_id or spec.machine_metadata or spec.machine_rules or fixed_ports(spec):
+        return False
+    return not spec.machine_of and not view.dependencies.followers([spec.name.full])
+
+
+def _is_better(view: View, spec: UnitSpec, target: str, services: _Services) -> bool:
+    if not target or Ranking(spec, view.placements).rank(target).is_avoided:
+        return False
+    return all(_may_leave(view, other, machine) for other, machine in services.out_of_reach(spec, target))
+
+
+class _Services:
+    """Finds the services behind broken tunnels. It reads each machine's units at most once in a pass."""
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+        self._by_machine: dict[str, dict[str, list[UnitSpec]]] = {}
+
+    def out_of_reach(self, spec: UnitSpec, machine: str) -> list[tuple[UnitSpec, str]]:
+        """Return the other services of a unit's application that a machine does not reach, with their machines."""
+        machines = self._view.placements.machines
+        return [
+            (other, peer)
+            for peer in machines[machine].broken_tunnels
+            if peer in machines
+            for other in self._on(peer).get(spec.application, ())
+            if other.name.prefix != spec.name.prefix
+        ]
+
+    def _on(self, machine: str) -> dict[str, list[UnitSpec]]:
+        if machine not in self._by_machine:
+            by_application: dict[str, list[UnitSpec]] = {}
+            for unit in self._view.placements.on.get(machine, ()):
+                spec = self._view.specs.get(unit)
+                if spec is not None and _is_service(spec):
+                    by_application.setdefault(spec.application, []).append(spec)
+            self._by_machine[machine] = by_application
+        return self._by_machine[machine]
