@@ -14,6 +14,7 @@ from fleet.cluster.geography import DISTANCES, GEOGRAPHY
 from fleet.cluster.stalls import STALLS
 from fleet.figures.estimates import Feed
 from fleet.images.holders import HOLDERS
+from fleet.reach.records import REACH
 from fleet.records import (
     ALIVE,
     DONE,
@@ -73,7 +74,7 @@ def _mark(units: set[str], unit: str, belongs: bool) -> None:
 
 
 def _is_impaired(machine: Candidate) -> bool:
-    return lacks_engine(machine) or lacks_storage(machine) or machine.is_quarantined
+    return lacks_engine(machine) or lacks_storage(machine) or machine.lacks_tunnels or machine.is_quarantined
 
 
 def _may_displace(before: UnitSpec, spec: UnitSpec) -> bool:
@@ -271,7 +272,7 @@ class ViewIndex:
         if key.startswith(VOLUME_OPERATIONS):
             self.placements.volumes.set_operations(volume_operations(self._items))
             return set()
-        if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
+        if key.startswith((MACHINES, ALIVE, ORDERS, STALLS, REACH)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
         if key.startswith(HOLDERS):
             holders = self._items(HOLDERS).get(key)

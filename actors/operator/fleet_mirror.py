@@ -20,6 +20,7 @@ from fleet.figures.board import Board
 from fleet.images.holders import HOLDERS
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.machine_verdict import MachineVerdict
+from fleet.reach.records import REACH
 from fleet.records import (
     ALIVE,
     DONE,
@@ -103,6 +104,7 @@ MIRRORED = (
     RETIREMENT,
     STALLS,
     PROBES,
+    REACH,
     HOLDERS,
     BRAKE_RELEASE,
     GEOGRAPHY,
