@@ -255,7 +255,9 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     if ports.announcer is not None:  # likewise
         system.spawn(FloatingAddress, identity, ports.announcer, raft, name=FLOATING_ADDRESS, limit=LIMIT)
     if ports.storage_servers is not None:  # likewise
-        system.spawn(StorageServer, identity.id, ports.storage_servers, ports.clock, raft, name=SERVER, limit=LIMIT)
+        system.spawn(
+            StorageServer, identity.id, ports.storage_servers, ports.clock, raft, ports.slots, name=SERVER, limit=LIMIT
+        )
     if ports.replicated is not None:  # likewise
         system.spawn(Mounter, identity.id, actors.desk is not None, ports.replicated, raft, name=MOUNTER, limit=LIMIT)
         system.spawn(SnapshotLender, identity.id, ports.replicated, raft, name=LENDER, limit=LIMIT)

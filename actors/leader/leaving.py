@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
+from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import REBALANCE, Desired, Drain, RebalancePlan
 from fleet.scheduling import impairments, placement
 from fleet.storage.daemons import STORAGE_UNITS
@@ -115,7 +116,8 @@ def drain(turn: Pass) -> None:
         leaving = here.leaving.get(machine, set())
         if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):
             for unit in units:
-                turn.remove(unit, machine)
+                if unit != INGRESS_UNIT or not order.admits_ingress:
+                    turn.remove(unit, machine)
 
 
 def awaits_image(spec: UnitSpec, order: Drain) -> bool:

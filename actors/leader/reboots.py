@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import Item
 from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, Turn, key_of, name_in
-from fleet.updates import rounds
+from fleet.updates import quarantines, rounds
 from fleet.updates.order import canary_first
 from fleet.updates.policy import Policy
 from fleet.updates.rounds import ROUND, Cluster, RebootRound
@@ -43,7 +43,8 @@ def cluster_of(items: Callable[[bytes], Mapping[bytes, Item]], policy: Policy, n
     """What a round depends on, from the items below each prefix."""
     machines = {name_in(MACHINES, key): MachineRecord.load(item.value) for key, item in items(MACHINES).items()}
     turns = {name_in(ORDERS, key): turn for key, item in items(ORDERS).items() if (turn := orders(item).turn)}
-    return Cluster(machines, {name_in(ALIVE, key) for key in items(ALIVE)}, turns, policy, now)
+    quarantined = [machine for machine in machines if orders(items(ORDERS).get(key_of(ORDERS, machine))).quarantine]
+    return Cluster(machines, {name_in(ALIVE, key) for key in items(ALIVE)}, turns, policy, now, quarantined)
 
 
 class Reboots(LeaderActor):
@@ -83,10 +84,14 @@ class Reboots(LeaderActor):
             following = replace(following, left=tuple(canary_first(following.left, standings)))
         guards = [commands.modified_at(ROUND, item.mod if item is not None else 0)]
         changes = [commands.put(ROUND, following.dump())]
-        for machine, turn in turns.items():
+        fields: dict[str, dict[str, object]] = {machine: {"turn": turn} for machine, turn in turns.items()}
+        if following.failure and not current.failure:
+            for machine, quarantine in quarantines.after_halt(following, cluster).items():
+                fields[machine] = {"quarantine": quarantine}
+        for machine, changed in fields.items():
             stored = self.items(ORDERS).get(key := key_of(ORDERS, machine))
             guards.append(commands.modified_at(key, stored.mod if stored is not None else 0))
-            changes.append(commands.put(key, replace(orders(stored), turn=turn).dump()))
+            changes.append(commands.put(key, replace(orders(stored), **changed).dump()))
         return Round([(guards, changes)])
 
     async def _with_outage(self, machine: str, turn: Turn) -> Turn:

@@ -45,7 +45,7 @@ AGENTS_VERBS = (
     "certificate.server",
     "cluster.metrics-targets",
     "host.chunks",
-    "host.probe",
+    "host.self-test",
     "image.unused",
     blob.READ_HERE.name,
 )

@@ -48,7 +48,7 @@ from .commands.deployment import (
 )
 from .commands.image import image_digests, image_hosts, image_listings, image_pushes, image_volumes, images
 from .commands.kv import formats, keys, store
-from .commands.machine import brake, cluster, drains, locks, machines, members, rebalancing, reboots, stalls
+from .commands.machine import brake, cluster, drains, locks, machines, members, probes, rebalancing, reboots, stalls
 from .commands.monitoring import (
     actors,
     app_findings,
@@ -297,6 +297,7 @@ _ROWS = (
     _define(machine.REBOOT_OUTAGE_HERE, LOOK, reboots.outage_of),
     _define(machine.CANCEL_REBOOTS, ADMINISTER, reboots.cancel),
     _define(machine.UPDATES, LOOK, reboots.show_updates),
+    _define(machine.SELF_TEST_HERE, ADMINISTER, probes.probe_here, is_logged=False),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
     _define(retirement_verbs.PLAN, ADMINISTER, retirement_planning.plan, is_logged=False),
     _define(retirement_verbs.RETIRE, ADMINISTER, retirement.retire),

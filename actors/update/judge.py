@@ -20,7 +20,8 @@ from fleet.updates.states import Facts
 from transport.router import Router
 
 from ..local.store import StoreAccess
-from ..operator.verbs.machine import PROBE_HERE, ProbeResult
+from ..operator.verbs.machine import SELF_TEST_HERE, ProbeResult
+from ..replica.messages import ReplicaError
 from ..store_client import StoreClient
 from .mirror import UpdateMirror
 from .own_lock import OwnLock
@@ -134,10 +135,13 @@ class Judge:
         return later if later or current.installs else sorted(others)
 
     async def _probe_here(self, names: Sequence[str]) -> dict[str, str]:
+        """Raise :class:`ReplicaError` without a quorum, which neither excuses a probe nor fails it."""
         control = self._actor.system.find("control")
-        questions = [(control, PROBE_HERE(probe=MachineProbe(name))) for name in names]
+        questions = [(control, SELF_TEST_HERE(probe=MachineProbe(name))) for name in names]
         results = {}
         for name, answer in zip(names, await self._actor.ask_all(questions, PROBE_S), strict=True):
+            if isinstance(answer, ReplicaError):
+                raise answer
             if isinstance(answer, Exception):
                 results[name] = f"it has not finished: {answer}"
                 continue
@@ -150,7 +154,10 @@ class Judge:
         """A machine that gives no answer excuses nothing."""
         pairs = list(product(witnesses, names))
         questions = [
-            (self._router.ref(machine, "control"), PROBE_HERE(probe=MachineProbe(name), suspect=self._router.machine))
+            (
+                self._router.ref(machine, "control"),
+                SELF_TEST_HERE(probe=MachineProbe(name), suspect=self._router.machine),
+            )
             for machine, name in pairs
         ]
         results: dict[str, dict[str, str]] = {machine: {} for machine in witnesses}

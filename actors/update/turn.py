@@ -8,6 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from fleet.records import Turn
+from fleet.records.machines import Quarantine
 from fleet.updates import restarts, versions
 from fleet.updates.fitness import fitness, regression
 from fleet.updates.rounds import INSTALL_S, RETURN_S
@@ -51,6 +52,13 @@ class OwnTurn:
             raise ReplicaError("failed", "this machine's turn was replaced")
         return turn
 
+    @property
+    def required_probes(self) -> tuple[str, ...]:
+        """The probes that must pass again, once the turn has changed the machine."""
+        turn = self.record
+        has_changed = turn.is_installed or turn.packages or turn.boot_id
+        return turn.before.probes if turn.before is not None and has_changed else ()
+
     def facts(self, facts: Facts) -> TurnFacts:
         """The current facts."""
         turn, now = self.record, self._actor.now()
@@ -67,9 +75,9 @@ class OwnTurn:
         """Change fields of the stored turn."""
         await self._change_orders({"turn": replace(self.record, **fields)})
 
-    async def begin(self, facts: Facts) -> None:
+    async def begin(self, facts: Facts, probes: tuple[str, ...] = ()) -> None:
         """Record what works, to compare with it afterwards."""
-        await self.change(before=fitness(*self._stored.condition()))
+        await self.change(before=replace(fitness(*self._stored.condition()), probes=probes))
 
     async def install(self, facts: Facts) -> None:
         """Install the updates."""
@@ -93,3 +101,10 @@ class OwnTurn:
         if failure:
             await self._actor.events_taken()
             await self.change(failure=failure)
+
+    async def fail(self, quarantine: Quarantine) -> None:
+        """End the probes, halt the round and keep units away, all in one write."""
+        turn = self.record
+        assert turn.before is not None
+        failed = replace(turn, failure=turn.failure or quarantine.reason, before=replace(turn.before, probes=()))
+        await self._change_orders({"turn": failed, "quarantine": quarantine})

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
@@ -17,13 +18,15 @@ from msgspec.structs import replace as changed
 
 from brain import commands
 from fleet.records import ORDERS, UPDATES, Orders, UpdateResult, UpdateStatus, key_of
-from fleet.updates import states, turns, waves
+from fleet.storage.daemons import ROLE_KEY
+from fleet.updates import probes, quarantines, states, turns, waves
 from fleet.updates.release import Statement
 from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Decision, Facts, State, Step
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref, handles
 from kernel.boot_record import BootRecord
+from kernel.errors import Failed
 from metrics.sample import Sample
 from transport.router import Router
 
@@ -32,10 +35,12 @@ from ..machine import Identity
 from ..ports import Ports
 from ..replica.messages import ReplicaError, TransferLeadership
 from ..store_client import StoreClient
+from .ceph_version import installed_ceph, probes_after_commit
 from .chunks import in_slots
 from .distribution import DistributionWatch
 from .download import Download
 from .health import Health
+from .judge import Judge
 from .lost_secrets import LostSecrets
 from .mirror import UpdateMirror, updates_of
 from .own_drain import OwnDrain
@@ -76,6 +81,8 @@ class Updater(StoreClient):
         self._ports = ports
         self._boot = BootRecord()
         self._product = product
+        self._router = router
+        self._probes_after_commit: tuple[str, ...] = ()
         self._health = Health(self, ports.processes, raft_ref)
         if ports.slots is not None:
             self._slots = ports.slots
@@ -140,6 +147,7 @@ class Updater(StoreClient):
         self._releases = Releases(self._product, self._stored.items)
         self._lock = OwnLock(self, self.identity, self._stored)
         self._drain = OwnDrain(self, self._stored, self._lock)
+        self._judge = Judge(self, self._router, self._stored, self._lock)
         self._started = self.now()
         self.start_task(self._run())
 
@@ -148,6 +156,9 @@ class Updater(StoreClient):
             await self._read_record()
         if self._running and self._boot.trial not in ("", self._running):
             await self._change_record(BootRecord.cancel_trial)  # the previous incarnation ended before the reboot
+        servers = self._ports.storage_servers
+        if servers is not None:
+            self._probes_after_commit = await probes_after_commit(self, servers, self._boot, self._running)
         self.start_task(self._check_health())
         while True:
             await self._poll()
@@ -198,6 +209,7 @@ class Updater(StoreClient):
             self.start_task(self._save_keys(keys.dump()))
         turn = self._follow_turn()
         facts = self._facts(self._lock.choose(claims, is_busy=bool(self._steps)))
+        facts = self._with_probes(facts, turn)
         self.decision = states.decide(facts) if turn is None else turns.decide(facts, turn.facts(facts))
         self.decision = self._drain.with_request(self.decision, facts, turn.record if turn is not None else None)
         if self.has_slots and turn is None:
@@ -275,6 +287,17 @@ class Updater(StoreClient):
             permit=permit,
         )
 
+    def _with_probes(self, facts: Facts, turn: OwnTurn | None) -> Facts:
+        if turn is not None:
+            progress = (turn.number, turn.record.is_installed, turn.record.is_restarted)
+            return self._judge.add_facts(facts, progress, turn.required_probes)
+        required = set(self._boot.probes or ())
+        if facts.trial:
+            return self._judge.add_facts(facts, State.TRIAL, required.difference(self._probes_after_commit))
+        if facts.returning:
+            return self._judge.add_facts(facts, State.SETTLING, required)
+        return replace(facts, lacks_baseline=self._boot.probes is None)
+
     def _target(self) -> Target:
         """The release to install next."""
         if not self.has_slots or self._turn is not None:
@@ -308,11 +331,14 @@ class Updater(StoreClient):
             Step.ACQUIRE: self._acquire,
             Step.LEAVE_QUEUE: self._lock.leave_queue,
             Step.REQUEST: self._drain.store_request,
+            Step.BEGIN: self._record_baseline,
             Step.DRAIN: self._begin_drain,
             Step.AWAIT_IMAGES: self._drain.await_images,
             Step.GIVE_UP: self._give_up,
             Step.TRANSFER: self._transfer,
             Step.REBOOT: self._reboot,
+            Step.PROBE: self._judge.probe,
+            Step.QUARANTINE: self._quarantine,
             Step.COMMIT: self._commit,
             Step.ROLL_BACK: self._roll_back,
             Step.RETURN: self._return,
@@ -341,6 +367,14 @@ class Updater(StoreClient):
             return
         await self._poll()
 
+    async def _record_baseline(self, _: Facts) -> None:
+        passed = await self._judge.baseline()
+        ceph = 0
+        if self._ports.storage_servers is not None and ROLE_KEY in self._stored.orders()[0].metadata:
+            with suppress(Failed):
+                ceph = await installed_ceph(self, self._ports.storage_servers)
+        await self._change_record(lambda record: record.set_baseline(passed, ceph))
+
     async def _begin_drain(self, facts: Facts) -> None:
         if not self._is_automatic or await self._secrets.allow_drain():
             await self._drain.begin(facts, self._purpose(facts))
@@ -355,6 +389,8 @@ class Updater(StoreClient):
     async def _reboot(self, facts: Facts) -> None:
         """Reboot into the inactive slot."""
         limit = self._stored.policy().trial_limit
+        if self._boot.probes:
+            limit += probes.longest_s(limit, facts.commit_after)
         if not await self._lock.announce_reboot(facts, limit + 120, {"rebooting": facts.target}):
             return
         try:
@@ -370,12 +406,19 @@ class Updater(StoreClient):
         await self.outcome(lambda done: self._slots.reboot())
 
     async def _commit(self, _: Facts) -> None:
-        await self._change_record(lambda record: record.commit(self._slots.running))
+        await self._change_record(lambda record: record.commit(self._slots.running, self._probes_after_commit))
 
     async def _roll_back(self, facts: Facts) -> None:
-        await self._change_record(lambda record: record.roll_back(self._slots.running, facts.unwell))
-        logger.error("rolling back: %s", facts.unwell)
+        reason = facts.verdict or facts.unwell
+        await self._change_record(lambda record: record.roll_back(self._slots.running, reason))
+        logger.error("rolling back: %s", reason)
         await self._end_host()
+
+    async def _quarantine(self, facts: Facts) -> None:
+        assert self._boot.last is not None
+        quarantine = self._judge.quarantine(f"the system release {self._boot.last.version}")
+        await self._lock.change_orders({"quarantine": quarantine})
+        await self._change_record(lambda record: record.fail_after_trial(facts.verdict))
 
     async def _return(self, facts: Facts) -> None:
         """End the drain, so that units may come back, then release the lock."""
@@ -390,7 +433,8 @@ class Updater(StoreClient):
         return {
             Step.REPORT: lambda _: turn.change(reason=self.decision.reason),
             Step.SEARCH: lambda _: turn.watch.search(),
-            Step.BEGIN: turn.begin,
+            Step.BEGIN: partial(self._begin_turn, turn),
+            Step.QUARANTINE: lambda _: turn.fail(self._judge.quarantine(quarantines.update_of(turn.record))),
             Step.GIVE_UP: partial(self._call_off, turn),
             Step.INSTALL: partial(self._install, turn),
             Step.REFER: turn.refer,
@@ -399,6 +443,9 @@ class Updater(StoreClient):
             Step.UNDRAIN: self._drain.end,
             Step.FINISH: partial(self._finish, turn),
         }
+
+    async def _begin_turn(self, turn: OwnTurn, facts: Facts) -> None:
+        await turn.begin(facts, await self._judge.baseline())
 
     async def _call_off(self, turn: OwnTurn, facts: Facts) -> None:
         """Wait for another chance; but a drain that cannot finish would only stop units again."""

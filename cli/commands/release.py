@@ -231,7 +231,7 @@ def list_(session: ClientSession, channel: str) -> Answer:
 @click.option("--canaries", type=click.IntRange(0, 1000), help="The number of machines to update first; default: 1.")
 @click.option("--waves", help="The cumulative percentage of machines in each wave, ending at 100; default: 10,50,100.")
 @click.option("--soak", help="How long a wave must run before the next begins; default: 60s.")
-@click.option("--failures", type=click.IntRange(1), help="Halt after this many failures; default: 2.")
+@click.option("--failures", type=click.IntRange(1), help="Halt after this many failures; default: 1.")
 @click.option(
     "--failure-percent",
     type=click.IntRange(1, 100),

@@ -65,6 +65,7 @@ class Cluster(NamedTuple):
     turns: Mapping[str, Turn]
     policy: Policy
     now: float
+    quarantined: Collection[str] = ()
 
 
 def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[str, Turn]]:
@@ -110,6 +111,8 @@ def obstacle(current: RebootRound, cluster: Cluster) -> str:
 def _begin(last: RebootRound, cluster: Cluster) -> RebootRound:
     """All machines take part, since they look for updates at different times; those that know of some go first."""
     if not cluster.policy.security_updates or (last.number and cluster.now < last.since + REST_S):
+        return last
+    if cluster.quarantined:  # A new round would bring the same packages to the next machine.
         return last
     is_due = {
         machine: bool(state.updates or state.needs_reboot)

@@ -35,18 +35,20 @@ class Step(StrEnum):
     ACQUIRE = "acquire"  # wait for the reboot lock
     LEAVE_QUEUE = "leave-queue"  # stop waiting for it
     REQUEST = "request"  # store or change the request to be drained; see ``requests.py``
+    BEGIN = "begin"  # record what works
     DRAIN = "drain"
     AWAIT_IMAGES = "await-images"  # keep the lock from becoming overdue while other machines download or start units
     GIVE_UP = "give-up"  # end the drain, release the lock, and try again later
     TRANSFER = "transfer"  # of leadership
     REBOOT = "reboot"
+    PROBE = "probe"  # find out whether that works again
+    QUARANTINE = "quarantine"  # it does not, and there is no way back
     COMMIT = "commit"  # keep the version on trial
     ROLL_BACK = "roll-back"
     RETURN = "return"  # end the drain and release the lock
     # only in a turn; see ``turns.py``
     REPORT = "report"
     SEARCH = "search"
-    BEGIN = "begin"
     REFER = "refer"  # leave new versions to the canary
     INSTALL = "install"
     RESTART = "restart"  # what runs replaced files, and needs no reboot
@@ -101,6 +103,10 @@ class Facts:
     # the leader's clearance
     work: str = ""  # the releases, restores, backups and jobs that a drain would interrupt
     awaited_service: str = ""  # it has left, and is not healthy on its new machine yet
+    # the probes; see ``probes.py``
+    lacks_baseline: bool = False
+    probing: str = ""  # those that have yet to pass
+    verdict: str = ""  # why they condemn the update
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,6 +167,8 @@ def _locked(facts: Facts) -> Decision:
         return Decision(State.DRAINING, f"called off: {off or 'the image is gone'}", Step.GIVE_UP)
     if facts.work:
         return Decision(State.DRAINING, f"called off: it would interrupt {facts.work}", Step.GIVE_UP)
+    if facts.lacks_baseline:
+        return Decision(State.DRAINING, "recording what works", Step.BEGIN)
     if not facts.draining:
         return Decision(State.DRAINING, "moving units to other machines", Step.DRAIN)
     if facts.has_pull_failed:
@@ -185,10 +193,14 @@ def _locked(facts: Facts) -> Decision:
 
 
 def _on_trial(facts: Facts) -> Decision:
+    if facts.verdict:
+        return Decision(State.TRIAL, facts.verdict, Step.ROLL_BACK)
     if facts.unwell:
         if facts.trial_for > facts.trial_limit:
             return Decision(State.TRIAL, f"not healthy after {facts.trial_limit:g} s: {facts.unwell}", Step.ROLL_BACK)
         return Decision(State.TRIAL, f"waiting: {facts.unwell}")
+    if facts.probing:
+        return Decision(State.TRIAL, f"probing: {facts.probing}", Step.PROBE)
     if facts.well_for < facts.commit_after:
         return Decision(State.TRIAL, f"healthy for {facts.well_for:.0f} of {facts.commit_after:g} s")
     return Decision(State.TRIAL, "healthy: keeping this version", Step.COMMIT)
@@ -198,6 +210,15 @@ def _settling(facts: Facts) -> Decision:
     """After the trial: the next machine may update once this one is healthy."""
     if facts.unwell:
         return Decision(State.SETTLING, f"keeping the lock until the machine is healthy: {facts.unwell}")
+    if facts.probing:
+        return probe_or_quarantine(facts)
     if facts.well_for < facts.commit_after:
         return Decision(State.SETTLING, f"healthy for {facts.well_for:.0f} of {facts.commit_after:g} s")
     return Decision(State.SETTLING, "releasing the lock", Step.RETURN)
+
+
+def probe_or_quarantine(facts: Facts) -> Decision:
+    """The next step while probes are pending on a system that cannot be rolled back."""
+    if facts.verdict:
+        return Decision(State.SETTLING, facts.verdict, Step.QUARANTINE)
+    return Decision(State.SETTLING, f"probing: {facts.probing}", Step.PROBE)

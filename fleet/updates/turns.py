@@ -47,6 +47,8 @@ def _decide(facts: Facts, own: TurnFacts) -> Decision:
         return _ending(facts, own)
     window = facts.window if turn.installs else ""
     decision = states.decide(replace(facts, target=turn.purpose, staged=True, window=window))
+    if decision.step is Step.GIVE_UP and facts.probing and not facts.draining and not facts.unwell:
+        return states.probe_or_quarantine(facts)  # The reboot is postponed, but the packages are installed.
     if not facts.token or decision.step is Step.GIVE_UP:
         return decision
     if turn.before is None:
@@ -63,9 +65,14 @@ def _ending(facts: Facts, own: TurnFacts) -> Decision:
     is_checked = own.turn.before is not None and not own.turn.is_canceled
     if facts.lock:
         return Decision(State.SETTLING, "leaving the queue of the lock", Step.LEAVE_QUEUE)
-    if is_checked and (why := facts.unwell or own.regression):
+    is_draining = facts.draining and not facts.drained_by_operator
+    is_called_off = not own.has_rebooted and (own.turn.is_canceled or bool(own.turn.failure))
+    # The units that a drain has stopped in vain do not wait for the probes.
+    if facts.probing and not facts.unwell and not (is_draining and is_called_off):
+        return states.probe_or_quarantine(facts)
+    if (is_checked or (facts.probing and own.has_rebooted)) and (why := facts.unwell or own.regression):
         return Decision(State.SETTLING, f"checking: {why}")
-    if facts.draining and not facts.drained_by_operator:
+    if is_draining:
         return Decision(State.SETTLING, "taking units again", Step.UNDRAIN)
     if is_checked and min(own.fit_for, facts.well_for) < facts.commit_after:
         return Decision(State.SETTLING, f"checking that it stays healthy for {facts.commit_after:g} s")

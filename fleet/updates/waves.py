@@ -31,7 +31,7 @@ class Plan(Record, frozen=True):
     #: seconds for which a wave must have run well before the next begins
     soak: Annotated[float, Meta(ge=0, le=30 * 86400)] = 60.0
     #: failures at which the rollout halts; and their share, once :data:`SHARE_FROM` machines have finished
-    failures_max: Annotated[int, Meta(ge=1)] = 2
+    failures_max: Annotated[int, Meta(ge=1)] = 1
     failure_percent: Annotated[int, Meta(ge=1, le=100)] = 10
 
 
@@ -50,6 +50,7 @@ class Outcome:
     result: str = ""
     at: float = 0.0
     name: str = ""  # of the machine
+    reason: str = ""  # of a failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +80,7 @@ def verdict_of(
         known = status.results.get(target.manifest)
         if known is not None:
             is_seen = known.result == "failed" and machine in rollout.seen
-            outcomes[machine] = Outcome("seen" if is_seen else known.result, known.at, status.name)
+            outcomes[machine] = Outcome("seen" if is_seen else known.result, known.at, status.name, known.reason)
         elif machine in alive or status.state in _AWAY:
             is_done = status.sequence >= target.sequence and status.state not in (State.TRIAL, State.SETTLING)
             outcomes[machine] = Outcome("committed" if is_done else "", name=status.name)
@@ -103,6 +104,9 @@ def verdict(how: Plan, version: str, machines: Mapping[str, Outcome], now: float
         share = f"{len(failed)} of {len(finished)} machines failed, which is more than {how.failure_percent} %"
         halted = f"{share}: no other machine begins"
     if halted:
+        first_failure = min((one for one in machines.values() if one.result == "failed"), key=lambda one: one.at)
+        if first_failure.reason:
+            halted += f"; on {first_failure.name}, {first_failure.reason}"
         return Verdict(frozenset(), halted, halted)
     ordered = [machine for machine in dict.fromkeys([*first, *order(machines, version)]) if machine in machines]
     bounds = [min(how.canaries, len(ordered))] if how.canaries else []

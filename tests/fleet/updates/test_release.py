@@ -170,6 +170,8 @@ def test_waves_have_a_stable_order_and_halt_on_failures() -> None:
     one = {m: Outcome("committed" if n else "failed", 0.0) for n, m in enumerate(ordered[:4])} | dict.fromkeys(
         ordered[4:], Outcome()
     )
+    assert verdict(how, "2.0", one, NOW).halted, "by default, one failure is enough"
+    how = waves.plan({"failures_max": 2})
     assert not verdict(how, "2.0", one, NOW).halted, "a share says nothing before the fifth machine"
     five = {**one, ordered[4]: Outcome("committed", 0.0)}
     assert "more than 10 %" in verdict(how, "2.0", five, NOW).halted

@@ -1,4 +1,7 @@
-"""A machine whose kernel answers loses a replicated database that does not work there, with real Docker and Ceph."""
+"""A machine whose kernel answers loses a replicated database that does not work there, with real Docker and Ceph.
+
+The probes that judge an update find such faults before a database meets them.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +10,15 @@ from collections.abc import Iterator
 import pytest
 
 from bench import half_dead
+from bench.storage.machines import send, stopped
+from fleet.updates.probes import MachineProbe
 
 from ...waiting import wait_until
 from ..network.images import MUSL
 from ..network.machine import Machine
 from ..network.site import Site
-from .site import await_storage, missing, storage_site
+from .probes import broken, failures
+from .site import await_storage, ceph_config, missing, storage_site
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
 
@@ -98,3 +104,73 @@ def test_the_database_moves_with_its_synced_writes(site: Site, fault: str) -> No
     with getattr(half_dead, fault)(victim, list(site.machines.values())):
         assert append(*successor(site, victim), "moved") == [*rows, "moved"]
     assert append(*settled_home(site), "back") == [*rows, "moved", "back"]
+
+
+def probed_machine(site: Site) -> Machine:
+    """Return a machine without the database, once all its probes pass."""
+    home, _ = settled_home(site)
+    site.ok("ingress", "enable")
+    machine = next(machine for machine in site.machines.values() if machine is not home)
+    wait_until("probes that pass", lambda: not failures(site, machine, *MachineProbe), look_s=2)
+    return machine
+
+
+def test_probes_find_a_broken_runc_and_broken_mounts_and_leave_nothing(site: Site) -> None:
+    machine = probed_machine(site)
+    with broken(machine, "runc"), broken(machine, "mkfs.ext4"):
+        found = failures(site, machine, "container", "block-volume")
+    assert "runc" in found["container"] and "could not be mounted" in found["block-volume"]
+    assert ".probe" not in machine.ok("docker", "ps", "--all")
+    assert "argosy-scratch" not in machine.ok("cat", "/proc/mounts")
+    assert "argosy-scratch" not in site[1].ok("rbd", "-c", str(ceph_config(site, 1)), "ls", "volumes")
+
+
+def test_probes_find_a_closed_firewall_a_hung_proxy_and_a_broken_osd(site: Site) -> None:
+    machine = probed_machine(site)
+    machine.ok("nft", "add table ip bad; add chain ip bad all { type filter hook forward priority 0; policy drop; }")
+    found = failures(site, machine, "network")
+    machine.ok("nft", "delete table ip bad")
+    assert "its containers do not" in found["network"]
+
+    with stopped(machine, r"\S*haproxy "):
+        found = failures(site, machine, "ingress")
+    assert "HAProxy does not answer" in found["ingress"]
+
+    with broken(machine, "ceph-osd"):
+        send(machine, "KILL", r"\S*ceph-osd ")
+        found = wait_until("a failure", lambda: failures(site, machine, "storage"), look_s=2)
+    assert "argosy-storage-osd" in found["storage"]
+
+
+def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboot(site: Site) -> None:
+    machine = probed_machine(site)
+    number = int(machine.name.removeprefix("h"))
+    marker = site.folder / "rebooting"
+    options = ("--reboot-command", f"touch {marker}")
+
+    def reboot() -> None:
+        order = ("machine", "reboot", "--no-block", machine.name)
+        wait_until("the order", lambda: site.argosy(*order).returncode == 0, look_s=2)
+        wait_until("the reboot", marker.exists)
+        site.cut_power(number)
+        marker.unlink()
+        site.power_on(number, *options)
+
+    def await_round(state: str) -> None:
+        wait_until(state, lambda: f'"{state}"' in site.argosy("machine", "updates", "--json").stdout, look_s=3)
+
+    site.kill(number)
+    site.start(number, *options)
+    site.ok("release", "policy", "--trial-limit", "30s", "--commit-after", "1s")
+    reboot()
+    with broken(machine, "runc"):
+        await_round("halted")
+        wait_until("the quarantine", lambda: "quarantined" in site.ok("machine", "list"), look_s=2)
+    print(site.argosy("status").stdout, site.ok("machine", "list"))
+    assert "the container probe fails" in site.argosy("doctor", "--json").stdout
+
+    site.ok("release", "policy", "--trial-limit", "5min")
+    site.ok("machine", "reboot", "--cancel")
+    reboot()
+    await_round("done")
+    assert "quarantined" not in site.ok("machine", "list")

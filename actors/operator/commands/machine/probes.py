@@ -46,7 +46,7 @@ async def probe_here(call: Call, args: ProbeArguments) -> ProbeResult:
     call.host.running_probes.add(args.probe)
     try:
         failure = await _Probes(call, args.suspect).run(args.probe)
-    except (Failed, NetworkError, StorageError) as error:
+    except (Failed, NetworkError, StorageError, OSError) as error:
         failure = str(error)
     finally:
         call.host.running_probes.discard(args.probe)

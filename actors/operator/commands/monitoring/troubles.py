@@ -14,16 +14,14 @@ from fleet.retirement.records import RETIREMENT, Retirement
 from fleet.retirement.troubles import of_retirement
 from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
-from fleet.troubles import distributions, machines, reclaimed, storage, units
+from fleet.troubles import machines, reclaimed, storage, units
 from fleet.troubles.held_applications import is_held
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
 from fleet.unitfile import parser
-from fleet.updates.rounds import ROUND
 from fleet.volumes.kept import RECLAIMED, Reclaimed
 from kernel.errors import ArgosyError, BadRequest
 
 from ....leader import storage_ledger
-from ....leader.reboots import round_of
 from ....leader.scheduler import Obstacles, Unplaced
 from ....lock_manager import GroupStatus, LockStatus
 from ....pace import Pace
@@ -35,6 +33,7 @@ from ...conditions import conditions
 from ...troubles.circumstances import with_circumstances
 from ...troubles.crowding import low_memory
 from ...troubles.equipment import uses_docker
+from ...troubles.failed_updates import failed_updates
 from ...troubles.held_applications import held_applications
 from ...troubles.index import TroubleIndex
 from ...troubles.ingress import IngressTroubles
@@ -137,8 +136,7 @@ class _Survey:
             lambda machine: key_of(MACHINES, machine) in fleet.items(MACHINES),
             lambda: uses_docker(fleet),
         )
-        if (reboots := round_of(fleet.items(ROUND).get(ROUND))).failure:
-            self._found.append(distributions.halted(call.host.cluster, reboots))
+        self._found += failed_updates(call.host.cluster, fleet)
         retirement = fleet.find(Retirement, RETIREMENT, "")
         if retirement is not None and key_of(MACHINES, retirement.machine) in fleet.items(MACHINES):
             self._found += of_retirement(retirement, call.wall())

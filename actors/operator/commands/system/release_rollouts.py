@@ -81,14 +81,16 @@ async def _set_state(call: Call, args: StateArguments, state: str, allowed: tupl
     rollout = channel.rollout
     if rollout is None:
         raise Missing(f"nothing is being rolled out in channel {channel.name}")
-    if rollout.state not in allowed:
+    failed = {
+        machine
+        for machine, status in updates_of(channel.name, call.fleet.items(UPDATES)).items()
+        if any(one.result == "failed" and one.version == rollout.version for one in status.results.values())
+    }
+    # A rollout that failures have halted is still stored as running.
+    acknowledges_failure = state == "running" and not failed.issubset(rollout.seen)
+    if rollout.state not in allowed and not acknowledges_failure:
         raise Failed(f"the rollout of {rollout.version} is {rollout.state}")
     if state == "running":
-        failed = {
-            machine
-            for machine, status in updates_of(channel.name, call.fleet.items(UPDATES)).items()
-            if any(one.result == "failed" and one.version == rollout.version for one in status.results.values())
-        }
         rollout = replace(rollout, state=state, reason="", seen=tuple(sorted({*rollout.seen, *failed})))
     else:
         rollout = replace(rollout, state=state, reason=args.reason or "an operator asked for it")

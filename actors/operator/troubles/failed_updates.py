@@ -1,0 +1,60 @@
+"""The trouble of a halted round, which lasts until the machines that its update has harmed are back."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.records import MACHINES, ORDERS, key_of, name_in
+from fleet.records.machines import Quarantine
+from fleet.troubles import distributions
+from fleet.troubles.report import some
+from fleet.troubles.trouble import Trouble, argosy
+from fleet.updates.quarantines import update_of
+from fleet.updates.rounds import CANCEL, ROUND
+
+from ...leader.reboots import round_of
+from ..fleet_mirror import FleetMirror
+
+
+def failed_updates(cluster: str, fleet: FleetMirror) -> list[Trouble]:
+    """Return one trouble if a round has halted or a machine is in quarantine, so that a person gets one alert."""
+    current = round_of(fleet.items(ROUND).get(ROUND))
+    trouble = distributions.halted(cluster, current)
+    if quarantines := _quarantines(fleet):
+        return [_with_quarantines(trouble, quarantines, current.failure)]
+    if not current.failure:
+        return []
+    turn = fleet.orders(current.canary or current.left[0]).turn if current.left else None
+    if turn is not None and turn.packages:
+        trouble = replace(trouble, reason=f"{current.failure}, after {update_of(turn)}")
+    return [trouble]
+
+
+def _quarantines(fleet: FleetMirror) -> dict[str, Quarantine]:
+    """Return the quarantines by the names of their machines."""
+    found = {}
+    for key, item in fleet.items(ORDERS).items():
+        if b'"quarantine"' in item.value:
+            machine = name_in(ORDERS, key)
+            quarantine = fleet.orders(machine).quarantine
+            if quarantine and key_of(MACHINES, machine) in fleet.items(MACHINES):
+                found[fleet.machine_name(machine)] = quarantine
+    return found
+
+
+def _with_quarantines(halted: Trouble, quarantines: dict[str, Quarantine], failure: str) -> Trouble:
+    name = min(quarantines)
+    quarantine = quarantines[name]
+    reason = f"{name} is in quarantine after {quarantine.update}: {quarantine.reason}"
+    if failure and quarantine.reason not in failure:
+        reason += f"; {failure}"
+    repair = f"Repair it and run '{CANCEL}'" if failure else "Repair it"
+    remedy = f"It takes only units that no other machine can run, and security updates wait. {repair}. Then"
+    if quarantine.probes:
+        remedy += " reboot it, which ends the quarantine if its probes pass"
+        fix = argosy("machine", "reboot", name)
+    else:
+        remedy += " end the quarantine"
+        fix = argosy("machine", "undrain", name)
+    summary = halted.summary if failure else f"an update has failed on {some(quarantines)}"
+    return replace(halted, summary=summary, reason=reason, remedy=remedy, fix=fix)
