@@ -391,6 +391,7 @@ _ROWS = (
     _define(network_verbs.CHECK, READ, network_check.check),
     _define(network_verbs.SURVEY_HERE, ADMINISTER, network.survey_here, is_logged=False),
     _define(network_verbs.PREPARE_CHECK_HERE, ADMINISTER, network_check.prepare_here, is_logged=False),
+    _define(network_verbs.TUNNELS_HERE, ADMINISTER, network.tunnels_here, is_logged=False),
     _define(network_verbs.CHECK_HERE, ADMINISTER, network_check.check_here, is_logged=False),
     # the cluster
     _define(cluster_verbs.VERSION, LOOK, cluster.show_version),
