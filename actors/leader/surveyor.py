@@ -26,11 +26,10 @@ from transport.router import Router
 from ..operator.verbs.distances import MEASURE_S, ROUND_TRIPS_HERE
 from ..pace import Pace
 from ..ports import Ports
-from ..replica.messages import Query
 from ..stored_geography import geography_of, note_geography
 from .fetches import control_of
 from .inventory import orders
-from .leader_actor import WRITE_S, LeaderActor, Round
+from .leader_actor import LeaderActor, Round
 
 #: Seconds between two measurements: usually, and for the first few among other machines.
 SURVEY_S = 60.0
@@ -59,6 +58,8 @@ class Surveyor(LeaderActor):
         """Forget the machines and the measurements."""
         self._machines: dict[str, _Machine] = {}
         self._unread: set[str] = set()
+        #: The revision of the last new machine, label or version. Only what is created later sees its consequences.
+        self._changed_at = 0
         self._geography = Geography()
         self._survey = Survey()
         #: The machine that stands for each site, and how often these have measured.
@@ -92,13 +93,9 @@ class Surveyor(LeaderActor):
             return Round()
         if is_measured:
             await self._measure_if_due()
-        try:
-            revision = await self.ask(self.raft_ref, Query(lambda store: store.revision, linearizable=False), WRITE_S)
-        except Exception:  # The Raft peer is restarting.
-            return Round(again_s=_CONFIRM_S)
         steps = [
             commands.delete(key) if value is None else commands.put(key, value)
-            for key, value in self._survey.changes(self._geography, sites, revision).items()
+            for key, value in self._survey.changes(self._geography, sites, self._changed_at).items()
         ]
         batches = [steps[start : start + TXN_OPERATIONS_MAX] for start in range(0, len(steps), TXN_OPERATIONS_MAX)]
         return Round([([], batch) for batch in batches], self._due_at - self.now() if is_measured else math.inf)
@@ -109,8 +106,11 @@ class Surveyor(LeaderActor):
         if item is None:
             return
         record = MachineRecord.load(item.value)
-        site = site_of(orders(self.items(ORDERS).get(key_of(ORDERS, machine))).merged(record.metadata))
+        overrides = self.items(ORDERS).get(key_of(ORDERS, machine))
+        site = site_of(orders(overrides).merged(record.metadata))
         self._machines[machine] = _Machine(site, record.address, is_older(record.argosy, KNOWS_SITES))
+        if before != self._machines[machine]:
+            self._changed_at = max(self._changed_at, item.mod, overrides.mod if overrides is not None else 0)
         if before is not None and before.site != site:
             self._survey = Survey()
             self._delegates = {}

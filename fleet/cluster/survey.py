@@ -42,7 +42,7 @@ class Survey:
             self._long[pair] = [*self._long.get(pair, ()), round_trip_s][-CONFIRMATIONS:]
 
     def changes(self, stored: Geography, sites: Mapping[str, str], revision: int) -> dict[bytes, bytes | None]:
-        """Return the values to write after a revision, or None for a key to delete. ``sites`` has each machine's."""
+        """Return the values to write, or None to delete. Machines have had their ``sites`` since a revision."""
         machines = {machine: _whereabouts(stored, machine, site, revision) for machine, site in sites.items()}
         named = {former.site for known in machines.values() for former in known.former}.union(sites.values())
         confirmed = {

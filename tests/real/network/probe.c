@@ -4,9 +4,9 @@
  *   probe get HOST PORT [PATH]     print the body of the answer to a GET request
  *   probe serve PORT [TEXT]        answer every request with "TEXT CLIENT-ADDRESS"; TEXT defaults to the host name
  *
- * The server exits at once on SIGTERM. It has three special paths: /bytes/N answers with N bytes, /sleep/N answers
- * after N milliseconds, and /headers answers with the head of the request. It accepts a WebSocket that has the sample
- * key of RFC 6455, and keeps it open.
+ * The server exits at once on SIGTERM. It has four special paths: /bytes/N answers with N bytes, /sleep/N answers
+ * after N milliseconds, /queries/N after N requests to the server "db", and /headers with the head of the request.
+ * It accepts a WebSocket that has the sample key of RFC 6455, and keeps it open.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -75,6 +75,22 @@ static int read_request(FILE *in, char *head, size_t size) {
     return 0;
 }
 
+/* Send requests to the server "db" in turn, on one new connection. */
+static void query(long count) {
+    struct addrinfo *found = resolve("db", "80");
+    int connection = socket(found->ai_family, SOCK_STREAM, 0);
+    if (connect(connection, found->ai_addr, found->ai_addrlen))
+        err(1, "db");
+    FILE *in = fdopen(connection, "r");
+    for (char head[256]; count > 0; count--) {
+        dprintf(connection, "GET / HTTP/1.1\r\n\r\n");
+        if (!read_request(in, head, sizeof head))
+            errx(1, "db has closed the connection");
+    }
+    fclose(in);
+    freeaddrinfo(found);
+}
+
 static void *converse(void *argument) {
     static const char zeros[65536];
     int connection = (long)argument;
@@ -90,12 +106,14 @@ static void *converse(void *argument) {
             while (getc(in) != EOF) {}
             break;
         }
-        long filler = 0, delay_ms;
+        long filler = 0, delay_ms, queries;
         const char *body = strstr(head, " /headers ") ? head : usual;
         if (sscanf(head, "%*s /bytes/%ld", &filler) == 1)
             body = "";
         if (sscanf(head, "%*s /sleep/%ld", &delay_ms) == 1)
             usleep(delay_ms * 1000);
+        if (sscanf(head, "%*s /queries/%ld", &queries) == 1)
+            query(queries);
         fprintf(out, "HTTP/1.1 200 OK\r\nContent-Length: %ld\r\n\r\n%s", filler + (long)strlen(body), body);
         for (long size = sizeof zeros; filler > 0 && !ferror(out); filler -= size)
             fwrite(zeros, 1, filler < size ? filler : size, out);
