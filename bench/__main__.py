@@ -83,7 +83,7 @@ from .storage import (
     visitors,
 )
 from .table import Row
-from .traffic import fleet, names, one_address, open_tab, power, rollouts, speeds
+from .traffic import distance, fleet, names, one_address, open_tab, power, rollouts, speeds
 
 Work = Callable[[Lab], list[Row]]
 #: In this order: what needs quiet first, what kills last.
@@ -99,6 +99,7 @@ WORKS: dict[str, Work] = {
     "traffic-change": names.change,
     "traffic-dns": names.answers,
     "traffic-fleet": fleet.reach,
+    "traffic-sites": distance.page,
     "deploy-code": code.one_line,
     "deploy-first": releases.first,
     "deploy-update": releases.update,
