@@ -68,7 +68,7 @@ class Sites(PoolSite):
 
     def traffic(self, machine: str, application: str) -> tuple[set[str], list[int]]:
         """Return the machines to which the web server's name leads from one, and the weights of its ingress."""
-        self.names[machine].look_up(f"web.{application}.argosy.internal")
+        self.names[machine].look_up(f"web.{application}.internal")
         self.world.run(2)
         instances = self.names[machine].table.services[f"web.{application}"].preferred
         servers = self.proxies[machine].wanted.servers[f"{application}.test"]
@@ -170,12 +170,12 @@ def test_labels_change_neither_places_nor_traffic_until_the_doctors_offer_is_tak
 
 @pytest.mark.thorough
 def test_an_upgrade_moves_nothing(start, monkeypatch):
-    monkeypatch.setattr("actors.machine.VERSION", "0.7.0")
+    monkeypatch.setattr("actors.local.identity.VERSION", "0.7.0")
     sites = start("a+bc")
     sites.deploy("shop", web=replicas("shop"), db=DB)
     assert not sites.records()
     starts = sites.fleet.books.starts
-    monkeypatch.setattr("actors.machine.VERSION", "0.8.0")
+    monkeypatch.setattr("actors.local.identity.VERSION", "0.8.0")
     for machine in sites.fleet.machines:
         sites.fleet.stop_host(machine)
         machine.start()
