@@ -41,6 +41,7 @@ from .ingress.prober import IngressProber
 from .ingress.record_keeper import RecordKeeper
 from .ingress.route_keeper import RouteKeeper
 from .leader.clones import Clones
+from .leader.data_followers import DataFollowers
 from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
 from .leader.gauges import ClusterGauges
@@ -54,6 +55,7 @@ from .leader.retirements import Retirements
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
 from .leader.standby_images import StandbyImages
+from .leader.surveyor import Surveyor
 from .leader.timers import Timers
 from .leader.volume_operations import VolumeOperations
 from .leader.voter_manager import VoterManager
@@ -200,6 +202,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
     system.spawn(StandbyImages, identity.id, ports, raft, router, name="standby-images", limit=LIMIT)
+    system.spawn(Surveyor, identity.id, ports, raft, router, name="surveyor", limit=LIMIT)
+    system.spawn(DataFollowers, identity.id, ports, raft, router, name="data-followers", limit=LIMIT)
     system.spawn(Reboots, ports, raft, name="reboots", limit=LIMIT)
     system.spawn(Retirements, ports, raft, name="retirements", limit=LIMIT)
     system.spawn(Rehearser, ports, raft, name="rehearsals", limit=LIMIT)
@@ -281,7 +285,7 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     if ports.meter is not None:
         system.spawn(Monitor, identity.id, ports.meter, ports.clock, raft, actors.router, name=MONITOR, limit=LIMIT)
     if ports.names is not None:
-        system.spawn(ServiceNames, ports, raft, actors.desk is not None, name="names", limit=LIMIT)
+        system.spawn(ServiceNames, ports, raft, actors.desk is not None, identity.id, name="names", limit=LIMIT)
     if ports.volumes is not None:
         system.spawn(
             VolumeWorker,

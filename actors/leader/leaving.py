@@ -152,7 +152,7 @@ def must_stay(view: View, unit: str, machine: str) -> str:
 
 
 def rebalance(turn: Pass, item: Item | None) -> None:
-    """Execute an operator's rebalancing plan, at the requested rate."""
+    """Execute the rebalancing plan, at the requested rate."""
     if item is None:
         return
     view, plan = turn.view, RebalancePlan.load(item.value)
@@ -166,7 +166,7 @@ def rebalance(turn: Pass, item: Item | None) -> None:
             if too_many_down(view, unit):
                 return
             if not must_stay(view, unit, machine):
-                turn.leave(unit, machine, "rebalanced", "rebalance")
+                turn.leave(unit, machine, "it follows its data" if plan.follows_data else "rebalanced", "rebalance")
             del left[0]
             break
         del left[0]

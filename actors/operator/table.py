@@ -48,7 +48,19 @@ from .commands.deployment import (
 )
 from .commands.image import image_digests, image_hosts, image_listings, image_pushes, image_volumes, images
 from .commands.kv import formats, keys, store
-from .commands.machine import brake, cluster, drains, locks, machines, members, probes, rebalancing, reboots, stalls
+from .commands.machine import (
+    brake,
+    cluster,
+    drains,
+    following,
+    locks,
+    machines,
+    members,
+    probes,
+    rebalancing,
+    reboots,
+    stalls,
+)
 from .commands.monitoring import (
     actors,
     app_findings,
@@ -97,7 +109,7 @@ from .commands.volume import (
     volume_storage,
     volumes,
 )
-from .troubles import own_proxies, watches
+from .troubles import distances, own_proxies, watches
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
@@ -122,6 +134,7 @@ from .verbs import app_backup as app_backup_verbs
 from .verbs import app_choice as choice_verbs
 from .verbs import backup as backup_verbs
 from .verbs import cluster as cluster_verbs
+from .verbs import distances as distance_verbs
 from .verbs import figures as figure_verbs
 from .verbs import file as file_verbs
 from .verbs import identity as identity_verbs
@@ -315,6 +328,8 @@ _ROWS = (
     _define(trouble_verbs.LIST, LOOK, troubles.list_troubles),
     _define(trouble_verbs.LIST_HERE, ADMINISTER, troubles.list_here, is_logged=False),
     _define(trouble_verbs.DOCTOR, LOOK, doctor.check),
+    _define(distance_verbs.ROUND_TRIPS_HERE, ADMINISTER, distances.measure_here, is_logged=False),
+    _define(distance_verbs.FOLLOW_HERE, ADMINISTER, following.follow_data, is_logged=False),
     _define(trouble_verbs.CLOCK_HERE, ADMINISTER, doctor.clock_here, is_logged=False),
     _define(trouble_verbs.PROBE_HERE, ADMINISTER, doctor.probe_here, is_logged=False),
     _define(trouble_verbs.OWN_PROXY_HERE, ADMINISTER, own_proxies.inspect_here, is_logged=False),
