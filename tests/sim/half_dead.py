@@ -51,6 +51,8 @@ MIXED_EVERY = 3
 NO_QUORUM_EVERY = 4
 #: In every so many seeds, so many machines have the same fault that a site stays down.
 LONG_OUTAGE_EVERY = 16
+#: In every so many seeds, the holder of the floating address also loses its path to the instances.
+NO_INSTANCES_EVERY = 8
 _SAMPLE_S = 0.25
 
 
@@ -220,6 +222,8 @@ class HalfDead(HalfDeadSite):
         """Whether a machine's HAProxy has instances of a unit, and any one that it may choose works."""
         wanted = self.proxies[entrance].wanted
         servers = wanted.servers.get(f"{unit}.test", ()) if wanted is not None else ()
+        if not self.proxies[entrance].can_connect:
+            return False
         return bool(servers) and all(self.serves_on(server.host, unit) for server in servers)
 
     def _stated_s(self, fault: str, victim: str) -> float:
@@ -272,6 +276,17 @@ class HalfDead(HalfDeadSite):
             if victim in self.struck and waited_s >= (VISITORS_S if had_address else min(stated_s, VISITORS_S)):
                 due = self.units if waited_s >= stated_s else spared
                 self._require_visits(due, f"{waited_s:.0f} s after {victim} got '{fault}'")
+        self._settle()
+
+    def cut_holder_from_instances(self) -> None:
+        """The ingress that has the floating address answers, but can connect to no instance."""
+        if self.pager is not None:
+            self.pager.note_problem()
+        proxy = self.proxies[self.cloud.holder]
+        proxy.can_connect = False
+        self.world.run(VISITORS_S)
+        self._require_visits(self.units, f"{VISITORS_S:g} s after the holder lost its instances")
+        proxy.can_connect = True
         self._settle()
 
     def crash_without_a_quorum(self) -> None:
@@ -359,6 +374,8 @@ def play(seed: int, size: int = 3) -> None:
             site.play_round()
             if seed % NO_QUORUM_EVERY == 1:
                 site.crash_without_a_quorum()
+            if seed % NO_INSTANCES_EVERY == NO_INSTANCES_EVERY - 1 and site.cloud.holder:
+                site.cut_holder_from_instances()
             if seed % LONG_OUTAGE_EVERY == LONG_OUTAGE_EVERY - 2:
                 site.endure_everywhere(site.world.random.choice(sorted(STATED_S)))
     except FleetFailure:

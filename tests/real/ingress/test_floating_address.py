@@ -92,6 +92,24 @@ def test_a_killed_keepalived_leaves_no_second_holder(site: Site) -> None:
     assert [row["machine"] for row in rows if row["floating"] == "holding"] == [f"h{serving_holder(site)}"]
 
 
+def test_the_address_leaves_a_holder_that_cannot_reach_a_route(site: Site) -> None:
+    holder = serving_holder(site)
+    home = site[holder % 3 + 1]
+    wiki = WEB.replace("Global=true", f"MachineID={home.name}").replace("${PORT}", "8099")
+    site.submit({"wiki.service": wiki.replace("shop.test", "wiki.test,port=8099")})
+    home.ok("iptables", "-A", "INPUT", "-s", site[holder].address, "-p", "tcp", "--dport", "8099", "-j", "DROP")
+    try:
+        site.ok("unit", "start", "wiki")
+        wait_until("the move", lambda: holder not in holders(site))
+        assert "reach-instances" in site.json("machine", "show", f"h{holder}")["cannot"]
+        successor = serving_holder(site)
+    finally:
+        site.network.heal(home.name)
+        site.ok("unit", "destroy", "wiki")
+    wait_until("the verdict", lambda: not site.json("machine", "show", f"h{holder}")["cannot"])
+    assert holders(site) == [successor]
+
+
 def test_the_command_gets_its_secret_and_takes_the_address_back_from_a_machine_that_is_cut_off(site: Site) -> None:
     record = site.folder / "provider"
     (site.folder / "token").write_text("token")
