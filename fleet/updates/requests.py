@@ -20,6 +20,8 @@ def next_request(
     """Return the request that should be stored. ``fresh`` is the one that the updater would make now."""
     if decision.state is State.TRIAL:
         return stored  # A rollback must not depend on a write to the store.
+    if facts.work and facts.token and facts.probing:
+        return stored  # The installed packages are probed before the lock is given back.
     if decision.state in _THROUGH or facts.drained_by_operator or (stored and stored.update != fresh.update):
         return None
     if decision.step is Step.DRAIN:

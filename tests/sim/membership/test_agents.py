@@ -344,6 +344,13 @@ def test_an_agent_chooses_neither_its_role_nor_its_orders() -> None:
         permitted(store, ME, ["txn", [[ORDERS + key, "mod", "=", 0]], [], [claims]], 0)
 
 
+def test_an_agent_cannot_recall_units_to_itself() -> None:
+    clearance = {"request": {"since": 1}, "recalled": ["db.service"]}
+    claims = ["put", key_of(ORDERS, ME), to_json({"clearance": clearance})]
+    _, _, [written], _ = permitted(_store(), ME, ["txn", [], [claims], []], 0)
+    assert "clearance" not in json.loads(written[2])
+
+
 def test_an_agent_ends_a_drain_of_its_own_updater() -> None:
     store, key = _store(), key_of(ORDERS, ME)
     store.apply(

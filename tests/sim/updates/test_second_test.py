@@ -9,7 +9,7 @@ import pytest
 
 from kernel.sim import Faults, World
 
-from ..apps.test_depends_on import CHECKED, Composed
+from ..apps.test_depends_on import CHECKED, HEALTHY, Composed
 from .estate import DATABASE, WEB, Estate
 
 thorough = pytest.mark.thorough
@@ -87,7 +87,7 @@ def test_a_fault_that_no_probe_sees_stops_at_one_machine(
 def test_a_slow_service_is_awaited_beyond_the_drain_limit(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     estate = Estate(world)
     shop = Composed(estate, monkeypatch)
-    assert not shop.up({"db": CHECKED})
+    assert not shop.up({"db": CHECKED, "web": {"depends_on": {"db": HEALTHY}}})
     home = estate.where("shop-db")
     estate.put(pinned=f"[X-Fleet]\nMachineID={home}")
     estate.do("unit.start", "pinned")

@@ -40,7 +40,7 @@ from ...troubles.ingress import IngressTroubles
 from ...troubles.losses import with_lost_volumes
 from ...troubles.relapses import with_relapses
 from ...troubles.system_releases import of_rollouts
-from ...troubles.unpatched import UnpatchedMachines
+from ...troubles.unpatched import UnpatchedMachines, postponed_reboots
 from ...verbs import trouble as trouble_verbs
 from ...verbs.trouble import LIMIT_MAX, TroublesArguments
 from . import heartbeat
@@ -216,6 +216,7 @@ class _Survey:
         unpatched = self._call.fleet.index(UnpatchedMachines)
         try:
             self._found += await unpatched.find(self._call)
+            self._found += await postponed_reboots(self._call)
             self._found += await of_rollouts(self._call)
         except ArgosyError as error:
             self._skip(_OF_UPDATES, f"the store could not be read: {error}")
