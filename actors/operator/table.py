@@ -102,6 +102,7 @@ from .commands.traffic import (
 from .commands.unit import explanations, listings, plans, restarts, rollouts, scaling, sessions, units
 from .commands.volume import (
     storage,
+    storage_spread,
     volume_copies,
     volume_imports,
     volume_operations,
@@ -479,6 +480,7 @@ _ROWS = (
     # replicated storage
     _define(storage_verbs.ENABLE, ADMINISTER, storage.enable),
     _define(storage_verbs.CONFIGURE, ADMINISTER, storage.configure),
+    _define(storage_verbs.SPREAD, ADMINISTER, storage_spread.change),
     _define(storage_verbs.CONNECT, ADMINISTER, storage.connect),
     _define(storage_verbs.DISABLE, ADMINISTER, storage.disable),
     _define(storage_verbs.STATUS, LOOK, storage.status),

@@ -8,6 +8,7 @@ import click
 import msgspec
 
 from actors.operator.verbs import storage as storage_verbs
+from fleet.cluster.sites import NEAR_S
 from fleet.sizes import format_size
 from fleet.storage import distances
 from fleet.storage.cluster import Spread
@@ -226,7 +227,8 @@ def _shown(report: dict[str, Any]) -> Answer:
     if report.get("spread", Spread.MACHINES) != Spread.MACHINES:
         lines.append(f"spread:  over {report['spread']}")
         columns = [*_COLUMNS, (report["spread"].removesuffix("s").upper(), "domain")]
-    if round_trip_s := report.get("round_trip_s"):
+    round_trip_s = report.get("round_trip_s", 0.0)
+    if round_trip_s >= NEAR_S:
         lines.append(f"latency: up to {round_trip_s * 1000:.0f} ms between members; {distances.cost(round_trip_s)}")
     rows = [
         row

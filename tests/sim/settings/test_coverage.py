@@ -77,7 +77,7 @@ RECORDS = {
     StorageCluster: (
         model.CephSettings,
         "members external_monitors external_room default_sync",
-        "fsid phase next_number vacancies since failure",
+        "fsid phase next_number vacancies since failure spread distances",
     ),
     ReplicatedVolume: (model.VolumeSettings, "kind grows", "name sync state held_by"),
     BackupPolicy: (model.BackupSettings, "daily weekly monthly dump_s", "taken_over"),
@@ -92,7 +92,7 @@ RECORDS = {
 #: The same for the options of commands.
 OPTIONS = {
     "network enable": (model.NetworkSettings, "", ""),
-    "storage enable": (model.StorageSettings, "", ""),
+    "storage enable": (model.StorageSettings, "", "accept_distance"),
     "storage configure": (model.StorageSettings, "", ""),
     "storage connect": (model.CephSettings, "key_file", ""),
     "ingress dns enable": (model.RecordSettings, "credentials", "dry_run"),
@@ -137,6 +137,7 @@ VERBS = {
         lock.set-max machine.metadata network.enable notify.add release.policy storage.configure storage.connect
         heartbeat.set cluster.metrics storage.enable unit.destroy volume.localize volume.replicate volume.resize
     """,
+    "moves data, so it first says how much": "storage.spread",
     "the same setting, by another verb": "ingress.enable",
     "removes a feature or a machine, which a file never does": """
         app.remove ingress.disable machine.remove machine.retire notify.remove heartbeat.remove storage.disable
