@@ -71,6 +71,7 @@ from .lab import FULL, QUICK, Lab, MissingError
 from .storage import (
     clones,
     costs,
+    distances,
     faults,
     migration,
     pauses,
@@ -127,6 +128,9 @@ WORKS: dict[str, Work] = {
     "storage-idle": costs.idle,
     "storage-reboots": pauses.reboots,
     "storage-power": pauses.power_cuts,
+    "storage-sites-commits": distances.commits,
+    "storage-sites-power": distances.power_cuts,
+    "storage-sites-move": distances.changing_provider,
     "storage-files": service.files,
     "storage-scan": service.scan,
     "storage-aging": service.aging,

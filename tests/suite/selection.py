@@ -51,6 +51,7 @@ _CEPH_LANES = {
     "tests/real/apps/real_files/": "Ceph 2",
     "tests/real/stock/test_rented_server.py": "Ceph 2",
     "tests/real/recovery/test_ceph.py": "Ceph 2",
+    "tests/real/sites/test_storage.py": "Ceph 2",
     "tests/real/storage/": "Ceph 2",
 }
 

@@ -1,0 +1,79 @@
+"""Real Ceph behind routers, with delay and WireGuard: a site loses power, and a cluster changes its provider."""
+
+from __future__ import annotations
+
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from fleet.storage.spread import REVERT
+
+from ..storage.site import await_storage, ceph, ceph_config, missing
+from . import move
+from .database import Client, DatabaseSites, started
+
+pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+
+
+def monitors(cluster: DatabaseSites, number: int) -> set[str]:
+    return {monitor["name"] for monitor in ceph(cluster, number, "mon", "dump")["mons"]}
+
+
+def sites_of_copies(cluster: DatabaseSites) -> set[str]:
+    """Return the sites that serve each placement group, according to Ceph's own map."""
+    file = str(cluster.folder / "osdmap")
+    cluster[3].ok("ceph", "-c", str(ceph_config(cluster, 3)), "osd", "getmap", "-o", file)
+    groups = re.findall(r"^\S+\t\[([\d,]+)\]", cluster[3].ok("osdmaptool", file, "--test-map-pgs-dump"), re.MULTILINE)
+    return {"".join(sorted(cluster.layout[int(disk) + 1] for disk in disks.split(","))) for disks in groups}
+
+
+def test_a_storage_that_is_spread_outlasts_the_site_with_half_of_its_members(tmp_path: Path) -> None:
+    """It has four members, so that two cores are enough beside other tests."""
+    with started(DatabaseSites(tmp_path, "aabc")) as cluster:
+        cluster.do("storage", "enable", "--size", "2G")
+        cluster.do("machine", "drain", "h3")
+        cluster.deploy()
+        cluster.do("machine", "undrain", "h3")
+        cluster.set_round_trip(0.005)
+        cluster.add(4)
+        with Client(cluster, timeout_s=10).writing() as client:
+            assert "each synced write" in cluster.do("storage", "enable", "--machine", "h4")
+            cluster.await_settled()
+            assert "aab" in sites_of_copies(cluster)
+            assert "2 of its 3 monitors" in cluster.do("app", "status", "shop")
+
+            cluster.do("storage", "spread", "sites")
+            cluster.await_settled()
+            assert sites_of_copies(cluster) == {"abc"}
+            assert monitors(cluster, 3) == {"s0", "s2", "s3"}
+            assert REVERT in cluster.argosy("storage", "disable", "--machine", "h4").stderr
+            cluster.do("storage", "status")
+            assert "any one site: no" not in cluster.do("app", "status", "shop")
+
+            assert cluster.layout[cluster.home()] == "a"
+            began = time.monotonic()
+            cluster.cut_site_power("a")
+            print(f"commits paused for {client.longest_pause(began):.1f} s")
+            assert not client.lost()
+            cluster.power_site_on("a")
+            cluster.await_settled()
+            assert sites_of_copies(cluster) == {"abc"}
+
+            cluster.do(*REVERT.split()[1:])
+            await_storage(cluster)
+            cluster.do("storage", "disable", "--machine", "h4")
+            await_storage(cluster)
+            assert monitors(cluster, 3) == {"s0", "s1", "s2"}
+            client.await_commit()
+            assert not client.lost()
+
+
+def test_a_live_cluster_moves_from_private_addresses_to_a_distant_provider(tmp_path: Path) -> None:
+    with move.at_old_provider(tmp_path) as cluster, Client(cluster, timeout_s=10).writing() as client:
+        move.move(cluster, client)
+        assert not client.lost()
+        assert monitors(cluster, 4) == {"s3", "s4", "s5"}
+        assert await_storage(cluster)["round_trip_s"] < move.ROUND_TRIP_S
+        assert {row["name"] for row in cluster.json("machine", "list") if row["voter"]} == {"h4", "h5", "h6"}
