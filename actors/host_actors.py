@@ -176,7 +176,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(ClusterGauges, name="gauges", limit=LIMIT)
     _start_machine(actors, ports, identity)
     actors.scheduler = system.spawn(Scheduler, ports, raft, system.find(COLLECTOR), name="scheduler", limit=LIMIT)
-    actors.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)
+    actors.electorate = system.spawn(VoterManager, ports, raft, router, name="electorate", limit=LIMIT)
     actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
     system.spawn(Releases, identity.id, ports, raft, router, name="releases", limit=LIMIT)

@@ -18,7 +18,10 @@ from fleet.cluster.voters import Change, Member
 from fleet.records import BY_UPDATER, ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
 from fleet.retirement.records import RETIREMENT, Phase
 from fleet.version import KNOWS_SITES, lacking
+from transport.router import Router
 
+from ..operator.troubles.probes import PROBE_S
+from ..operator.verbs.trouble import PROBE_HERE
 from ..ports import Ports
 from ..replica.membership import CAUGHT_UP_ENTRIES
 from ..replica.messages import ChangeConfig, ReplicaStatus, Status
@@ -32,6 +35,8 @@ logger = logging.getLogger("argosy.electorate")
 POLL_S = 0.5
 #: Seconds before a failed change is tried again.
 AGAIN_S = 2.0
+#: Seconds for which a standby that does not reach all voters is passed over in swaps.
+_PASSED_OVER_S = 60.0
 
 
 def size_of(items: Mapping[bytes, Item]) -> int:
@@ -53,8 +58,11 @@ class VoterManager(LeaderActor):
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES, ORDERS, RETIREMENT)
     gather_s = POLL_S
 
-    def __init__(self, ports: Ports, raft_ref: Any) -> None:
+    def __init__(self, ports: Ports, raft_ref: Any, router: Router | None = None) -> None:
         super().__init__(ports, raft_ref)
+        self._router = router
+        #: The swap whose standby has reached all voters in the last round.
+        self._probed: Change | None = None
         self._silent_since: dict[str, float] = {}
         self._heard_since: dict[str, float] = {}
         self.changes = Counter[str]()  # by verb
@@ -63,6 +71,7 @@ class VoterManager(LeaderActor):
         """Forget which members were silent in the previous term."""
         self._silent_since = {}
         self._heard_since = {}
+        self._probed = None
 
     async def reconcile(self) -> Round:
         """Make the next change, if there is one.  It polls: a member that falls silent changes no key."""
@@ -72,9 +81,29 @@ class VoterManager(LeaderActor):
             return Round(again_s=POLL_S)
         if (status.role, status.term) == ("leader", self.term) and self.may_decide and not status.external:
             change = voters.next_change(self._members(status), status.id, size_of(self.items(ELECTORATE)))
-            if change is not None:
+            is_probed = change == self._probed
+            self._probed = None
+            if change is not None and change.instead_of in status.active and not is_probed:
+                await self._probe(change, status)
+            elif change is not None:
                 await self._make(change, status)
         return Round(again_s=POLL_S)
+
+    async def _probe(self, swap: Change, status: ReplicaStatus) -> None:
+        """A working voter gives way only to a standby that reaches the others, as one behind NAT may not."""
+        if await self._reaches(swap.member, [voter for voter in status.voters if voter != swap.instead_of]):
+            self._probed = swap
+        else:
+            logger.info("votes: %s gets no vote, because it does not reach all voters", status.name_of(swap.member))
+            self._heard_since[swap.member] = self.now() + _PASSED_OVER_S
+
+    async def _reaches(self, member: str, others: list[str]) -> bool:
+        if self._router is None:
+            return False
+        try:
+            return not await self.ask(self._router.ref(member, "control"), PROBE_HERE(machines=tuple(others)), PROBE_S)
+        except Exception:  # It has just been lost, or is restarting.
+            return False
 
     async def _make(self, change: Change, status: ReplicaStatus) -> None:
         about = f"{change.verb} {status.name_of(change.member)}"

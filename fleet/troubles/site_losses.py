@@ -53,8 +53,8 @@ def _quorum_advice(domain: Domain, votes: Votes, equipment: Equipment) -> tuple[
         return spread.over_sites if domain.level is Level.SITE else spread.over_providers
 
     if can_spread(len(votes.voters)):
-        remedy = "The votes spread by themselves once all members work and are upgraded. To see the members"
-        return remedy, argosy("cluster", "status")
+        remedy = "The votes spread by themselves once all members are upgraded, work and reach each other. To check"
+        return remedy, argosy("doctor")
     size = min(filter(can_spread, VOTERS_ACCEPTED), key=lambda size: abs(size - len(votes.voters)), default=0)
     if size:
         cost = ", though they outlast fewer lost machines" if size < len(votes.voters) - 1 else ""

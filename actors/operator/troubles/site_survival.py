@@ -18,6 +18,7 @@ from fleet.cluster.failure_domains import Domain, Level
 from fleet.images import names as image_names
 from fleet.images.records import IMAGES, ImageRecord
 from fleet.ingress.records import SERVING
+from fleet.reach.records import INTACT, REACH, Reach
 from fleet.records import MACHINES, UNITS, key_of, name_in
 from fleet.scheduling import placement, site_brake
 from fleet.scheduling.footprints import service_of
@@ -138,6 +139,7 @@ class _Check:
             if not domain.machines.isdisjoint(self.homes.get(obstacle.subject, ()))
         ]
         found = site_losses.of_quorum(domain, self.votes, self.equipment)
+        found += self._of_links(domain)
         found += self._of_storage(domain)
         found += self._of_ingress(domain)
         if not ties and not any(obstacle.is_certain for obstacle in found):
@@ -150,6 +152,17 @@ class _Check:
             remedy = f"Make room on a machine outside {domain}, or add one"
             obstacle = replace(obstacle, remedy=remedy, fix=site_losses.add_machine(domain.level, self.equipment))
         return replace(obstacle, domain=str(domain))
+
+    def _of_links(self, domain: Domain) -> list[Obstacle]:
+        """The remaining voters may have been connected only through the lost ones."""
+        fleet = self.call.fleet
+        remaining = self.votes.working - domain.machines
+        tunnels = {voter: (fleet.find(Reach, REACH, voter) or INTACT).broken_tunnels for voter in remaining}
+        separated = [fleet.machine_name(voter) for voter in remaining if not remaining.isdisjoint(tunnels[voter])]
+        if not separated:
+            return []
+        reason = f"without {domain}, the cluster would rely on voters with a broken tunnel: {some(separated)}"
+        return [Obstacle(ObstacleKind.QUORUM, "", reason, "Repair the link", argosy("doctor"), is_certain=False)]
 
     def _of_storage(self, domain: Domain) -> list[Obstacle]:
         fleet = self.call.fleet

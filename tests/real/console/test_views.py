@@ -176,6 +176,17 @@ def test_graphs_and_earlier_trouble_say_that_events_are_missing(browser: Browser
         page.unroute_all(behavior="ignoreErrors")
 
 
+def test_an_application_names_the_site_that_it_cannot_lose(cluster: Cluster, browser: Browser, url: str) -> None:
+    cluster.ask("machine.metadata", machine="m1", metadata={"site": "home"})
+    try:
+        with open_tab(browser, f"{url}#/apps/shop") as tab:
+            verdict = tab.page.get_by_text("Survives the loss of any one site: no (without the unlabelled site")
+            expect(verdict).to_contain_text("two sites can never both be expendable")
+            expect(tab.page.get_by_text("Votes are needed from three sites").first).to_be_visible()
+    finally:
+        cluster.ask("machine.metadata", machine="m1", metadata={"site": ""})
+
+
 def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, url: str) -> None:
     with open_tab(browser, f"{url}#/apps/shop?since=15m", height=1200) as tab:
         tab.page.get_by_text("Survives the loss of any one machine: ").wait_for()

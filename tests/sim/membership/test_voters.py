@@ -8,7 +8,7 @@ import pytest
 
 from actors.operator.command import Command
 from actors.replica.messages import ForwardedChange, Quarantine, ReadIndex, StateHash
-from fleet.cluster.voters import REPLACE_S
+from fleet.cluster.voters import REPLACE_S, STEADY_S
 from kernel.sim import Faults, SimMachine, World
 
 from ..fleet import Fleet
@@ -116,3 +116,17 @@ def test_a_removed_machine_is_refused_despite_its_valid_certificate() -> None:
         world.run(10)
         assert "was removed from the cluster" in str(gone.failure)
         assert not any(other.host.raft.view.quarantine for other in left)
+
+
+@pytest.mark.thorough
+def test_a_third_site_gets_its_vote_only_once_it_reaches_the_other_voters(fleet: Fleet) -> None:
+    for name in ("m2", "m3", "m4"):
+        fleet.join(name)
+        fleet.world.run(4)
+    fleet.world.cut = {("m3", "m4"), ("m4", "m3")}
+    for name, site in (("m3", "b"), ("m4", "c")):
+        fleet.do("machine.metadata", machine=name, metadata={"site": site})
+    fleet.world.run(2 * STEADY_S)
+    assert _config(fleet).voters == {"m1", "m2", "m3"}
+    fleet.world.heal()
+    _until(fleet, lambda: _config(fleet).voters == {"m1", "m3", "m4"}, 90)
