@@ -10,8 +10,12 @@ from dataclasses import replace
 
 import pytest
 
+from actors.replica.messages import Propose, TransferLeadership
+from brain import commands
+from brain.store import prefix_end
 from fleet.cluster.geography import DISTANCES, GEOGRAPHY
 from fleet.ingress.nearness import NEAR_WEIGHT
+from fleet.records import MACHINES
 from kernel.sim import Faults, World
 from runners.sim.names import SimNames
 
@@ -111,12 +115,12 @@ def test_clients_start_near_their_data_and_follow_it_once_it_has_settled(start):
     sites.ok("volume", "move", "shop.rows", second)
     sites.world.run(SETTLED_S / 2)
     assert sites.hosts("shop-app") == {first}
-    assert "each query takes 10 ms longer" in sites.run("app", "status", "shop").output
+    assert "runs 10 ms away from the data" in sites.run("app", "status", "shop").output
     assert sites.world.run_until(lambda: first not in sites.hosts("shop-app"), 3 * FOLLOW_S)
     assert sites.hosts("shop-app") == {second}  # One replica serves while the other moves.
     sites.world.run(FOLLOW_S)
     assert sites.hosts("shop-cron") == {first}
-    assert "it follows its data" in sites.run("unit", "why", "shop-app@1").output
+    assert "it follows its data" in sites.run("unit", "status", "shop-app@1").output
 
 
 @pytest.mark.thorough
@@ -176,10 +180,9 @@ def test_an_upgrade_moves_nothing(start, monkeypatch):
     assert not sites.records()
     starts = sites.fleet.books.starts
     monkeypatch.setattr("actors.local.identity.VERSION", "0.8.0")
-    for machine in sites.fleet.machines:
-        sites.fleet.stop_host(machine)
-        machine.start()
-        sites.world.run(5)
+    raft = sites.fleet.leader().host.raft
+    for key, item in raft.view.store.range(MACHINES, prefix_end(MACHINES)):
+        raft.ask(Propose(commands.put(key, item.value.replace(b"0.7.0", b"0.8.0"))))
     sites.world.run(FOLLOW_S)
     assert DISTANCES in sites.records()
     assert sites.fleet.books.starts == starts
@@ -208,7 +211,7 @@ def test_an_application_fails_over_to_one_site_and_the_distances_are_not_written
     assert len(sites.hosts("shop-")) == 1
     sites.machines[first].start()
     sites.world.run(FOLLOW_S)
-    sites.ok("cluster", "transfer", first)
+    sites.fleet.leader().host.raft.tell(TransferLeadership())
     sites.world.run(FOLLOW_S)
     assert sites.records() == records
 

@@ -54,10 +54,15 @@ async def _followers(call: Call, state: Placements, skipped: set[str]) -> list[F
         record = fleet.find(AppRecord, APPS, application)
         if record is None or record.deployment is not None or record.window is not None:
             continue
-        for placed in await far_from_data(call, application, state, pace):
+        distant = await far_from_data(call, application, state, pace)
+        services = sorted({service_of(placed.spec) for placed in distant})
+        whole = {service for service in services if await _is_whole(fleet, service, state, pace)}
+        for placed in distant:
             await pace.rows()
-            move = None if placed.spec.name.full in skipped else _due_move(fleet, placed, state)
-            if move is not None and await _are_replicas_settled(fleet, placed, state, pace):
+            if placed.spec.name.full in skipped or service_of(placed.spec) not in whole:
+                continue
+            move = _due_move(fleet, placed, state)
+            if move is not None:
                 followers.append(Follower(move.unit, move.source, move.target, _images(fleet, placed, state)))
                 relocation.assume(move, state)
             if len(followers) == _MOVES_MAX:
@@ -116,9 +121,9 @@ def _is_data_settled(fleet: FleetMirror, separation: Separation, state: Placemen
     return any(_has_run_for(fleet, placed.spec.name.full, SETTLED_S) for placed in units)
 
 
-async def _are_replicas_settled(fleet: FleetMirror, placed: Placed, state: Placements, pace: Pace) -> bool:
+async def _is_whole(fleet: FleetMirror, service: str, state: Placements, pace: Pace) -> bool:
     """While a replica is down, the others stay: it may have failed where they would go."""
-    for replica in placed_units(fleet, service_of(placed.spec), state):
+    for replica in placed_units(fleet, service, state):
         if not _has_run_for(fleet, replica.spec.name.full, 0.0):
             return False
         await pace.count()
