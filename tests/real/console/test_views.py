@@ -7,7 +7,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from msgspec import to_builtins
 from playwright.sync_api import Browser, Page, Route, expect
+
+from fleet.troubles.survival import DomainSurvival, Obstacle, ObstacleKind, Survival
 
 from ...browser import chromium, open_tab
 from ...pictures.views import NARROW, show
@@ -176,15 +179,26 @@ def test_graphs_and_earlier_trouble_say_that_events_are_missing(browser: Browser
         page.unroute_all(behavior="ignoreErrors")
 
 
-def test_an_application_names_the_site_that_it_cannot_lose(cluster: Cluster, browser: Browser, url: str) -> None:
-    cluster.ask("machine.metadata", machine="m1", metadata={"site": "home"})
-    try:
-        with open_tab(browser, f"{url}#/apps/shop") as tab:
-            verdict = tab.page.get_by_text("Survives the loss of any one site: no (without the unlabelled site")
-            expect(verdict).to_contain_text("two sites can never both be expendable")
-            expect(tab.page.get_by_text("Votes are needed from three sites").first).to_be_visible()
-    finally:
-        cluster.ask("machine.metadata", machine="m1", metadata={"site": ""})
+def test_an_application_shows_its_verdicts_on_sites_and_providers(browser: Browser, url: str) -> None:
+    obstacle = Obstacle(ObstacleKind.DOWNLOAD, "web", "an image is missing", "Wait for the spare", is_certain=False)
+    providers = DomainSurvival("unknown", reasons=(obstacle.reason,), obstacles=(obstacle,))
+    survival = to_builtins(Survival("yes", sites=DomainSurvival("yes"), providers=providers))
+
+    def answer(route: Route) -> None:
+        command: Any = route.request.post_data_json
+        if command["verb"] == "app.status":
+            route.fulfill(json=route.fetch().json() | {"survival": survival})
+        else:
+            route.fallback()
+
+    with open_tab(browser, f"{url}#/nothing") as tab:
+        page = tab.page
+        page.route("**/ui/v1/call", answer)
+        page.goto(f"{url}#/apps/shop")
+        summary = page.get_by_text("Survives the loss of any one site: yes")
+        expect(summary).to_contain_text("any one provider: unknown (an image is missing)")
+        expect(page.get_by_text(obstacle.remedy)).to_be_visible()
+        page.unroute_all(behavior="ignoreErrors")
 
 
 def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, url: str) -> None:
