@@ -638,7 +638,7 @@ class SimContainers(SimRunner, Containers):
 
         def on_event(event: Event) -> None:
             if isinstance(event, Hello):
-                handle.run("start", ContainerRun({"Labels": {"argosy.generation": "0"}}, source))
+                handle.run("start", ContainerRun({"Image": pods.IMAGE, "Labels": {"argosy.generation": "0"}}, source))
             else:
                 handle.close()
                 done("" if isinstance(event, Started) else apart.runtime_failure or "the container has failed")

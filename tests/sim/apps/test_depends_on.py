@@ -42,7 +42,7 @@ class Composed(Shop):
 
         def run_container(handle: SimHandle, step: str, command: Any) -> None:
             run(handle, step, command)
-            if isinstance(command, ContainerRun) and (shim := handle._shim) is not None:
+            if isinstance(command, ContainerRun) and (shim := handle._shim) is not None and shim.unit != "throwaway":
                 name, main = shim.unit.removeprefix("shop-").removesuffix(".service"), shim.main
                 self.started.append(name)
 

@@ -59,7 +59,7 @@ class Containers:
 
         def run_container(handle: SimHandle, step: str, command: Any) -> None:
             shim = handle._shim
-            if shim is None or not isinstance(command, ContainerRun):
+            if shim is None or not isinstance(command, ContainerRun) or shim.unit == "throwaway":
                 run(handle, step, command)
                 return
             if shim.workloads.images is not None and not shim.workloads.images.has(command.source.image):

@@ -36,8 +36,8 @@ EXEMPTIONS = {
         "local kill, local pause, local resume, os build, os install, release build, release keygen, release sign, "
         "start, up"
     ),
-    "It steers a round of updates, and these machines have nothing to install; see updates/.": (
-        "lock acquire, lock set-max, machine updates, release forget, release halt, release pause, release policy, "
+    "It steers system releases or the reboot lock, and these machines update by packages; see updates/.": (
+        "lock acquire, lock set-max, release forget, release halt, release pause, release policy, "
         "release publish, release resume, release rollout, release trust"
     ),
     "It concerns TLS, DNS or the floating address, which these visitors do not use; see ingress/ and steering/.": (

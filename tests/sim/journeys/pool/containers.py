@@ -25,6 +25,8 @@ class PoolContainers(Containers):
         self.jobs_hang = False
         #: the services, each with its application, whose checks fail even in a new container
         self.sick: set[tuple[str, str]] = set()
+        #: the machines on which the checks of all new containers fail
+        self.sick_machines: set[str] = set()
         #: the numbers of the containers whose last check has failed
         self.unhealthy: set[int] = set()
         #: by application, what was last acknowledged
@@ -91,5 +93,9 @@ class PoolContainers(Containers):
             return None if self.jobs_hang else 0
         self.images[service] = container.image
         if container.application != SEARCH:
-            self._fleet.world.call_later(_CHECK_S, lambda: self.report_health(container, service not in self.sick))
+            self._fleet.world.call_later(_CHECK_S, lambda: self.report_health(container, self._passes(container)))
         return None
+
+    def _passes(self, container: Container) -> bool:
+        service = (container.application, container.service)
+        return service not in self.sick and container.machine not in self.sick_machines

@@ -6,6 +6,7 @@ from .losses import ColdStart, CutLink, Lose, LoseQuorum
 from .machines import Add, DisableStorage, Drain, Harden, Label, Rebalance, Reboot, Retire, SetVoters, Undrain
 from .secrets import DeleteSecret, RotateSecret
 from .sites import BreakPath, LoseSite, SpreadOut
+from .updates import Update
 
 STEPS: tuple[type[Step], ...] = (
     *(DisableIngress, HangJob, Release, Rest, Sicken),
@@ -14,4 +15,4 @@ STEPS: tuple[type[Step], ...] = (
     *(DeleteSecret, RotateSecret),
 )
 #: The steps of the seeds that draw several sites.
-STEPS_WITH_SITES = (*STEPS, BreakPath, LoseSite, SpreadOut)
+STEPS_WITH_SITES = (*STEPS, BreakPath, LoseSite, SpreadOut, Update)
