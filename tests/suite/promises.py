@@ -55,6 +55,9 @@ GUARANTEES = {
     "a POST runs once": (
         "real/ingress/test_forwarded_requests.py::test_a_post_is_not_repeated_if_its_instance_crashes[installed-with_curl-2]"
     ),
+    "a planned move fails no request": (
+        "real/ingress/test_handover.py::test_a_paused_route_finishes_its_requests_and_forwards_each_new_one_once[installed]"
+    ),
     "Prometheus needs no open store": "deploy/test_prometheus.py::test_the_metrics_listener_serves_no_keys",
     "a slow machine keeps its services": "real/faults/test_kill.py::test_a_paused_host_keeps_its_service",
     "no unit runs twice in a partition": (
