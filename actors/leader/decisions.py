@@ -107,6 +107,8 @@ class Pass:
         self.uncreated: dict[str, str] = {}
         #: drained machines whose clearances this pass changes; their units stay until the next one
         self.held_drains: set[str] = set()
+        #: the units for whose moves it has begun a pause
+        self.paused: list[str] = []
         self.placed = 0
         #: the machines on which units were placed
         self.targets: set[str] = set()
@@ -128,8 +130,10 @@ class Pass:
         """
         logger.info("%s leaves %s: %s", unit, self.view.placements.machines[machine].name, why)
         conditions = [commands.absent(key_of(STATES, machine, unit))] if if_unclaimed else []
-        records = self.view.moved(unit, machine, "", why, reason) + pauses.begin(self.view, unit, machine)
-        self._delete_place(unit, machine, conditions, records)
+        pause = pauses.begin(self.view, unit, machine)
+        if pause:
+            self.paused.append(unit)
+        self._delete_place(unit, machine, conditions, self.view.moved(unit, machine, "", why, reason) + pause)
         self.view.unplace(unit, machine)
         self.moved[reason] += 1
 

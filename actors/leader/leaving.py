@@ -104,7 +104,7 @@ def drain(turn: Pass) -> None:
         for unit in movable:
             if may_wait and awaits_image(view.specs[unit], order):
                 continue
-            if not is_late and awaited_job(view, unit, machine):
+            if not is_late and (awaited_job(view, unit, machine) or pauses.awaits_chain(view, unit, turn.paused)):
                 continue
             if is_late or not must_stay(view, unit, machine):
                 reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"

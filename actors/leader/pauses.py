@@ -79,6 +79,20 @@ def needs_ingress(view: View, machine: str) -> bool:
     return any(Pause.load(item.value).machine == machine for item in view.items(PAUSES).values())
 
 
+def awaits_chain(view: View, unit: str, begun: Iterable[str]) -> bool:
+    """Return whether another service on a unit's chain of dependencies is moving.
+
+    Their starts would follow each other within one pause, which could then exceed its limit.  ``begun`` has the units
+    whose pauses are not stored yet.
+    """
+    for other in (*begun, *(name_in(PAUSES, key) for key in view.items(PAUSES))):
+        if other in view.specs and view.specs.shared[other].application == view.specs.shared[unit].application:
+            is_client = _service_name(view, unit) in _routed_clients(view, other)
+            if is_client or _service_name(view, other) in _routed_clients(view, unit):
+                return True
+    return False
+
+
 def awaits_address(view: View, machine: str, drained_at: float) -> bool:
     """Return whether a provider's address is about to leave a drained machine, which would cut off held requests."""
     item = view.items(HOLDER).get(HOLDER)

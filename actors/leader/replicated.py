@@ -123,7 +123,8 @@ def _may_move(turn: Pass, group: Group) -> bool:
             if view.now < order.stops_at and any(awaited_job(view, unit, home) for unit in units):
                 return False
             placed = [spec for spec in group.units if (home, spec.name.full) in view.places]
-            if placed and pauses.awaits_address(view, home, order.since):
+            awaits_chain = any(pauses.awaits_chain(view, spec.name.full, turn.paused) for spec in placed)
+            if awaits_chain or (placed and pauses.awaits_address(view, home, order.since)):
                 return False
             if any(awaits_image(spec, order) for spec in placed) or any(too_many_down(view, unit) for unit in units):
                 return False

@@ -73,6 +73,7 @@ class Audience:
 
     def __init__(self, site: WordPress | Guestbook, say: Callable[[str], None]) -> None:
         self.site = site
+        #: The duration of each request that has succeeded.
         self.seconds: list[float] = []
         self.failures: list[str] = []
         self.posted: list[str] = []
@@ -110,4 +111,5 @@ class Audience:
             except (OSError, HTTPException) as error:
                 self.failures.append(f"{time.strftime('%T')}, after {time.monotonic() - begun:.1f} s: {error!r:.150}")
                 self._say(f"{self.site.name}: {self.failures[-1]}")
-            self.seconds.append(time.monotonic() - begun)
+            else:
+                self.seconds.append(time.monotonic() - begun)

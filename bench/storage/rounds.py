@@ -120,12 +120,13 @@ def _reboot(cluster: Cluster, name: str) -> None:
 def _visitors_row(audience: Audience, work: str) -> Row:
     repeated, lost = audience.miscounted()
     seconds = audience.seconds
+    failed = len(audience.failures)
     return Row(
         f"{audience.site.name}: {work}",
-        f"{len(audience.failures)} of {len(seconds):,} failed; of {len(audience.posted):,} posts, {repeated} ran twice "
+        f"{failed} of {failed + len(seconds):,} failed; of {len(audience.posted):,} posts, {repeated} ran twice "
         f"and {lost} are lost; longest wait {max(seconds):.1f} s",
         goal="none fails or runs twice",
-        met=not (audience.failures or repeated or lost),
+        met=not (failed or repeated or lost),
         note="; ".join(audience.failures[:3]),
         data={"median seconds": median(seconds), "longest seconds": sorted(seconds)[-30:]},
     )

@@ -196,3 +196,18 @@ def test_a_providers_address_moves_before_requests_are_held(world, monkeypatch):
     site.ask("machine.drain", machine=holder, no_block=True)
     site.wait(lambda: site.where("web") != holder, 20)
     assert site.cloud.holder != holder
+
+
+@pytest.mark.thorough
+def test_services_of_one_chain_leave_in_turn_so_that_their_waits_do_not_add_up(world, monkeypatch):
+    site = Site(world, monkeypatch, SHOP | {"api": SHOP["api"].replace(ON_VOTER, ON_AGENT)})
+    site.ask("machine.drain", machine=site.other)
+    site.ask("machine.undrain", machine=site.other)
+    site.wait(lambda: site.proxies[site.other].wanted)
+    site.drain()
+    site.wait(site.paused)
+    site.wait(lambda: not site.paused())
+    assert {site.where("shop-api"), site.where("shop-db")} == {site.home, site.other}
+    site.wait(site.paused)
+    site.await_resumption()
+    assert site.where("shop-api") == site.where("shop-db") == site.other
