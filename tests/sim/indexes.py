@@ -32,8 +32,10 @@ from actors.store_client import StoreClient
 from actors.stored_units import StoredUnits, unit_record
 from brain.store import Store
 from fleet.apps.records import APPS, AppRecord
+from fleet.cluster.sites import site_of
 from fleet.network.services import Claims
 from fleet.records import UNITS, name_in
+from fleet.scheduling._placement_state import SITE_KEY
 from fleet.scheduling.placement import Placements
 from fleet.troubles.trouble import Kind
 
@@ -210,7 +212,8 @@ def _of_spreads(state: Placements) -> Iterator[Comparison]:
         instances = [unit for unit, spec in state.units.items() if spec.name.template == template]
         hosts = [state.machines.get(machine) for unit in instances for machine in state.where.get(unit, ())]
         for key, counts in by_key.items():
-            yield f"spread of {template}", counts, Counter(host.facts.get(key, "") for host in hosts if host)
+            facts = [host.facts | {SITE_KEY: site_of(host.facts)} for host in hosts if host]
+            yield f"spread of {template}", counts, Counter(known.get(key, "") for known in facts)
 
 
 class _NoPauses(Pace):
