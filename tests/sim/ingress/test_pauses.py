@@ -75,8 +75,11 @@ class Site(Edge):
     def shut_down(self):
         self.machine(self.home).host.system.find("machine").ask(ShutDown(60.0), block=False)
 
-    def relabel(self):
-        self.ask("machine.metadata", machine=self.home, metadata={"tier": "none"})
+    def rebalance(self):
+        self.ask("machine.metadata", machine=self.home, metadata={"crowded": "yes"})
+        self.put(load_="[X-Fleet]\nMachineMetadata=crowded=yes\n")
+        self.do("unit.start", "load@1", "load@2", "load@3")
+        self.ask("cluster.rebalance", apply=True)
 
     def await_resumption(self, seconds=5.0):
         self.wait(lambda: not self.paused(), seconds)
@@ -92,7 +95,7 @@ def world():
 
 
 @pytest.mark.parametrize(
-    "move", [Site.drain, *(pytest.param(move, marks=pytest.mark.thorough) for move in (Site.shut_down, Site.relabel))]
+    "move", [Site.drain, *(pytest.param(move, marks=pytest.mark.thorough) for move in (Site.shut_down, Site.rebalance))]
 )
 def test_dependent_routes_pause_from_before_the_stop_until_the_whole_chain_is_healthy(world, monkeypatch, move):
     site = Site(world, monkeypatch)
