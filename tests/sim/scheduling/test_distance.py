@@ -192,7 +192,7 @@ def test_an_upgrade_moves_nothing(start, monkeypatch):
 
 @pytest.mark.thorough
 def test_near_sites_share_replicas_and_traffic(start):
-    sites = start("a+aabc", round_trip_ms=1)
+    sites = start("c+aaab", round_trip_ms=1)
     sites.deploy("shop", web=replicas("shop"), db=DB)
     assert {sites.servers[name].site for name in sites.hosts("shop-web")} == set("abc")
     assert sites.traffic("m1", "shop") == (sites.hosts("shop-web"), [1, 1, 1])
@@ -225,3 +225,16 @@ def test_a_database_starts_near_the_storage_and_the_doctor_brings_it_back(start)
     sites.ok("volume", "move", "shop.rows", "a1")
     sites.fix("far-from-storage/shop")
     assert "far-from-storage/shop" not in sites.findings()
+
+
+@pytest.mark.thorough
+def test_a_pod_joins_a_pinned_database_and_follows_it_as_a_whole(start):
+    sites = start("a+bc")
+    for machine in ("a2", "m1"):
+        sites.ok("machine", "metadata", machine, "disk=ssd")
+    pinned = {**DB, "deploy": {**SERVER["deploy"], "placement": {"constraints": ["node.labels.disk==ssd"]}}}
+    app = {**WEB, "x-argosy": {"prefer_site": False}}
+    sites.deploy("shop", app=app, agent={**WEB, "network_mode": "service:app"}, db=pinned)
+    assert sites.hosts("shop-") == {"a2"}
+    sites.ok("volume", "move", "shop.rows", "m1")
+    sites.wait(lambda: sites.hosts("shop-") == sites.hosts("shop-agent") == {"m1"})
