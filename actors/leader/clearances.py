@@ -23,6 +23,7 @@ from fleet.records import (
     key_of,
 )
 from fleet.records.clearances import Clearance
+from fleet.records.machines import Quarantine
 from fleet.scheduling import placement
 from fleet.troubles.report import some
 from fleet.updates.fitness import UNITS_MAX
@@ -218,6 +219,11 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
         halted = replace(ReleaseRollout.load(item.value), state="halted", reason=f"{machines[machine].name}: {why}")
         guards.append(view.unchanged(ROLLOUTS_OF_RELEASES, request.channel))
         changes.append(commands.put(key_of(ROLLOUTS_OF_RELEASES, request.channel), halted.dump()))
+    if request.version and on_updated:  # That machine has committed the release, so it cannot roll back.
+        quarantine = Quarantine(f"the system release {request.version}", f"{first.unit} has failed: {first.reason}")
+        suspect = replace(view.order(first.machine), quarantine=quarantine)
+        guards.append(view.unchanged(ORDERS, first.machine))
+        changes.append(commands.put(key_of(ORDERS, first.machine), suspect.dump()))
     turn.steps.add(guards, changes)
     turn.held_drains.add(machine)
     turn.waiting.update(recalled)

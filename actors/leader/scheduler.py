@@ -80,6 +80,7 @@ from .leader_actor import LeaderActor, NotWritten
 from .leaving import drain, drop_unwanted, leave_failed, leave_halted, leave_stalled, rebalance
 from .losses import Losses, prune_release
 from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
+from .quarantined import leave_quarantined
 from .reactions import finish_jobs, forget_destroyed, react
 from .replicated import create_volumes, move_volumes
 from .running_work import InterruptedWork, RunningWork
@@ -564,6 +565,7 @@ class Scheduler(LeaderActor):
         leave_halted(turn)
         leave_stalled(turn)
         leave_engineless(turn)
+        leave_quarantined(turn)
         leave_split(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)

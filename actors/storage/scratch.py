@@ -22,9 +22,11 @@ async def try_scratch_volume(link: Link, kind: Kind) -> None:
         await link.call(link.port.attach, volume)
         await link.call(link.port.mount, volume)
         await link.call(link.port.detach, volume)
-    finally:
+    except StorageError:
         with suppress(StorageError):  # The next probe repeats it.
             await _delete(link, volume)
+        raise
+    await _delete(link, volume)
 
 
 async def _unused(link: Link, kind: Kind) -> Stored:

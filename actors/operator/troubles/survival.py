@@ -234,7 +234,7 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
             yield Obstacle(ObstacleKind.QUORUM, "", reason, "Add machines until there are three voters", _ADD_MACHINE)
     accepting, drained = _first_machines(fleet)
     if accepting < 2 <= accepting + len(drained):
-        reason = "no second machine accepts units, because the others are drained"
+        reason = "no second machine accepts units, because the others are drained or in quarantine"
         yield Obstacle(
             ObstacleKind.DRAINED, "", reason, "Let one take units again", argosy("machine", "undrain", drained[0])
         )
@@ -261,7 +261,8 @@ def _first_machines(fleet: FleetMirror) -> tuple[int, list[str]]:
     for key in fleet.items(MACHINES):
         if not fleet.is_alive(machine := name_in(MACHINES, key)):
             continue
-        if fleet.orders(machine).drain:
+        orders = fleet.orders(machine)
+        if orders.drain or orders.quarantine:
             drained.append(fleet.machine_name(machine))
         elif (accepting := accepting + 1) == 2:
             break

@@ -22,7 +22,6 @@ def failures(site: Site, machine: Machine, *probes: str) -> dict[str, str]:
     """Return the failure of each of these probes that has not passed."""
     endpoint = f"unix://{site.folder / machine.name / 'argosy.sock'}"
     results = json.loads(machine.ok(sys.executable, "-c", _ASK, endpoint, *probes))
-    print(results)
     return {
         probe: result["failure"] or "it does not apply"
         for probe, result in results.items()

@@ -127,7 +127,7 @@ def test_probes_find_a_broken_runc_and_broken_mounts_and_leave_nothing(site: Sit
 
 def test_probes_find_a_closed_firewall_a_hung_proxy_and_a_broken_osd(site: Site) -> None:
     machine = probed_machine(site)
-    machine.ok("nft", "add table ip bad; add chain ip bad all { type filter hook forward priority 0; policy drop; }")
+    machine.ok("nft", "add table ip bad; add chain ip bad f { type filter hook forward priority 0; policy drop; }")
     found = failures(site, machine, "network")
     machine.ok("nft", "delete table ip bad")
     assert "its containers do not" in found["network"]
@@ -166,7 +166,6 @@ def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboo
     with broken(machine, "runc"):
         await_round("halted")
         wait_until("the quarantine", lambda: "quarantined" in site.ok("machine", "list"), look_s=2)
-    print(site.argosy("status").stdout, site.ok("machine", "list"))
     assert "the container probe fails" in site.argosy("doctor", "--json").stdout
 
     site.ok("release", "policy", "--trial-limit", "5min")

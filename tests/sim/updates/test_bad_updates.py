@@ -10,6 +10,7 @@ import pytest
 from fleet.storage.daemons import Daemon
 from fleet.updates import rounds
 from kernel.sim import Faults, World
+from runners.sim.processes import SimContainers
 
 from .shop import FAULTS, Shop
 
@@ -124,6 +125,7 @@ def test_a_fault_that_the_update_has_not_caused_is_excused(shop_with, tmp_path, 
 @thorough
 def test_an_agent_finds_witnesses_and_its_excuse_covers_the_same_problem(shop_with) -> None:
     shop = shop_with("network", agents=1)
+    shop.do("unit.destroy", "db", "web")
     shop.update()
     shop.until(lambda: shop.updated)
     assert shop.updated == {"a1"}
@@ -177,3 +179,15 @@ def test_a_newer_ceph_that_works_reaches_the_next_machine(shop_with, tmp_path) -
     shop.new_ceph = 18
     shop.update()
     shop.until(lambda: len(shop.updated) == 2)
+
+
+@thorough
+@pytest.mark.parametrize("has_slots", [False, True])
+def test_a_fault_that_no_probe_sees_ends_in_quarantine_too(shop_with, monkeypatch, tmp_path, has_slots: bool) -> None:
+    monkeypatch.setattr(SimContainers, "try_start", lambda _, done: done(""))
+    shop = shop_with("containers", tmp_path if has_slots else None)
+    shop.update()
+    alert = shop.alert("is in quarantine")
+    [canary] = shop.ever_updated
+    assert f"{canary} is in quarantine" in alert and f"argosy machine undrain {canary}" in alert
+    shop.until(shop.serves, MOVE_S)
