@@ -137,12 +137,13 @@ def test_a_new_libc_reboots_only_the_machine_whose_services_can_move(site: Stock
     await_site(site)
 
 
-def test_a_runc_that_fails_stops_at_one_machine(site: StockSite) -> None:
+def test_a_container_runtime_that_fails_stops_at_one_machine(site: StockSite) -> None:
     for machine in site.machines.values():
         offer_repacked(machine, "runc", "bad1", BREAK_RUNC)
     assert run_round(site).state == "halted"
     [harmed] = [machine for machine in site.machines.values() if version(machine, "runc").endswith("+bad1")]
     harmed.ok("docker", "info")
+    assert [row["state"] for row in site.json("machine", "list")].count("quarantined") == 1
     reason = problems(site)["reboots-halted"]
     assert harmed.name in reason and f"runc {version(harmed, 'runc')}" in reason
     await_site(site)
@@ -154,7 +155,7 @@ def test_a_haproxy_that_fails_halts_the_round_and_the_old_one_goes_on_serving(si
         machine.ok("sh", "-c", "dpkg --install /srv/repository/runc_*.deb")
         # Without its script, the package installs although Debian's own service cannot start.
         offer_repacked(machine, "haproxy", "fix2", "cp /bin/false usr/sbin/haproxy; rm DEBIAN/postinst")
-    site.ok("machine", "reboot", "--cancel")
+        site.ok("machine", "undrain", machine.name)
     assert "the ingress could not be reloaded" in run_round(site).reason
     assert sum(version(machine, "haproxy").endswith("+fix2") for machine in site.machines.values()) == 1
     await_site(site)
