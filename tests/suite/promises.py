@@ -27,7 +27,7 @@ CLAIMS = {
     "a replicated key-value store": "real/faults/test_kill.py::test_leader_is_killed_while_a_client_writes",
     "etcd's v2": "conformance/test_recorded_requests.py::test_recorded_requests_are_answered_alike",
     "v3 APIs": "conformance/test_etcdctl3.py::test_etcdctl3_cannot_tell_us_from_etcd[put and get]",
-    "machines can update themselves, one reboot at a time": (
+    "machines patch themselves, one at a time": (
         "real/install/test_demo.py::test_machines_update_themselves_and_roll_back_a_broken_version"
     ),
     "shows a service that survives failures": _DEMO,

@@ -6,6 +6,7 @@ import subprocess
 import threading
 from concurrent.futures import Future
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -90,6 +91,11 @@ class Ingress:
             return applied if applied.is_running and not applied.is_pending else None
 
         return wait_until("HAProxy to be up to date", settled)
+
+    def reload(self) -> Applied:
+        """Ask for a reload as after an update of the program, and wait for its outcome."""
+        self._call(self.port.apply, replace(self._wanted(), must_reload=True))
+        return self.apply()
 
     def statistics(self) -> Statistics:
         """The counters."""

@@ -196,6 +196,14 @@ def test_a_certificate_that_openssl_refuses_is_named_and_harms_no_other_route(in
     assert not ingress.apply().problem
 
 
+def test_a_reload_after_an_update_fails_no_open_request(ingress: Ingress) -> None:
+    reloads = ingress.route("patched.test", "patched").reloads
+    held = hold(ingress.http, "patched.test")
+    applied = ingress.reload()
+    assert applied.reloads == reloads + 1 and not applied.awaits_reload
+    assert finish(held) == "patched"
+
+
 def test_an_instance_is_busy_until_its_last_request_has_ended(ingress: Ingress) -> None:
     reloads = ingress.route("drain.test", "old").reloads
     held = hold(ingress.http, "drain.test")

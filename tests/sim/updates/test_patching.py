@@ -11,7 +11,12 @@ from fleet.troubles.kinds import KINDS
 from fleet.troubles.trouble import Kind
 from fleet.updates import rounds
 from kernel.sim import Faults, World
+from runners.sim.images import RATE_LIMITED
 
+from ..images.test_spares import Shop
+from ..notify.senders import add_senders
+from ..shell import in_front_of
+from ..slots import Publisher
 from .test_reboots import HOOK, Site
 from .test_updates import FAST
 
@@ -152,3 +157,28 @@ def test_an_old_system_image_is_reported(world: World, tmp_path: Path) -> None:
     assert "updates-overdue/image/stable" not in site.problems()
     skip_hours(site, 61 * 24)
     assert "updates-overdue/image/stable" in site.problems()
+
+
+class ShopWithSlots(Shop):
+    def prepare(self) -> None:
+        super().prepare()
+        self.publisher = Publisher(self.fleet, self.folder / "slots")
+        self.notified = add_senders(self.fleet)[HOOK].messages
+
+
+@thorough
+def test_a_system_release_that_a_failed_pull_blocks_is_notified_without_waiting_for_hours(
+    world: World, tmp_path: Path
+) -> None:
+    shop = ShopWithSlots(world, tmp_path, 1, 2)
+    with in_front_of(shop.fleet) as shell:
+        shell.relay = shop.ask
+        home, _ = shop.deploy_without_a_spare()
+        shop.ok("machine", "metadata", home, "update-channel=beta")
+    shop.registry.refusal = RATE_LIMITED
+    shop.fleet.do("notify.add", url=HOOK, name="hook")
+    shop.publisher.publish("2.0", 1, channel="beta")
+    shop.fleet.do("release.rollout", version="2.0", channel="beta", plan=FAST)
+    shop.wait(lambda: shop.notified, seconds=90)
+    assert "system release 2.0 is blocked" in shop.notified[0].body and "shop-web" in shop.notified[0].body
+    assert shop.home() == home
