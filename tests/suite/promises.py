@@ -118,6 +118,12 @@ GUARANTEES = {
     "an instance keeps its host name": (
         "real/apps/test_host_names.py::test_an_upgrade_keeps_the_names_and_an_older_backup_gets_a_warning"
     ),
+    "traffic prefers near instances": (
+        "real/ingress/test_near_instances.py::test_haproxy_spares_distant_instances_until_the_near_one_is_down[http-2]"
+    ),
+    "services run near their data": (
+        "sim/scheduling/test_distance.py::test_clients_start_near_their_data_and_follow_it_once_it_has_settled"
+    ),
     "private keys and ports stay private": "real/apps/test_own_data.py::test_keys_and_ports_stay_private",
     "staging stays off production's database": (
         "real/apps/test_own_data.py::test_staging_is_refused_the_live_volume_and_is_refreshed_from_backups"
