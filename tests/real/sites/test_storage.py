@@ -10,6 +10,7 @@ import pytest
 
 from fleet.storage.spread import REVERT
 
+from ...waiting import wait_until
 from ..storage.site import await_storage, ceph, ceph_config, missing
 from . import move
 from .database import Client, DatabaseSites, started
@@ -50,7 +51,7 @@ def test_a_storage_that_is_spread_outlasts_the_site_with_half_of_its_members(tmp
             assert monitors(cluster, 3) == {"s0", "s2", "s3"}
             assert REVERT in cluster.argosy("storage", "disable", "--machine", "h4").stderr
             cluster.do("storage", "status")
-            assert "any one site: no" not in cluster.do("app", "status", "shop")
+            wait_until("the verdict", lambda: "any one site: yes" in cluster.ok("app", "status", "shop"))
 
             assert cluster.layout[cluster.home()] == "a"
             began = time.monotonic()

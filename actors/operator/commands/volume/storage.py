@@ -50,6 +50,8 @@ from .storage_guards import own_storage
 
 #: Seconds between two looks at a change that is under way.
 POLL_S = 0.2
+#: Writes pause while a new disk joins. Only after so many seconds does the command report that as the outcome.
+_PEERING_S = 10.0
 #: The most machines beside the members that are asked which keys they can use.
 _ASKED_MAX = 20
 _UNFIT = "these machines cannot store replicas; nothing was changed"
@@ -144,6 +146,10 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     report = await _settled(call, args.within)
     if report.state == "disabled" or (report.failure and (devices or membership.is_changing(cluster))):
         raise Failed(report.failure or "the storage was disabled meanwhile")
+    deadline = call.actor.now() + _PEERING_S
+    while devices and report.state == Health.BLOCKED and call.actor.now() < deadline:
+        await call.actor.sleep(POLL_S)
+        report = await status(call, args)
     return report
 
 
