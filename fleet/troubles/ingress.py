@@ -13,6 +13,7 @@ from ..ingress.certificates import Source
 from ..ingress.claims import family
 from ..ingress.floating import FLOATING_UNIT, Holding, disagreement
 from ..ingress.records import UNIT, Tls
+from .broken_paths import REPAIR_TUNNEL
 from .planned import OUTAGES
 from .report import some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
@@ -54,6 +55,16 @@ def unreachable(route: str, copy: Copy, machines: Sequence[str]) -> Trouble:
         reason=f"{copy.unit} is running, but the ingress of {some(machines)} cannot connect to any instance",
         remedy="Check that it listens on the route's port, and that no firewall blocks that. If it hangs, restart it",
         details=argosy("ingress", "list"),
+    )
+
+
+def behind_broken_tunnel(trouble: Trouble, home: str, machines: Sequence[str]) -> Trouble:
+    """Give a trouble of :func:`unreachable` its cause, which a restart of the unit would not repair."""
+    return replace(
+        trouble,
+        reason=f"{trouble.reason}: the tunnel between {home} and {some(machines)} is broken",
+        remedy=REPAIR_TUNNEL,
+        fix=argosy("network", "check", home, machines[0]),
     )
 
 

@@ -33,6 +33,7 @@ from ..call import Call
 from ..commands.traffic.certificates import unreadable_secrets
 from ..commands.traffic.ingress_election import Steering
 from ..commands.traffic.ingress_front import holdings
+from ..conditions import reach_of
 from ..fleet_mirror import FleetMirror
 from ..verbs import ingress as ingress_verbs
 from .examiner import Examiner
@@ -147,12 +148,20 @@ def _of_route(call: Call, route: str, server: Copy, is_unserved: bool, seen: _Se
     if is_unserved:
         down = ingress.route_down(route, server)
     elif route in seen.unconnected:
-        down = ingress.unreachable(route, server, seen.unconnected[route])
+        down = _unreachable(call.fleet, route, server, seen.unconnected[route])
     elif has_only_errors(seen.answers[route], release_s):
         down = ingress.only_errors(route, server)
     else:
         return []
     return [ingress.during_deployment(down, record, call.wall())]
+
+
+def _unreachable(fleet: FleetMirror, route: str, server: Copy, ingresses: list[str]) -> Trouble:
+    trouble = ingress.unreachable(route, server, ingresses)
+    for home in fleet.machines_of(server.unit):
+        if set(ingresses).issubset(reach_of(fleet, home).broken_tunnels.values()):
+            return ingress.behind_broken_tunnel(trouble, fleet.machine_name(home), ingresses)
+    return trouble
 
 
 async def _inventory(call: Call) -> Inventory:
