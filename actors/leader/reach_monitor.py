@@ -34,8 +34,6 @@ from kernel.actor import Ref
 from transport.router import Router
 
 from ..operator.command import Command
-from ..operator.troubles.network import MEMBERS_MAX
-from ..operator.troubles.probes import PROBE_S
 from ..operator.verbs import ingress as ingress_verbs
 from ..operator.verbs import network as network_verbs
 from ..operator.verbs import trouble as trouble_verbs
@@ -52,6 +50,10 @@ _POLL_S = 5.0
 #: Seconds between two looks for silent members. Only those make the voters send probes.
 _MEMBERS_POLL_S = 2.0
 _ANSWER_S = 2.0
+#: Seconds that a voter has to probe the members.
+_PROBES_S = 10.0
+#: The most members that a voter probes for one request.
+_MEMBERS_MAX = 20
 #: Seconds before this host gives up leadership for a broken path again.
 _HOLD_DOWN_S = 60.0
 
@@ -201,12 +203,12 @@ class ReachMonitor(LeaderActor):
     async def _probe_members(self, status: ReplicaStatus) -> voters.Unheard:
         """Ask the voters whom they do not reach, if a member is silent and there is another voter to ask."""
         heard = {*status.active, self._machine}
-        members = [*status.voters, *sorted(status.learners, key=heard.__contains__)][:MEMBERS_MAX]
+        members = [*status.voters, *sorted(status.learners, key=heard.__contains__)][:_MEMBERS_MAX]
         asked = [voter for voter in status.voters if voter in heard]
         if heard.issuperset(members) or len(asked) < 2:
             return {}
         question = trouble_verbs.PROBE_HERE(machines=tuple(members))
-        return await self._ask_each(dict.fromkeys(asked, question), set[str], PROBE_S)
+        return await self._ask_each(dict.fromkeys(asked, question), set[str], _PROBES_S)
 
     def _can_lead(self, voter: str) -> bool:
         record = self._working(voter)
