@@ -10,7 +10,9 @@ import pytest
 
 from actors.leader.new_jobs import JOB_WAIT_S
 from cli.apps.folder import units_of
+from fleet.troubles.kinds import KINDS
 from fleet.troubles.postponed_reboots import POSTPONED_S
+from fleet.troubles.trouble import Kind
 from kernel.sim import Faults, World
 
 from ...fleet.compose.projects import project
@@ -152,11 +154,16 @@ def test_a_postponed_reboot_is_reported(estate: Estate, shop: Composed, has_wind
     assert "updates-overdue/postponed/m1" not in estate.problems()
     if has_window:
         estate.ask("release.policy", policy={"windows": ["2040-01-01 00:00 UTC for 1h"]})
-        estate.await_alert("its window ended while it was waiting for the job long.service")
+        estate.round("the next window opens")
+        reason = "its window ended while it was waiting for the job long.service"
         estate.run_containers(other=PINNED_JOB)
     else:
         estate.skip(POSTPONED_S)
-        estate.await_alert("more than 6 hours, and is waiting for the job long.service")
+        reason = "it has been due for more than 6 hours, and is waiting for the job long.service"
+    assert estate.problems()["updates-overdue/postponed/m1"] == reason
+    if has_window:
+        estate.world.run(KINDS[Kind.UPDATES_OVERDUE].delay_s)
+        estate.await_alert(reason)
     estate.ask("machine.cancel-reboots")
     estate.world.run(5)
     assert "updates-overdue/postponed/m1" not in estate.problems()
