@@ -80,6 +80,12 @@ class Audience:
         self._say = say
         self._is_over = threading.Event()
 
+    @property
+    def tally(self) -> str:
+        """The failures and the longest wait so far."""
+        failed = len(self.failures)
+        return f"{failed} of {failed + len(self.seconds):,} failed, longest wait {max(self.seconds, default=0):.1f} s"
+
     @contextmanager
     def visiting(self) -> Iterator[None]:
         """Send requests meanwhile, from the caller's network."""

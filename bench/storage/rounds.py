@@ -12,6 +12,7 @@ from pathlib import Path
 
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import release as release_verbs
 from actors.operator.verbs import unit as unit_verbs
 from cli.demo.lab.cluster import FLOATING_ADDRESS, NAMES, Cluster
 from cli.demo.lab.machine import child_of
@@ -45,6 +46,7 @@ def reboots(lab: Lab) -> list[Row]:
         stock_images.archive(image)  # The workstation has no route to the packages.
     with running(lab, host_options=(f"--reboot-command=touch /{_REBOOT_REQUEST}",)) as demo:
         client = partial(Blog, trust=ssl.create_default_context(cadata=demo.steps.authority), seconds=_PATIENCE_S)
+        demo.session.call(release_verbs.POLICY(policy={"commit_after": 1.0}))  # It only shortens an idle wait.
         _deploy_guestbook(demo)
         balancer = _start_balancer(demo)
         for address in (*(demo.cluster.machines[name].address for name in NAMES), balancer):
@@ -55,7 +57,10 @@ def reboots(lab: Lab) -> list[Row]:
         with ExitStack() as stack:
             for audience in (blog, guestbook, floating):
                 stack.enter_context(audience.visiting())
-            moves = [_round(lab, demo) for _ in range(rounds)]
+            moves = []
+            for number in range(1, rounds + 1):
+                moves.append(_round(lab, demo))
+                lab.say(f"after round {number}: {blog.tally}; {guestbook.tally}; floating: {floating.tally}")
         work = f"{rounds * len(NAMES)} drains and reboots"
         return [
             _visitors_row(blog, f"{work} behind a balancer"),
@@ -120,13 +125,11 @@ def _reboot(cluster: Cluster, name: str) -> None:
 def _visitors_row(audience: Audience, work: str) -> Row:
     repeated, lost = audience.miscounted()
     seconds = audience.seconds
-    failed = len(audience.failures)
     return Row(
         f"{audience.site.name}: {work}",
-        f"{failed} of {failed + len(seconds):,} failed; of {len(audience.posted):,} posts, {repeated} ran twice "
-        f"and {lost} are lost; longest wait {max(seconds):.1f} s",
+        f"{audience.tally}; of {len(audience.posted):,} posts, {repeated} ran twice and {lost} are lost",
         goal="none fails or runs twice",
-        met=not (failed or repeated or lost),
+        met=not (audience.failures or repeated or lost),
         note="; ".join(audience.failures[:3]),
         data={"median seconds": median(seconds), "longest seconds": sorted(seconds)[-30:]},
     )
