@@ -25,6 +25,8 @@ logger = logging.getLogger("argosy.leader")
 
 #: Seconds between two looks at the deadlines.
 LOOK_S = 15.0
+#: Seconds for which a new round waits for machines that have yet to put their updates under Argosy's control.
+_ENROLL_S = 60.0
 #: Seconds to wait for the list of what a reboot would stop.
 _OUTAGE_S = 60.0
 
@@ -53,6 +55,7 @@ class Reboots(LeaderActor):
     PREFIXES = (ROUND, UPDATE_POLICY)
     WHILE_BUSY = (MACHINES, ALIVE, ORDERS)
     gather_s = 1.0
+    _due_since: float | None = None
 
     @property
     def is_busy(self) -> bool:
@@ -72,6 +75,10 @@ class Reboots(LeaderActor):
         current = round_of(item)
         following, turns = rounds.advance(current, cluster)
         is_held_back = following.number != current.number and lacking(REBOOTS_MACHINES, cluster.machines.values())
+        if current.left or not following.left:
+            self._due_since = None
+        elif self._awaits_machines(cluster):
+            return Round(again_s=LOOK_S)
         if is_held_back or (following == current and not turns):
             return Round(again_s=LOOK_S)
         for machine, turn in turns.items():
@@ -93,6 +100,14 @@ class Reboots(LeaderActor):
             guards.append(commands.modified_at(key, stored.mod if stored is not None else 0))
             changes.append(commands.put(key, replace(orders(stored), **changed).dump()))
         return Round([(guards, changes)])
+
+    def _awaits_machines(self, cluster: Cluster) -> bool:
+        """Just after updates are enabled, a round would leave out the slower machines, and so have no second test."""
+        if self._due_since is None:
+            self._due_since = self.now()
+        systems = (record.distribution for machine, record in cluster.machines.items() if machine in cluster.alive)
+        is_incomplete = any(system is not None and not (system.is_managed or system.is_image) for system in systems)
+        return is_incomplete and self.now() < self._due_since + _ENROLL_S
 
     async def _with_outage(self, machine: str, turn: Turn) -> Turn:
         """Tell a machine what its reboot would stop.  If that is unknown, replaced files wait for a later round."""

@@ -112,3 +112,15 @@ def test_a_round_goes_on_without_clearances_while_a_voter_is_older(world: World)
     estate.ask("machine.reboot", machines=[estate.where("web")])
     estate.round("done")
     assert estate.starts("web") == 2
+
+
+@thorough
+def test_the_first_round_includes_a_machine_that_is_slow_to_enable_updates(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    estate = Estate(world)
+    world.run(5)
+    call = estate.systems["m2"].call
+    monkeypatch.setattr(estate.systems["m2"], "call", lambda *args: world.call_later(4, lambda: call(*args)))
+    estate.update()
+    assert sorted(estate.round("running")["left"]) == ["m1", "m2", "m3"]
