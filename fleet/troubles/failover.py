@@ -23,6 +23,7 @@ def findings_of(
     """Yield a finding for each obstacle that needs one, given the obstacles of each application.
 
     ``known`` has the ids of the other findings.  An obstacle of several applications is reported once.
+    An empty name stands for the cluster itself.
     ``before_storage`` has the commands that must precede the first replication.
     """
     affected: dict[Obstacle, list[str]] = {}
@@ -38,13 +39,14 @@ def findings_of(
         counts[stem] += 1
         advice = with_placeholder(obstacle, applications[0])
         preparations = before_storage if obstacle.kind is ObstacleKind.LOCAL_VOLUME else ()
+        victims = some(applications) or "the cluster"
         yield Problem(
             check=check,
             id=stem if counts[stem] == 1 else f"{stem}/{counts[stem]}",
             app=applications[0],
-            shared_by=tuple(applications),
+            shared_by=tuple(filter(None, applications)),
             summary=obstacle.reason,
-            reason=f"the loss of {obstacle.domain or 'one machine'} could take {some(applications)} down",
+            reason=f"the loss of {obstacle.domain or 'one machine'} could take {victims} down",
             remedy=advice.remedy,
             fix=" && ".join([*preparations, advice.fix]),
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 
 from fleet.apps.clones.records import CLONES
@@ -19,12 +20,14 @@ from ..call import Call
 from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import LARGE_UNITS
-from . import equipment, survival
+from . import equipment, site_survival, survival
 
 #: The most applications that are examined, since each takes a look at all machines.
 APPS_MAX = 100
 #: Seconds after which no further application is examined.
 EXAMINE_S = 5.0
+#: Stands for an application in the verdict on the votes and the storage alone.
+_CLUSTER = ""
 
 
 async def check(call: Call, findings: Findings) -> None:
@@ -45,6 +48,9 @@ async def check(call: Call, findings: Findings) -> None:
             verdicts[name] = await survival.of_units(call, _units(fleet, name), checks_capacity)
         except ArgosyError:
             break
+    if not names or not checks_capacity:
+        with suppress(ArgosyError):  # The quorum was lost just now.
+            verdicts[_CLUSTER] = await site_survival.of_cluster(call)
     await add(call, findings, {name: verdict.all_obstacles for name, verdict in verdicts.items()})
     _note_sites(findings, verdicts)
     unchecked = [name for name in names if name not in verdicts or not checks_capacity]
@@ -59,8 +65,8 @@ def _note_sites(findings: Findings, verdicts: Mapping[str, Survival]) -> None:
         for level, verdict in of_machines.wider.items():
             alike.setdefault((level, verdict.summary), []).append(name)
     for (level, summary), names in alike.items():
-        verb = "survives" if len(names) == 1 else "survive"
-        findings.note(Check.UNITS, f"{some(names)} {verb} the loss of any one {level}: {summary}")
+        subject = some(names) or "the cluster"
+        findings.note(Check.UNITS, f"would {subject} survive the loss of any one {level}: {summary}")
 
 
 async def add(call: Call, findings: Findings, obstacles: Mapping[str, Sequence[Obstacle]]) -> None:

@@ -75,6 +75,13 @@ async def judge(call: Call, subject: Subject) -> Survival:
     return replace(subject.survival, sites=sites, providers=providers)
 
 
+async def of_cluster(call: Call) -> Survival:
+    """Judge only the votes and the storage, for a cluster whose applications are not examined."""
+    if not call.fleet.index(Locations).domains():
+        return Survival()
+    return await judge(call, Subject(specs=(), wanted=set(), needs_storage=True, survival=Survival("yes")))
+
+
 async def _votes(call: Call) -> Votes:
     fleet = call.fleet
     status = await call.status()
@@ -142,7 +149,7 @@ class _Check:
         found += self._of_links(domain)
         found += self._of_storage(domain)
         found += self._of_ingress(domain)
-        if not ties and not any(obstacle.is_certain for obstacle in found):
+        if self.subject.specs and not ties and not any(obstacle.is_certain for obstacle in found):
             found += await self._of_failover(domain)
             found += self._of_pushed_images(domain)
         return [*(self._completed(obstacle, domain) for obstacle in found), *ties]
@@ -201,7 +208,7 @@ class _Check:
                 is_certain=False,
             )
             for image in self.pushed
-            if domain.machines.issuperset(filter(self.call.fleet.is_alive, image.holders))
+            if not any(self.call.fleet.is_alive(holder) for holder in image.holders if holder not in domain.machines)
         ]
 
     async def _of_failover(self, domain: Domain) -> list[Obstacle]:

@@ -184,6 +184,7 @@ POOL_MUTANTS = {
         f"{_TROUBLES}.capacity.CapacityCheck._overloads", lambda *_: (), Rule.SURVIVAL, 1004
     ),
     "verdict_ignores_images": Mutant(f"{_TROUBLES}.spare_images.missing", _empty, Rule.SURVIVAL, 1107),
+    "brake_holds_a_site": Mutant("actors.leader.losses.Losses._find_lost_site", _nothing, Rule.SURVIVAL, 2049),
     "cold_start_piles_up": Mutant("actors.leader.losses.Losses.is_awaited", lambda *_: False, Rule.REST, 1180),
     "excuses_never_end": Mutant("fleet.troubles.excuses.Excuse.__post_init__", _endless, Rule.ALARMS, 1022),
     "host_name_changes": Mutant("fleet.apps.host_names.keeps_name", lambda *_: False, Rule.DATA, 1060),

@@ -18,8 +18,8 @@ from ..journeys.pool.steps.sites import LoseSite, SpreadOut
 def start(tmp_path):
     with ExitStack() as stack:
 
-        def started(servers, application=SHOP, **options):
-            user = stack.enter_context(Admin(tmp_path, Pool(1, servers, (application,), **options)))
+        def started(servers, applications=(SHOP,), **options):
+            user = stack.enter_context(Admin(tmp_path, Pool(1, servers, applications, **options)))
             user.set_up()
             return user
 
@@ -77,7 +77,7 @@ def test_the_advice_spreads_the_votes_and_the_storage_of_an_existing_cluster(sta
 def test_a_spare_image_leaves_the_site_and_votes_return_to_it(start):
     """The two large machines are in one site, so each is the other's successor."""
     servers = tuple(server._replace(gib=64) if server.site == "a" else server for server in servers_in("abcb+a"))
-    user = start(servers, SEARCH, search_states="reservation")
+    user = start(servers, (SEARCH,), search_states="reservation")
     assert user.machine_of("index") in ("m1", "a1")
     LoseSite(target="index", registry="refuses", lasts=True).take(user)
     assert user.counts["site yes"] == 1
@@ -87,7 +87,7 @@ def test_a_spare_image_leaves_the_site_and_votes_return_to_it(start):
 @pytest.mark.thorough
 def test_the_verdict_foresees_the_brake_and_a_confined_ingress(start):
     servers = tuple(server._replace(gib=64) if server.site == "a" else server for server in servers_in("abc+aa"))
-    user = start(servers, SEARCH, search_gib=20, search_states="reservation")
+    user = start(servers, (SEARCH,), search_gib=20, search_states="reservation")
     verdict = user.verdict(SEARCH)
     assert verdict.answer == "yes"
     assert verdict.sites.fatal == ("a",)
@@ -98,3 +98,17 @@ def test_the_verdict_foresees_the_brake_and_a_confined_ingress(start):
     user.insist("ingress", "enable", "--machine-metadata", "site=a")
     user.wait(lambda: " ".join(user.site.fleet.books.running[INGRESS].keys() & {"m2", "m3"}))
     assert "without site a, no machine would run the ingress" in status(user)
+
+
+@pytest.mark.thorough
+def test_doctor_judges_a_cluster_without_applications_and_doubts_voters_without_a_tunnel(start):
+    def lacking(words):
+        notes = user.ask("doctor")["notes"]["units"]
+        return "" if any(words in note for note in notes) else str(notes)
+
+    user = start(servers_in("aab"), applications=())
+    assert "the loss of site a could take the cluster down" in " ".join(user.run("doctor").output.split())
+    user.insist("machine", "metadata", "m1", "site=c")
+    assert not lacking("would the cluster survive the loss of any one site: yes")
+    user.site.cut_path("m2", "m3")
+    user.wait(lambda: lacking("unknown (without site c, the cluster would rely on voters with a broken"), every_s=10)

@@ -69,7 +69,8 @@ class Admin(Person):
             members = self.model.members if pool.has_sites else self.model.members[:3]
             self.insist("storage", "enable", *(f"--machine={name}" for name in members))
             has_three_sites = len({site.servers[name].site for name in members}) == 3
-            self.model.is_storage_spread = has_three_sites and (len(members) == 3 or not pool.is_labelled_late)
+            if has_three_sites and (len(members) == 3 or not pool.is_labelled_late):
+                self.model.spread_members = set(members)
             self.model.has_storage = True
         for application in pool.applications:
             if application in projects.URLS:

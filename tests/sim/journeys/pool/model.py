@@ -92,7 +92,8 @@ class PoolModel:
     pool: Pool
     servers: dict[str, Server]
     has_storage: bool = False
-    is_storage_spread: bool = False
+    #: the members of the storage when it was last known to have a copy in each of three sites
+    spread_members: set[str] | None = None
     has_grown: bool = False
     drained: set[str] = field(default_factory=set)
     unlabelled: set[str] = field(default_factory=set)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -138,6 +139,17 @@ class PoolSite(Site):
         self.isolated = set(names)
         self.world.partition(self.isolated)
         self.fleet.storage.cut_off.update(names)
+
+    def cut_path(self, one: str, other: str) -> None:
+        """Cut the link and the tunnel between two machines."""
+        networks = self.fleet.networks
+
+        def hears(name: str, peer: str, subnet: str) -> bool:
+            return (name, peer) not in self.world.cut or subnet != networks[peer].state.subnet
+
+        self.world.cut = {(one, other), (other, one)}
+        for name, peer in self.world.cut:
+            networks[name].overlay.hears = partial(hears, name, peer)
 
     def repair(self) -> None:
         """End all faults of machines, links and the registry."""

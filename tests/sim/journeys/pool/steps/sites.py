@@ -102,7 +102,7 @@ def _timidity(user: Admin, level: str) -> str:
     if not all(user.judge.can_spare_all(machines, SEARCH) for machines in domains):
         return _majority(user, level)  # It could overload the machine of any other application.
     for application in user.pool.applications:
-        has_data_everywhere = application == SEARCH or model.is_storage_spread
+        has_data_everywhere = application == SEARCH or model.spread_members == user.storage_members()
         if has_data_everywhere and all(user.judge.can_spare_all(machines, application) for machines in domains):
             verdict = user.verdict(application).wider[level]
             if verdict.answer != "yes":
@@ -129,7 +129,8 @@ class SpreadOut(PoolStep, frozen=True):
             if fix.startswith(("argosy cluster voters", "argosy storage spread")):
                 user.follow(fix)
                 user.wait(lambda kind=kind: f"{kind} remains" * (kind in advice().values()), Rule.ADVICE, every_s=5)
-                user.model.is_storage_spread |= kind is ObstacleKind.STORAGE
+                if kind is ObstacleKind.STORAGE:
+                    user.model.spread_members = user.storage_members()
 
 
 class BreakPath(MachineStep, frozen=True):
@@ -154,7 +155,7 @@ class BreakPath(MachineStep, frozen=True):
         other = distant[self.voter % len(distant)]
         user.note(f"{machine} and {other} cannot reach each other")
         user.has_problem = True
-        user.site.world.cut = {(machine, other), (other, machine)}
+        user.site.cut_path(machine, other)
         user.site.world.run(2 * NOTICED_S)
         user.await_rest()
         user.await_working(user.pool.applications, Rule.PLACEMENT)
