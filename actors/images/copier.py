@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.cluster.failure_domains import Domain
 from fleet.images import copies
 from fleet.images.port import Download, Images
 from fleet.images.records import IMAGES, ImageRecord
@@ -156,8 +155,8 @@ class ImageCopier(StoreClient):
         able: list[str] = await self.ask(self.raft_ref, Query(partial(stored.keepers, status=status)), 6.0)
         return able
 
-    async def _domains(self, able: list[str]) -> list[Domain]:
-        domains: list[Domain] = await self.ask(self.raft_ref, Query(partial(stored.domains, machines=able)), 6.0)
+    async def _domains(self, able: list[str]) -> copies.Domains:
+        domains: copies.Domains = await self.ask(self.raft_ref, Query(partial(stored.domains, machines=able)), 6.0)
         return domains
 
     async def _check(self) -> None:

@@ -11,7 +11,7 @@ from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate
-from fleet.cluster.failure_domains import Domain, Location, domains_of
+from fleet.cluster.failure_domains import Location, domains_of
 from fleet.images import copies
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.images.usage import Usage
@@ -69,14 +69,14 @@ def keepers(store: Store, status: ReplicaStatus) -> list[str]:
     return copies.keepers(voters, alive - voters, {machine for machine in voters if _is_drained(store, machine)})
 
 
-def domains(store: Store, machines: Iterable[str]) -> list[Domain]:
+def domains(store: Store, machines: Iterable[str]) -> copies.Domains:
     """Return the sites and the providers of some machines, if they have several."""
     locations = {}
     for machine in machines:
         item = store.live.get(key_of(MACHINES, machine))
         labels = MachineRecord.load(item.value).metadata if item is not None else {}
         locations[machine] = Location.of(_orders(store, machine).merged(labels))
-    return domains_of(locations)
+    return [domain.machines for domain in domains_of(locations)]
 
 
 def _orders(store: Store, machine: str) -> Orders:

@@ -20,7 +20,6 @@ from fleet.retirement.records import RETIREMENT, Phase
 from fleet.version import KNOWS_SITES, lacking
 from transport.router import Router
 
-from ..operator.troubles.probes import PROBE_S
 from ..operator.verbs.trouble import PROBE_HERE
 from ..ports import Ports
 from ..replica.membership import CAUGHT_UP_ENTRIES
@@ -35,6 +34,8 @@ logger = logging.getLogger("argosy.electorate")
 POLL_S = 0.5
 #: Seconds before a failed change is tried again.
 AGAIN_S = 2.0
+#: Seconds within which a standby must have reached the voters.
+_PROBE_S = 5.0
 #: Seconds for which a standby that does not reach all voters is passed over in swaps.
 _PASSED_OVER_S = 60.0
 
@@ -101,7 +102,7 @@ class VoterManager(LeaderActor):
         if self._router is None:
             return False
         try:
-            return not await self.ask(self._router.ref(member, "control"), PROBE_HERE(machines=tuple(others)), PROBE_S)
+            return not await self.ask(self._router.ref(member, "control"), PROBE_HERE(machines=tuple(others)), _PROBE_S)
         except Exception:  # It has just been lost, or is restarting.
             return False
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -54,8 +54,3 @@ def domains_of(locations: Mapping[str, Location]) -> list[Domain]:
         if len(groups) > 1
         for name in sorted(groups)
     ]
-
-
-def exposure(machines: Collection[str], domains: Iterable[Domain]) -> int:
-    """Return the number of domains whose loss would take all of these machines."""
-    return sum(domain.machines.issuperset(machines) for domain in domains)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Mapping, Sequence
 
-from ..cluster.failure_domains import Domain, exposure
 from .port import Survey
 from .records import ImageRecord
 
@@ -15,6 +14,8 @@ COPIES = 2
 REPLACE_S = 10.0
 #: Seconds after its push during which an unused image stays: a unit may be about to name it.
 NEW_S = 3600.0
+#: The machines of each site and of each provider.
+Domains = Sequence[frozenset[str]]
 
 
 def keepers(voters: Collection[str], standbys: Collection[str], drained: Collection[str]) -> list[str]:
@@ -37,10 +38,15 @@ def lacks_copies(image: ImageRecord, able: Collection[str]) -> bool:
     return len(holders(image, able)) < min(COPIES, len(able))
 
 
-def should_copy(machine: str, image: ImageRecord, able: Collection[str], domains: Sequence[Domain]) -> bool:
+def _exposure(machines: Collection[str], domains: Domains) -> int:
+    """Return the number of domains whose loss would take all of these machines."""
+    return sum(domain.issuperset(machines) for domain in domains)
+
+
+def should_copy(machine: str, image: ImageRecord, able: Collection[str], domains: Domains) -> bool:
     """Return whether a machine should keep an image too: it lacks copies, or one site or provider has all of them."""
     kept = holders(image, able)
-    is_safer = exposure((*kept, machine), domains) < exposure(kept, domains)
+    is_safer = _exposure((*kept, machine), domains) < _exposure(kept, domains)
     return machine in able and (lacks_copies(image, able) or is_safer)
 
 
@@ -55,10 +61,10 @@ def _ranked(machines: Collection[str], blobs: Mapping[str, int]) -> list[str]:
     return sorted(machines, key=lambda machine: hashlib.sha256(f"{machine} {base}".encode()).digest())
 
 
-def delay_s(machine: str, image: ImageRecord, able: Collection[str], domains: Sequence[Domain] = ()) -> float:
+def delay_s(machine: str, image: ImageRecord, able: Collection[str], domains: Domains = ()) -> float:
     """How long a machine waits before it replaces a missing copy, so that usually only one does."""
     others = _ranked([one for one in able if one not in image.holders], image.blobs)
-    others.sort(key=lambda other: exposure((*holders(image, able), other), domains))
+    others.sort(key=lambda other: _exposure((*holders(image, able), other), domains))
     return REPLACE_S * (1 + others.index(machine))
 
 
@@ -68,14 +74,14 @@ def missing_bytes(blobs: Mapping[str, int], survey: Survey) -> int:
 
 
 def choose(
-    blobs: Mapping[str, int], surveys: Mapping[str, Survey], voters: Collection[str], domains: Sequence[Domain] = ()
+    blobs: Mapping[str, int], surveys: Mapping[str, Survey], voters: Collection[str], domains: Domains = ()
 ) -> list[str]:
     """Choose among the machines with room for a new image: voters, in different sites, that lack the least of it."""
     lacking = {machine: missing_bytes(blobs, survey) for machine, survey in surveys.items()}
     fitting = [machine for machine in _ranked(surveys, blobs) if lacking[machine] <= max(surveys[machine].room, 0)]
     fitting.sort(key=lambda machine: (machine not in voters, lacking[machine]))
     first = fitting[:1]
-    others = sorted(fitting[1:], key=lambda machine: (machine not in voters, exposure((*first, machine), domains)))
+    others = sorted(fitting[1:], key=lambda machine: (machine not in voters, _exposure((*first, machine), domains)))
     return (first + others)[:COPIES]
 
 
