@@ -19,9 +19,8 @@ from kernel.ports import Clock, Slots
 
 from ..operator.command import Command
 from ..store_client import RETRY_S, Mirror, StoreClient
-from ..update.ceph_version import awaits_commit
-from ..update.chunks import in_slots
 from .access import follow_cluster, read_key
+from .ceph_version import awaits_commit
 from .server_requests import CLOCK, ERASE, EXAMINE, ROUND_TRIPS, TEND, DaemonEnded, DaemonFound, PrepareDaemon
 
 logger = logging.getLogger("argosy.storage")
@@ -167,7 +166,7 @@ class StorageServer(StoreClient):
         slots = self._slots
         if slots is None:
             return
-        record = await in_slots(self, slots, slots.record)
+        record = await self.outcome(partial(slots.call, slots.record))
         if await awaits_commit(self, self._servers, record, slots.running):
             raise Failed("this system may have a newer Ceph, which starts once the system has passed its trial")
         self._slots = None

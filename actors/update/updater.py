@@ -34,8 +34,8 @@ from ..lock_manager import Claim
 from ..machine import Identity
 from ..ports import Ports
 from ..replica.messages import ReplicaError, TransferLeadership
+from ..storage.ceph_version import installed_ceph, probes_after_commit
 from ..store_client import StoreClient
-from .ceph_version import installed_ceph, probes_after_commit
 from .chunks import in_slots
 from .distribution import DistributionWatch
 from .download import Download

@@ -67,7 +67,7 @@ RECORDS = {
     UpdatePolicy: (model.SystemUpdateSettings, "", ""),
     MetricsConfig: (model.MetricsSettings, "", ""),
     GracePeriod: (model.ClusterSettings, "seconds", ""),
-    Orders: (model.MachineSettings, "", "drain rebooting turn"),
+    Orders: (model.MachineSettings, "", "drain rebooting turn request clearance quarantine"),
     IngressConfig: (model.AcmeSettings, "machine_metadata acme", "acme_dns_cluster"),
     Front: (model.IngressSettings, "", ""),
     Floating: (model.FloatingSettings, "", "password peers"),

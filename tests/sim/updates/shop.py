@@ -90,11 +90,13 @@ class Shop(Rented):
         def ports(machine):
             machine.offset = 0.0
             machine.rate = 1.0
-            made, *others = plain_ports(machine)
+            made, identity, fatal = plain_ports(machine)
             self._boot(
                 machine, fleet, made.slots.version != "factory" if made.slots else machine.name in self.installed
             )
-            return replace(made, distribution=self.systems[machine.name]), *others
+            if made.slots:
+                identity = replace(identity, version=made.slots.version)
+            return replace(made, distribution=self.systems[machine.name]), identity, fatal
 
         def run_or_fail(handle, step, command):
             if handle._unit == INGRESS and command.main and self._has(handle._owner.machine.name, "haproxy"):
