@@ -16,6 +16,7 @@ from fleet.updates.probes import MachineProbe
 from .decisions import Pass
 from .impaired import has_unnamed_volumes, is_replicated
 from .leaving import too_many_down
+from .new_jobs import is_job
 from .replicated import group_of, move_group
 
 
@@ -25,7 +26,7 @@ def leave_quarantined(turn: Pass) -> None:
     for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
         quarantine = view.order(machine).quarantine if machine in view.impaired else None
         spec = view.specs.get(unit)
-        if not quarantine or spec is None or spec.is_global or spec.is_job or spec.one_off:
+        if not quarantine or spec is None or spec.is_global or is_job(view, unit) or spec.one_off:
             continue
         if view.units[unit].desired is not Desired.LAUNCHED or machine in view.draining:
             continue
