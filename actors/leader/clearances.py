@@ -76,8 +76,8 @@ class Clearances:
         drain = order.drain if order.drain is not None and order.drain.by == BY_UPDATER else None
         clearance = _with_work(view, machine, order, work)
         if drain is not None and order.request and drain.since != clearance.drain_since and not clearance.work:
-            services = clearance.services | _movable_services(view, machine)
-            clearance = replace(clearance, drain_since=drain.since, services=services, passed=())
+            listed = clearance.services | _movable_services(view, machine)
+            clearance = replace(clearance, drain_since=drain.since, services=listed, passed=())
             self._tests.pop(machine, None)
 
         test = self._tests.setdefault(machine, SecondTest())
