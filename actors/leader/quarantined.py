@@ -30,10 +30,10 @@ def leave_quarantined(turn: Pass) -> None:
             continue
         if view.units[unit].desired is not Desired.LAUNCHED or machine in view.draining:
             continue
-        if MachineProbe.NETWORK in quarantine.probes or not view.is_well(unit):
-            turn.waiting.add(unit)
-            if machine in view.states(unit) and not too_many_down(view, unit):
-                _move(turn, spec, machine)
+        turn.waiting.add(unit)  # Its failure would not cause a pass.
+        is_down = MachineProbe.NETWORK in quarantine.probes or not view.is_well(unit)
+        if is_down and machine in view.states(unit) and not too_many_down(view, unit):
+            _move(turn, spec, machine)
 
 
 def _move(turn: Pass, spec: UnitSpec, machine: str) -> None:

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+from itertools import accumulate
+
 from ..records.machines import Quarantine, Turn
 from .rounds import Cluster, RebootRound
 
-#: The most packages that an alert names.
-_NAMED_MAX = 30
+#: The characters of an alert's reason that packages may take. The rest is needed for the failure.
+_PACKAGES_CHARS_MAX = 280
 
 
 def update_of(turn: Turn) -> str:
     """Return the name of what a turn has done to its machine."""
     if not turn.packages:
         return f"the {turn.purpose} of round {turn.round}"
-    packages = ", ".join(turn.packages[:_NAMED_MAX])
-    if len(turn.packages) > _NAMED_MAX:
-        packages += f" and {len(turn.packages) - _NAMED_MAX} more"
+    lengths = accumulate(len(f"{package}, ") for package in turn.packages)
+    named = sum(length <= _PACKAGES_CHARS_MAX for length in lengths)
+    packages = ", ".join(turn.packages[:named])
+    if len(turn.packages) > named:
+        packages += f" and {len(turn.packages) - named} more"
     return f"the {turn.purpose} of round {turn.round} ({packages})"
 
 

@@ -75,3 +75,9 @@ def test_a_halt_blames_only_live_machines_that_were_changed(canary: str, turn: T
     cluster = Cluster({}, {"m1", "m2"}, {"m1": Turn(1), "lost": Turn(1), "m2": turn}, Policy(), 0.0)
     halted = RebootRound(1, ("m2",), canary=canary, failure="it has failed")
     assert list(quarantines.after_halt(halted, cluster)) == expected
+
+
+def test_many_packages_leave_room_for_the_failure_in_an_alert() -> None:
+    packages = tuple(f"library{number:02} 1.2.3-4+deb13u1" for number in range(40))
+    update = quarantines.update_of(Turn(7, installs=True, packages=packages))
+    assert update.endswith("library09 1.2.3-4+deb13u1 and 30 more)")
