@@ -133,7 +133,7 @@ def machine_updates(session: ClientSession, choice: str | None, soak: str | None
     updates = session.fetch(machine_verbs.UPDATES.query())
     found = msgspec.to_builtins(updates)
     rows = [row | (row["distribution"] or {}) for row in found["machines"]]
-    warnings += map(show.cell, list(_unpatched(updates))[: show.PROBLEMS_SHOWN])
+    warnings.extend(map(show.cell, list(_unpatched(updates))[: show.PROBLEMS_SHOWN]))
     lines = [*_likeness(updates), f"security updates are {'enabled' if updates.enabled else 'disabled'}"]
     lines += [_describe(updates.round)] if updates.round.number else []
     return Answer(found, Table(rows, _COLUMNS), *lines, warnings=warnings)
