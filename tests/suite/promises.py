@@ -118,6 +118,15 @@ GUARANTEES = {
     "an instance keeps its host name": (
         "real/apps/test_host_names.py::test_an_upgrade_keeps_the_names_and_an_older_backup_gets_a_warning"
     ),
+    "an update is judged by what still works": (
+        "real/storage/test_half_dead.py::test_probes_find_a_broken_runc_and_broken_mounts_and_leave_nothing"
+    ),
+    "each site has a copy of the data": (
+        "real/storage/test_crush.py::test_each_copy_is_in_another_site_until_the_rule_is_reverted[installed]"
+    ),
+    "a server behind NAT stays reachable": (
+        "real/sites/test_home_server.py::test_the_home_server_opens_an_idle_tunnel_by_itself"
+    ),
     "traffic prefers near instances": (
         "real/ingress/test_near_instances.py::test_haproxy_spares_distant_instances_until_the_near_one_is_down[http-2]"
     ),

@@ -61,6 +61,7 @@ SLOW_CLUSTERS = (
     "tests/real/recovery/",
     "tests/real/security/test_auth.py",
     "tests/real/security/test_unit_identity.py",
+    "tests/real/sites/",
     "tests/real/storage/",
     "tests/real/systemd/",
     "tests/real/units/test_volumes.py",
