@@ -449,7 +449,7 @@ class Updater(StoreClient):
 
     async def _call_off(self, turn: OwnTurn, facts: Facts) -> None:
         """Wait for another chance; but a drain that cannot finish would only stop units again."""
-        if facts.has_pull_failed or facts.drained_for > facts.drain_limit:
+        if turns.has_drain_failed(facts):
             await turn.change(failure=self.decision.reason)
         elif turn.record.deadline:
             await turn.change(deadline=0.0)

@@ -32,6 +32,11 @@ def decide(facts: Facts, own: TurnFacts) -> Decision:
     return decision if is_reported else replace(decision, step=Step.REPORT)
 
 
+def has_drain_failed(facts: Facts) -> bool:
+    """Return whether a drain that is called off fails the turn, instead of postponing it."""
+    return facts.has_pull_failed or facts.drained_for > facts.drain_limit
+
+
 def _decide(facts: Facts, own: TurnFacts) -> Decision:
     turn, system = own.turn, own.system
     if own.has_rebooted or turn.is_canceled or turn.failure or turn.untested:
@@ -47,8 +52,11 @@ def _decide(facts: Facts, own: TurnFacts) -> Decision:
         return _ending(facts, own)
     window = facts.window if turn.installs else ""
     decision = states.decide(replace(facts, target=turn.purpose, staged=True, window=window))
-    if decision.step is Step.GIVE_UP and facts.probing and not facts.draining and not facts.unwell:
-        return states.probe_or_quarantine(facts)  # The reboot is postponed, but the packages are installed.
+    if decision.step is Step.GIVE_UP and facts.probing and not facts.unwell and not has_drain_failed(facts):
+        # The reboot is postponed, but the packages are installed.
+        if facts.draining and not facts.drained_by_operator:
+            return Decision(State.SETTLING, "taking units again", Step.UNDRAIN)
+        return states.probe_or_quarantine(facts)
     if not facts.token or decision.step is Step.GIVE_UP:
         return decision
     if turn.before is None:
