@@ -65,7 +65,12 @@ class Judge:
         if occasion != self._occasion:
             self._occasion = occasion
             self._examination = Examination(required, facts.trial_limit, facts.commit_after)
-        return replace(facts, probing=", ".join(self._examination.pending), verdict=self._examination.verdict)
+        return replace(
+            facts,
+            probing=", ".join(self._examination.pending),
+            verdict=self._examination.verdict,
+            trial_for=facts.trial_for - self._examination.spent_s,  # The probes have a limit of their own.
+        )
 
     def quarantine(self, update: str) -> Quarantine:
         """Return the record that blames the verdict on an update, or on the one behind an earlier quarantine."""

@@ -63,10 +63,11 @@ class Examination:
         self.passed: set[str] = set()
         #: Why the update has failed; empty unless it has.
         self.verdict = ""
+        #: The seconds that all attempts have lasted.
+        self.spent_s = 0.0
         self._withholds_ingress = MachineProbe.INGRESS in probes
         self._limit_s = limit_s
         self._steady_s = steady_s
-        self._spent_s = 0.0
         self._placed_by_s = 0.0
         self._passing_since: dict[str, float] = {}
 
@@ -83,21 +84,21 @@ class Examination:
     @property
     def is_overdue(self) -> bool:
         """Whether probes still fail although their time is up."""
-        return bool(self.failures) and self._spent_s > self._limit_s
+        return bool(self.failures) and self.spent_s > self._limit_s
 
     def add_ingress(self) -> None:
         """Probe the ingress from now on, and leave it time to start."""
         self._withholds_ingress = False
         self.due.append(MachineProbe.INGRESS)
-        self._placed_by_s = self._spent_s + _PLACEMENT_S
+        self._placed_by_s = self.spent_s + _PLACEMENT_S
         self._limit_s = max(self._limit_s, self._placed_by_s)
 
     def note(self, results: Results, seconds: float) -> None:
         """Take the results of one attempt, which has lasted so many seconds."""
-        self._spent_s += seconds
+        self.spent_s += seconds
         self.failures = {probe: results[probe] for probe in self.due if results.get(probe)}
         self._passing_since = {
-            probe: self._passing_since.get(probe, self._spent_s) for probe in self.due if results.get(probe) == ""
+            probe: self._passing_since.get(probe, self.spent_s) for probe in self.due if results.get(probe) == ""
         }
         self.due = [probe for probe in self.due if not self._is_settled(probe)]
         self.passed.update(self._passing_since.keys() - self.due)
@@ -112,5 +113,5 @@ class Examination:
         if probe in self.failures:
             return False
         if probe not in self._passing_since:
-            return probe != MachineProbe.INGRESS or self._spent_s >= self._placed_by_s
-        return probe not in _OF_DAEMONS or self._spent_s - self._passing_since[probe] >= self._steady_s
+            return probe != MachineProbe.INGRESS or self.spent_s >= self._placed_by_s
+        return probe not in _OF_DAEMONS or self.spent_s - self._passing_since[probe] >= self._steady_s
