@@ -84,6 +84,8 @@ class Clearances:
         services = [unit for unit, file_hash in clearance.services.items() if _is_wanted(view, unit, file_hash)]
         arrivals = [_arrival(view, unit) for unit in services if _has_left(view, unit, machine)]
         passed = test.observe(arrivals, now)
+        if _is_companion_leaving(view, machine, services, arrivals):
+            test.await_departure(now)
         if failures := test.failures(arrivals, now):
             _take_back(turn, machine, replace(order, clearance=clearance), arrivals, failures)
             return
@@ -180,6 +182,16 @@ def _has_left(view: View, unit: str, machine: str) -> bool:
     return unit not in view.by_machine.get(machine, ()) and all(operation.phase.is_over for operation in operations)
 
 
+def _is_companion_leaving(view: View, machine: str, services: list[str], arrivals: list[Arrival]) -> bool:
+    """Return whether another service of an arrival's application has been told to stop, but has not left yet."""
+    applications = {view.specs[arrival.unit].application for arrival in arrivals}
+    return any(
+        (machine, unit) not in view.places and not _has_left(view, unit, machine)
+        for unit in services
+        if view.specs[unit].application in applications
+    )
+
+
 def _arrival(view: View, unit: str) -> Arrival:
     limit_s = view.specs[unit].update.deadline
     machine = min(view.placed.get(unit, ()), default="")
@@ -230,9 +242,10 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
 
 
 def _recalled(view: View, unwell: list[str], passed: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the services that go back. One that has passed does if an unwell one may need it: it may be unreachable.
+    """Return the services that go back.
 
-    Replicas stay, since they would all stop at once.
+    One that has passed may be unreachable, so it goes back too if an unwell one may need it. Replicas stay, since they
+    would all stop at once.
     """
     applications = {view.specs[unit].application for unit in unwell}
     leaders = {leader for unit in unwell for leader in view.specs[unit].machine_of}

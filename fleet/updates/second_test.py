@@ -16,7 +16,7 @@ from ..records import StateRecord, UnitRecord
 _STEADY_S = 3.0
 #: Seconds for which services may be broken after the last one has left.
 _BROKEN_S = 20.0
-#: The same after one has become healthy. Its clients may need a restart delay or a health check to notice.
+#: Seconds for which they may be broken after one has become healthy. Its clients may notice only at their next start.
 _RECOVERY_S = 75.0
 #: Seconds that a service gets while it pulls its image, or is within the start period of its health check.
 _SLOW_START_S = 1800.0
@@ -84,6 +84,11 @@ class SecondTest:
                     self._note_progress(now, _RECOVERY_S)
         self._healthy_since = healthy_since
         return passed
+
+    def await_departure(self, now: float) -> None:
+        """Delay the verdict for a service that is still stopping or being copied, since the others may need it."""
+        if now - self._progress_at < _SLOW_START_S:
+            self._patient_until = max(self._patient_until, now + _BROKEN_S)
 
     def failures(self, arrivals: Sequence[Arrival], now: float) -> list[Arrival]:
         """Return the services to blame, once waiting has no prospect. A broken one may need one that is starting."""
