@@ -84,7 +84,7 @@ def has_ample_room(spec: UnitSpec, evacuation: Evacuation, state: Placements) ->
     for name, machine in state.machines.items():
         if spec.name.full in state.on.get(name, ()) or state.binding(name) or state.volumes.expected(name, state.now):
             continue
-        if not placement.refusal(spec, machine, state):
+        if not machine.is_quarantined and not placement.refusal(spec, machine, state):
             if is_exclusive:  # any single unit may close the machine, whichever resources it takes
                 shares += min(1.0, _RESOURCES / evacuation.units)
             else:

@@ -82,6 +82,7 @@ class CapacityCheck:
         with Trial(self._state) as trial:
             await self._play(trial.lose(machines))
             found = await self._stranded(trial, when) or list(self._overloads(trial, when))
+            found += self._in_quarantine(trial, when)
         return sorted(found, key=lambda obstacle: not obstacle.is_certain)[:1]
 
     async def _play(self, steps: Iterator[None]) -> None:
@@ -178,6 +179,15 @@ class CapacityCheck:
             reason = f"{when}, no machine can run {unit}{evicted}: {why}"
             return [Obstacle(ObstacleKind.CAPACITY, unit, reason, _MAKE_ROOM, _ADD_MACHINE)]
         return []
+
+    def _in_quarantine(self, trial: Trial, when: str) -> Iterator[Obstacle]:
+        """Yield an obstacle for each service that would move to a machine on which it may not work."""
+        for unit, machine in trial.targets.items():
+            candidate = self._state.machines[machine]
+            if unit in self._services and candidate.is_quarantined:
+                reason = f"{when}, {unit} would move to {candidate.name}, which is in quarantine"
+                remedy = "Repair that machine. To see what has failed"
+                yield Obstacle(ObstacleKind.CAPACITY, unit, reason, remedy, argosy("doctor"), is_certain=False)
 
     def _overloads(self, trial: Trial, when: str) -> Iterator[Obstacle]:
         """Yield an obstacle for each machine of the application that lacks the memory for the units that arrive."""
