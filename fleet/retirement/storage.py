@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from ..storage import spread
 from ..storage.cluster import COPIES, Member, Phase, StorageCluster
 from ..storage.server_port import Survey
+from ..storage.status import StorageStatus
 from ..troubles.report import some
 from ..troubles.trouble import argosy
 from .records import Blocker
@@ -52,6 +53,16 @@ def too_few_domains(cluster: StorageCluster, machine: str) -> Blocker | None:
     enable = argosy("storage", "enable", "--machine", "MACHINE")
     remedy = f"Add a member in its place with '{enable}', or let copies share a site, whose loss then stops the storage"
     return Blocker(f"the replicated storage needs it: {shortage}", remedy, (spread.REVERT,))
+
+
+def too_little_room(cluster: StorageCluster, status: StorageStatus, machine: str) -> Blocker | None:
+    """Describe the disks that a member's copies would fill, because Ceph's rule allows them nowhere else."""
+    lack = spread.lack_of_room(remaining_members(cluster, machine), status)
+    if not cluster.is_spread or not lack:
+        return None
+    enable = argosy("storage", "enable", "--machine", "MACHINE")
+    remedy = f"Add a member in its place with '{enable}', or remove volumes or snapshots"
+    return Blocker(f"the replicated storage needs its disk: {lack}", remedy)
 
 
 def lost_members(names: Collection[str]) -> Blocker:

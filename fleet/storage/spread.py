@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
 from ..cluster.sites import provider_of, site_of
+from ..sizes import format_size
 from .cluster import COPIES, Member, Phase, Spread, StorageCluster
 from .server_port import Survey
 from .status import StorageStatus
 
 #: The command that lets copies share a site again.
 REVERT = "argosy storage spread machines"
+#: Ceph moves no data to a disk that is fuller than this.
+_BACKFILL_SHARE = 0.9
 
 
 def domain_of(spread: Spread | None, labels: Mapping[str, str]) -> str:
@@ -69,6 +73,27 @@ def moving_bytes(before: StorageCluster, after: StorageCluster, status: StorageS
     without_copy = max(0, members - copies)
     most = data * min(COPIES, without_copy)
     return min(most, data * COPIES * without_copy // members), most
+
+
+def lack_of_room(members: Collection[Member], status: StorageStatus) -> str:
+    """Name the members that would overflow if the data were spread over their failure domains, if there are any.
+
+    All members have the same weight, but no domain keeps more than one copy, so the small domains take the rest.
+    """
+    data = sum(member.used for member in status.members) // COPIES
+    unplaced = data * COPIES
+    remaining = len(members)
+    per_member = {}
+    for domain, count in Counter(member.domain for member in members).most_common():
+        per_member[domain] = min(data // count, unplaced // remaining)
+        unplaced -= per_member[domain] * count
+        remaining -= count
+    return "; ".join(
+        f"{member.name} would have to keep about {format_size(per_member[member.domain])} "
+        f"on a disk of {format_size(member.size)}"
+        for member in members
+        if per_member[member.domain] > _BACKFILL_SHARE * member.size
+    )
 
 
 def are_copies_apart(cluster: StorageCluster, survey: Survey) -> bool:

@@ -162,3 +162,23 @@ def test_distance_counts_between_members_and_can_be_accepted(world: World) -> No
         assert "far apart" in shell.run("doctor").output
         retire(shell, far)
         assert "far apart" not in shell.run("doctor").output
+
+
+@pytest.mark.thorough
+def test_a_storage_is_not_spread_over_a_site_that_has_no_room_for_a_whole_copy(world: World) -> None:
+    cluster = Sites(world, "aabc")
+    cluster.ceph.used = 72 * GIB
+    cluster.grow()
+    with pytest.raises(ArgosyError, match="m3 would have to keep about 96G.*m4 would"):
+        cluster.ask("storage.spread", over="sites")
+    assert not cluster.record().is_spread
+
+
+@pytest.mark.thorough
+def test_a_member_does_not_retire_if_its_site_has_no_room_for_its_copies(world: World) -> None:
+    cluster = Sites(world, "aabc")
+    cluster.ceph.used = 72 * GIB
+    cluster.ask("storage.enable")
+    cluster.reach("healthy")
+    with operating(cluster.fleet) as shell:
+        assert "m1 would have to keep about 96G" in shell.run("machine", "retire", "m2", "--dry-run").stdout

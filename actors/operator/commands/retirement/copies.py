@@ -13,12 +13,13 @@ from fleet.storage import judgement, membership
 from fleet.storage.cluster import CLUSTER, COPIES, Member, StorageCluster
 from fleet.storage.cluster import Phase as MemberPhase
 from fleet.storage.server_port import Survey
+from fleet.storage.status import STATUS
 from fleet.storage.volumes import REPLICATED
 from fleet.troubles.report import some
 from transport.handshake import AGENT
 
 from ....pace import Pace
-from ....storage.access import cluster_of
+from ....storage.access import cluster_of, status_of
 from ....storage.server_requests import Members
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -35,7 +36,10 @@ async def add_to_plan(call: Call, plan: Plan) -> None:
     if cluster is None or cluster.member(plan.machine) is None:
         return
     plan.storage_members = sorted(member.name for member in storage.remaining_members(cluster, plan.machine))
-    if blocker := _storage_blocker(call.fleet, cluster, plan.machine):
+    blocker = _storage_blocker(call.fleet, cluster, plan.machine)
+    if blocker is None and not any(member.is_emptying for member in cluster.members):  # Moving data counts twice.
+        blocker = storage.too_little_room(cluster, status_of(call.fleet.items(STATUS).get(STATUS)), plan.machine)
+    if blocker is not None:
         plan.blockers.append(blocker)
 
 

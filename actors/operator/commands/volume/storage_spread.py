@@ -29,6 +29,8 @@ async def change(call: Call, args: SpreadArguments) -> SpreadPlan:
     after = spread.changed(before, args.over, labels)
     _check_domains(after)
     is_change = after.spread is not (before.spread or Spread.MACHINES) or after.members != before.members
+    if is_change and after.is_spread:
+        _check_room(after, status)
     if not args.dry_run and after != before:
         steps = [commands.put(CLUSTER, after.dump())]
         if is_change:
@@ -55,6 +57,14 @@ def _check_state(cluster: StorageCluster, status: StorageStatus, over: Spread) -
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
     if status.health in (Health.BLOCKED, Health.UNKNOWN) or any(member.problem for member in status.members):
         raise Failed(f"all members must work before their data is moved: {status.reason}")
+
+
+def _check_room(cluster: StorageCluster, status: StorageStatus) -> None:
+    if lack := spread.lack_of_room(cluster.members, status):
+        raise Failed(
+            f"the copies do not fit, and a full disk would stop all writes: {lack}; "
+            "add members there with 'argosy storage enable --machine MACHINE', or remove volumes or snapshots"
+        )
 
 
 def _check_domains(cluster: StorageCluster) -> None:
