@@ -23,6 +23,7 @@ from fleet.records import MACHINES, UNITS, key_of, name_in
 from fleet.scheduling import placement, site_brake
 from fleet.scheduling.footprints import service_of
 from fleet.scheduling.placement import Placements
+from fleet.steering.records import DNS_SETTINGS, HOLDER, Holder
 from fleet.storage.cluster import CLUSTER, Spread
 from fleet.storage.losses import outage_without
 from fleet.storage.status import STATUS
@@ -96,6 +97,12 @@ async def _votes(call: Call) -> Votes:
     )
 
 
+def _address_holders(store: Store) -> set[str]:
+    if HOLDER not in store.live or DNS_SETTINGS in store.live:
+        return set()
+    return {machine for machine, server in Holder.load(store.live[HOLDER].value).servers.items() if server}
+
+
 @dataclass
 class _Check:
     call: Call
@@ -107,6 +114,8 @@ class _Check:
     homes: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     #: The machines that serve its routes.
     ingresses: set[str] = field(default_factory=set)
+    #: The machines that can hold the floating address, if visitors depend on one that the leader moves.
+    address_holders: set[str] = field(default_factory=set)
     pushed: list[ImageRecord] = field(default_factory=list)
 
     async def read(self) -> None:
@@ -127,6 +136,7 @@ class _Check:
         if any(spec.routes for spec in specs):
             serving = await self.call.read(lambda store: items_below(store, SERVING), linearizable=False)
             self.ingresses = {name_in(SERVING, key) for key in serving}
+            self.address_holders = self.ingresses & await self.call.read(_address_holders, linearizable=False)
 
     async def verdict(self, level: Level) -> DomainSurvival | None:
         """Judge the loss of each site, or of each provider."""
@@ -148,7 +158,7 @@ class _Check:
         found = site_losses.of_quorum(domain, self.votes, self.equipment)
         found += self._of_links(domain)
         found += self._of_storage(domain)
-        found += self._of_ingress(domain)
+        found += self._of_ingress(domain) or self._of_floating_address(domain)
         if self.subject.specs and not ties and not any(obstacle.is_certain for obstacle in found):
             found += await self._of_failover(domain)
             found += self._of_pushed_images(domain)
@@ -195,6 +205,13 @@ class _Check:
             return []
         reason = f"without {domain}, no machine would run the ingress, which serves its routes"
         return [Obstacle(ObstacleKind.INGRESS, "", reason, "See why the others do not", argosy("ingress", "list"))]
+
+    def _of_floating_address(self, domain: Domain) -> list[Obstacle]:
+        if not self.address_holders or self.address_holders - domain.machines:
+            return []
+        reason = f"without {domain}, no machine could hold the floating address"
+        remedy = "Let DNS records follow the machines instead. To see how"
+        return [Obstacle(ObstacleKind.INGRESS, "", reason, remedy, argosy("ingress", "dns", "enable", "--help"))]
 
     def _of_pushed_images(self, domain: Domain) -> list[Obstacle]:
         remedy = "A voter elsewhere copies it by itself, if it has room and is not drained. To see the copies"

@@ -6,7 +6,10 @@ from contextlib import ExitStack
 
 import pytest
 
+from actors.replica.messages import Propose
+from brain import commands
 from fleet.ingress.records import UNIT as INGRESS
+from fleet.steering.records import HOLDER, Holder
 
 from ..journeys.pool.admin import Admin
 from ..journeys.pool.layouts import servers_in
@@ -112,3 +115,17 @@ def test_doctor_judges_a_cluster_without_applications_and_doubts_voters_without_
     assert not lacking("would the cluster survive the loss of any one site: yes")
     user.site.cut_path("m2", "m3")
     user.wait(lambda: lacking("unknown (without site c, the cluster would rely on voters with a broken"), every_s=10)
+
+
+@pytest.mark.thorough
+def test_a_floating_address_that_cannot_leave_its_site_makes_that_site_fatal(start):
+    def fatal_with(**servers):
+        holder = Holder(chosen="m1", arrived="m1", servers=servers)
+        user.site.fleet.leader().host.raft.ask(Propose(commands.put(HOLDER, holder.dump())))
+        user.site.world.run(1)
+        return user.verdict(SHOP).sites.fatal
+
+    user = start(servers_in("abc"), has_storage=True)
+    assert fatal_with(m1="1", m2="2", m3="") == ()
+    assert fatal_with(m1="1", m2="", m3="") == ("a",)
+    assert "without site a, no machine could hold the floating address" in status(user)
