@@ -15,7 +15,7 @@ import msgspec
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.cluster.geography import GEOGRAPHY, SITES_MAX, Geography, Pair, pair_of
+from fleet.cluster.geography import GEOGRAPHY, NOW, SITES_MAX, Geography, Pair, pair_of
 from fleet.cluster.sites import site_of
 from fleet.cluster.survey import CONFIRMATIONS, Survey
 from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
@@ -115,11 +115,21 @@ class Surveyor(LeaderActor):
             self._survey = Survey()
             self._delegates = {}
 
+    def _relabelled_at(self, machine: str) -> int:
+        """Return the revision at which a machine last changed its site, or 0 if no such change is recorded."""
+        stored = self._geography.machines.get(machine)
+        if stored is None:
+            return 0
+        if stored.site != self._machines[machine].site:
+            return NOW
+        return max((former.until for former in stored.former), default=0)
+
     async def _measure_if_due(self) -> None:
+        """A relabelled machine is the last choice to stand for its site, so that a wrong label changes no distance."""
         delegates: dict[str, str] = {}
-        for machine, known in sorted(self._machines.items()):
-            if known.site not in delegates and key_of(ALIVE, machine) in self.items(ALIVE):
-                delegates[known.site] = machine
+        for machine in sorted(self._machines, key=lambda machine: (self._relabelled_at(machine), machine)):
+            if key_of(ALIVE, machine) in self.items(ALIVE):
+                delegates.setdefault(self._machines[machine].site, machine)
         if delegates != self._delegates:
             self._delegates = delegates
             self._measurements = 0
