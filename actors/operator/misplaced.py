@@ -63,10 +63,9 @@ def safe_move(fleet: FleetMirror, placed: Placed, state: Placements) -> PlannedM
     if move is None:
         return None
     for member in (placed.spec, *state.in_pod(placed.spec)):
-        reports = fleet.states_of(member.name.full).values()
-        if any(report.has_unnamed_volumes for report in reports) or missing_secrets(
-            fleet, member.name.full, move.target
-        ):
+        unit = member.name.full
+        has_data = any(report.has_unnamed_volumes for report in fleet.states_of(unit).values())
+        if has_data or missing_secrets(fleet, unit, move.target):
             return None
     return move
 

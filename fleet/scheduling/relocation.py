@@ -9,6 +9,7 @@ from ..cluster.geography import pair_of
 from ..records import PlannedMove
 from ..unitfile.spec import UnitSpec
 from . import placement
+from ._placement_state import SITE_KEY
 from .footprints import service_of
 from .locality import keepers_for, located_volumes, machines_with_data, uses_keepers
 from .placement import Placements
@@ -46,6 +47,12 @@ def better_site(spec: UnitSpec, source: str, state: Placements) -> PlannedMove |
     is_better = ranking.of_site(target) < ranking.of_site(source) and ranking.rank(target) < ranking.rank(source)
     state.place(unit, source)
     return PlannedMove(unit, source, target) if is_better else None
+
+
+def crowds_site(template: str, site: str, state: Placements) -> bool:
+    """Return whether a site has at least two more of a template's instances than another."""
+    counts = state._spread_of(template, SITE_KEY)
+    return counts.get(site, 0) - min(counts.get(other, 0) for other in state.sites().sizes) > 1
 
 
 def assume(move: PlannedMove, state: Placements) -> None:

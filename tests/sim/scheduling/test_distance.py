@@ -238,3 +238,26 @@ def test_a_pod_joins_a_pinned_database_and_follows_it_as_a_whole(start):
     assert sites.hosts("shop-") == {"a2"}
     sites.ok("volume", "move", "shop.rows", "m1")
     sites.wait(lambda: sites.hosts("shop-") == sites.hosts("shop-agent") == {"m1"})
+
+
+@pytest.mark.thorough
+def test_a_machine_that_gets_the_label_of_a_distant_site_does_not_make_that_site_near(start):
+    sites = start("a+ab")
+    sites.deploy("shop", web=replicas("shop"))
+    near = ({"a2"}, [1, 1, NEAR_WEIGHT])
+    assert sites.traffic("a2", "shop") == near
+    sites.label(a1="b")
+    assert sites.traffic("a2", "shop") == near
+
+
+@pytest.mark.thorough
+def test_a_rebalance_returns_a_replica_to_a_site_that_was_lost(start):
+    sites = start("a+ab", round_trip_ms=1)
+    sites.deploy("shop", web=replicas("shop", 2))
+    sites.machines["a2"].crash()
+    sites.wait(lambda: sites.hosts("shop-web") == {"m1", "a1"})
+    sites.machines["a2"].start()
+    sites.world.run(FOLLOW_S)
+    assert "a2" in sites.run("cluster", "rebalance", "--apply").output
+    sites.wait(lambda: "a2" in sites.hosts("shop-web"))
+    assert "nothing would move" in sites.run("cluster", "rebalance").output

@@ -9,10 +9,12 @@ from fleet.cluster.geography import ADOPTED
 from fleet.conflicts import Kind, Request
 from fleet.records import REBALANCE, PlannedMove, RebalancePlan
 from fleet.scheduling import placement, relocation
+from fleet.scheduling.placement import Placements
 from fleet.version import KNOWS_SITES
 from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
+from ....stored_units import template_of
 from ...call import Call
 from ...fleet_view import view_of
 from ...misplaced import Placed, safe_move, unadopted_services
@@ -48,7 +50,8 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
 
     The scheduler chooses the target of each move when it makes it, by the same rules.
     """
-    per_minute, name = args.per_minute or PER_MINUTE, call.fleet.machine_name
+    per_minute = args.per_minute or PER_MINUTE
+    name = call.fleet.machine_name
     if not 1 <= per_minute <= PER_MINUTE_MAX:
         raise BadRequest(f"--per-minute: 1 to {PER_MINUTE_MAX}, not {per_minute}")
     if args.sites:
@@ -72,6 +75,32 @@ async def _evening_moves(call: Call) -> list[PlannedMove]:
             if move is not None and not missing_secrets(call.fleet, move.unit, move.source):
                 moves.append(move)
             await pace.count(len(view.state.machines))
+        if view.state.sites().are_ranked and not call.fleet.lacking(KNOWS_SITES):
+            moves += await _spreading_moves(call, view.state, {move.unit for move in moves})
+    return moves
+
+
+async def _spreading_moves(call: Call, state: Placements, moved: set[str]) -> list[PlannedMove]:
+    """Return the moves of replicas that crowd a site. If one must stay, the others in its site are not tried."""
+    moves: list[PlannedMove] = []
+    settled: set[tuple[str, str]] = set()
+    pace = Pace(call.actor)
+    for machine, site in sorted(state.sites().by_machine.items()):
+        for unit in sorted(state.on.get(machine, ())):
+            await pace.count()
+            template = template_of(unit)
+            if not template or (template, site) in settled or unit in moved or unit not in state.units:
+                continue
+            move = None
+            if len(moves) < _MOVES_MAX and relocation.crowds_site(template, site, state):
+                move = safe_move(call.fleet, Placed(state.units[unit], machine), state)
+            if move is None:
+                settled.add((template, site))
+            else:
+                moves.append(move)
+                moved.add(unit)
+                relocation.assume(move, state)
+            await pace.rows()
     return moves
 
 
