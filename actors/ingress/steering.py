@@ -57,9 +57,8 @@ def candidates_of(serving: Iterable[bytes], config: IngressConfig, find: Find) -
         verdict = verdict_on(machine, record, find)
         is_leaving = verdict.is_draining or verdict.shuts_down or not is_selected(config, metadata)
         is_downgraded = is_older(record.argosy, STEERS_VISITORS)
-        found[machine] = Candidate(
-            record.name, is_leaving or is_downgraded or verdict.is_quarantined, metadata, verdict
-        )
+        is_suspect = verdict.is_quarantined or orders.is_on_probation
+        found[machine] = Candidate(record.name, is_leaving or is_downgraded or is_suspect, metadata, verdict)
         if len(found) == PEERS_MAX:
             break
     return found

@@ -146,7 +146,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         broken_tunnels=tuple(verdict.reach.broken_tunnels),
         lacks_tunnels=verdict.reach.is_avoided,
         engine_is_slow=verdict.engine_is_slow,
-        is_quarantined=verdict.is_quarantined,
+        is_quarantined=verdict.is_quarantined or order.is_on_probation,
         admits_ingress=order.drain is not None and order.drain.admits_ingress is True,
         updates=_updates(about, order),
         awaits_reboot=order.request.waits_for_work if order.request else False,

@@ -42,6 +42,7 @@ class Judge:
         self._lock = lock
         self._occasion: Hashable = None
         self._examination = Examination((), 0.0, 0.0)
+        self._unfinished: set[str] = set()  # the probes that gave no answer in the last attempt
 
     async def baseline(self) -> tuple[str, ...]:
         """Return the probes that must pass after the update: those that pass now, and those behind a quarantine."""
@@ -67,7 +68,7 @@ class Judge:
             self._examination = Examination(required, facts.trial_limit, facts.commit_after)
         return replace(
             facts,
-            probing=", ".join(self._examination.pending),
+            probing=", ".join(self._examination.pending or self._recovered_probes()),
             verdict=self._examination.verdict,
             trial_for=facts.trial_for - self._examination.spent_s,  # The probes have a limit of their own.
         )
@@ -90,20 +91,31 @@ class Judge:
         results = await self._probe_here(examination.due)
         examination.note(results, self._actor.now() - began)
         if examination.is_overdue:
-            await self._conclude(examination, is_release=facts.trial or facts.returning)
-        elif not examination.pending:
-            await self._end_quarantine(examination.passed)
-
-    async def _end_quarantine(self, passed: set[str]) -> None:
-        """Only a person ends a quarantine whose cause no probe can see."""
-        quarantine = self._stored.orders()[0].quarantine
-        if quarantine and quarantine.probes and passed.issuperset(quarantine.probes):
+            await self._conclude(examination, facts)
+        elif not examination.pending and self._recovered_probes():
             await self._lock.change_orders({"quarantine": msgspec.UNSET})
 
-    async def _conclude(self, examination: Examination, *, is_release: bool) -> None:
+    def _recovered_probes(self) -> tuple[str, ...]:
+        """Return the probes behind a quarantine if all have passed.  They count as pending until its end is stored.
+
+        Only a person ends a quarantine whose cause no probe can see.
+        """
+        quarantine = self._stored.orders()[0].quarantine
+        if quarantine and self._examination.passed.issuperset(quarantine.probes):
+            return quarantine.probes
+        return ()
+
+    async def _conclude(self, examination: Examination, facts: Facts) -> None:
+        is_release = facts.trial or facts.returning
         witnesses = self._without_release() if is_release else await self._later_in_round()
         failed = list(examination.failures)
-        excuses = probes.excused(failed, await self._probe_on(witnesses[:WITNESSES_MAX], failed))
+        answers = await self._probe_on(witnesses[:WITNESSES_MAX], failed)
+        excuses = probes.excused(failed, answers)
+        hangs_elsewhere = all(results.get(probe) != "" for results in answers for probe in failed)
+        # The launcher would not wait for a release on trial, and a rollback is safe.
+        if not facts.trial and excuses != failed and examination.postpone(self._unfinished, hangs_elsewhere):
+            logger.warning("these probes get more time, since the whole storage may hang: %s", ", ".join(failed))
+            return
         if excuses:
             logger.warning("these probes also fail on machines without the update: %s", ", ".join(excuses))
             if not is_release:
@@ -144,11 +156,13 @@ class Judge:
         control = self._actor.system.find("control")
         questions = [(control, SELF_TEST_HERE(probe=MachineProbe(name))) for name in names]
         results = {}
+        self._unfinished.clear()
         for name, answer in zip(names, await self._actor.ask_all(questions, PROBE_S), strict=True):
             if isinstance(answer, ReplicaError):
                 raise answer
             if isinstance(answer, Exception):
                 results[name] = f"it has not finished: {answer}"
+                self._unfinished.add(name)
                 continue
             result = msgspec.convert(answer, ProbeResult)
             if result.applies:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fleet.records import BY_UPDATER, Drain, Turn
+from fleet.records import ALIVE, BY_UPDATER, Drain, Turn
 from fleet.records.clearances import Clearance, DrainRequest
 from fleet.records.machines import DrainImages
 from fleet.updates.requests import next_request
@@ -25,6 +25,8 @@ _EXTEND_S = 30.0
 #: Seconds after which a drain begins without a clearance: none is given while a voter is older than 0.8.0. A leader
 #: that is merely slow still holds the drain for running work.
 _ANSWER_S = 10.0
+#: Seconds by which the leader's clock may be ahead when it stops the last units at the drain's deadline.
+_SKEW_S = 3.0
 
 
 class OwnDrain:
@@ -42,6 +44,7 @@ class OwnDrain:
         self._last_pull_failure = ""
         self._last_units: tuple[str, ...] = ()
         self._last_units_at = 0.0
+        self._has_reached_limit = False
 
     def add_facts(self, facts: Facts) -> Facts:
         """These facts, with those of the drain."""
@@ -54,6 +57,10 @@ class OwnDrain:
             images = drain.images
         if drain is None or not (facts.token or facts.foreign) or images.waiting or clearance.awaited:
             self.restart_clock()
+        if drain is None:
+            self._has_reached_limit = False
+        elif left and facts.now >= drain.stops_at - _SKEW_S:
+            self._has_reached_limit = True
         return replace(
             facts,
             again_at=self.again_at,
@@ -68,6 +75,7 @@ class OwnDrain:
             has_pull_failed=bool(images.failed),
             drained_for=self._actor.now() - self._began,
             drain_limit=self._stored.policy().drain_limit + STOP_S,
+            has_stopped_units=self._has_reached_limit or (drain is not None and len(self._stored.items(ALIVE)) == 1),
         )
 
     def with_request(self, decision: Decision, facts: Facts, turn: Turn | None) -> Decision:

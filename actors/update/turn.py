@@ -11,6 +11,7 @@ from fleet.records import Turn
 from fleet.records.machines import Quarantine
 from fleet.updates import restarts, versions
 from fleet.updates.fitness import fitness, regression
+from fleet.updates.probes import extra_s
 from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Facts
 from fleet.updates.turns import TurnFacts
@@ -56,8 +57,7 @@ class OwnTurn:
     def required_probes(self) -> tuple[str, ...]:
         """The probes that must pass again, once the turn has changed the machine."""
         turn = self.record
-        has_changed = turn.is_installed or turn.packages or turn.boot_id
-        return turn.before.probes if turn.before is not None and has_changed else ()
+        return turn.before.probes if turn.before is not None and turn.has_changed_machine else ()
 
     def facts(self, facts: Facts) -> TurnFacts:
         """The current facts."""
@@ -82,7 +82,8 @@ class OwnTurn:
     async def install(self, facts: Facts) -> None:
         """Install the updates."""
         packages = self.record.packages or self.watch.state.packages  # An interrupted attempt has installed some.
-        await self.change(deadline=round(facts.now + INSTALL_S + facts.drain_limit, 3), packages=packages)
+        deadline = _deadline(facts, INSTALL_S)
+        await self.change(deadline=deadline, packages=packages, has_stopped_units=facts.has_stopped_units)
         failure = await self.watch.install()
         self._fit_since = self._actor.now()
         await self.change(is_installed=True, failure=failure)
@@ -94,7 +95,7 @@ class OwnTurn:
     async def restart(self, facts: Facts) -> None:
         """Reload the ingress and restart Argosy, as needed.  The next host process continues the turn."""
         services = restarts.in_place(self.watch.state, self.record)
-        deadline = max(self.record.deadline, round(facts.now + RETURN_S + facts.drain_limit, 3))
+        deadline = max(self.record.deadline, _deadline(facts, RETURN_S))
         await self.change(is_installed=True, is_restarted=True, deadline=deadline)
         failure = await self.watch.restart(services)
         self._fit_since = self._actor.now()
@@ -102,9 +103,19 @@ class OwnTurn:
             await self._actor.events_taken()
             await self.change(failure=failure)
 
+    def rebooting(self, facts: Facts, limit_s: float) -> Turn:
+        """Return the record of a machine that reboots now, and must be healthy again within the limit."""
+        deadline = round(facts.now + limit_s, 3)
+        return replace(self.record, boot_id=self._boot_id, deadline=deadline, has_stopped_units=facts.has_stopped_units)
+
     async def fail(self, quarantine: Quarantine) -> None:
         """End the probes, halt the round and keep units away, all in one write."""
         turn = self.record
         assert turn.before is not None
         failed = replace(turn, failure=turn.failure or quarantine.reason, before=replace(turn.before, probes=()))
         await self._change_orders({"turn": failed, "quarantine": quarantine})
+
+
+def _deadline(facts: Facts, step_s: float) -> float:
+    """Return when a step, and the drain and the probes that may follow it, must be over."""
+    return round(facts.now + step_s + facts.drain_limit + extra_s(facts.trial_limit, facts.commit_after), 3)

@@ -457,13 +457,15 @@ class Updater(StoreClient):
             await self._return(facts)
 
     async def _install(self, turn: OwnTurn, facts: Facts) -> None:
-        await self._lock.set_phase(facts, "installing", INSTALL_S)
+        limit = INSTALL_S + probes.extra_s(facts.trial_limit, facts.commit_after)
+        await self._lock.set_phase(facts, "installing", limit)
         await turn.install(facts)
         self._drain.restart_clock()
 
     async def _reboot_machine(self, turn: OwnTurn, facts: Facts) -> None:
-        away = changed(turn.record, boot_id=self._ports.processes.boot_id, deadline=round(facts.now + RETURN_S, 3))
-        if await self._lock.announce_reboot(facts, RETURN_S, {"rebooting": self.identity.version, "turn": away}):
+        limit = RETURN_S + probes.extra_s(facts.trial_limit, facts.commit_after)
+        away = turn.rebooting(facts, limit)
+        if await self._lock.announce_reboot(facts, limit, {"rebooting": self.identity.version, "turn": away}):
             await self.outcome(lambda done: turn.watch.port.reboot())  # never returns
 
     async def _finish(self, turn: OwnTurn, facts: Facts) -> None:

@@ -155,6 +155,12 @@ class Turn(Record, frozen=True, omit_defaults=True):
     untested: tuple[str, ...] = ()  # the other packages that it has found, and left to the canary
     outage: str | None = None  # what a reboot would stop, as the leader has found; None if that is not known
     is_restarted: bool = False  # it has reloaded the ingress or restarted Argosy
+    has_stopped_units: bool = False  # its drain has stopped units that no other machine has taken
+
+    @property
+    def has_changed_machine(self) -> bool:
+        """Whether it has begun to install, to restart or to reboot."""
+        return self.is_installed or bool(self.packages or self.boot_id)
 
     @property
     def purpose(self) -> str:
@@ -187,6 +193,13 @@ class Orders(Record, frozen=True):
         if self.drain is None or self.drain.by != BY_UPDATER or not self.request or not self.clearance:
             return False
         return bool(self.clearance.work) or self.clearance.drain_since != self.drain.since
+
+    @property
+    def is_on_probation(self) -> bool:
+        """Whether the drain has ended before the probes, so that the machine is avoided as if in quarantine."""
+        if self.drain is not None or self.turn is None or self.turn.is_over:
+            return False
+        return self.turn.has_stopped_units and bool(self.turn.deadline)
 
     @property
     def is_retiring(self) -> bool:

@@ -108,7 +108,7 @@ class Candidate:
     updates: tuple[str, ...] = ()
     #: Whether its automatic reboot waits for work, so that other machines are preferred for jobs.
     awaits_reboot: bool = False
-    #: Whether an update has failed on it, so that it takes only the units that all others refuse.
+    #: Whether an update has failed or is being probed on it, so that it takes only the units that all others refuse.
     is_quarantined: bool = False
     #: Whether it runs the ingress although it is drained, in order to probe it after an update.
     admits_ingress: bool = False

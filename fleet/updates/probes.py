@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 
+from .policy import Policy
+
 #: Seconds after which a probe without an answer has failed.
 PROBE_S = 60.0
 #: The number of machines without the update that repeat a failed probe.
@@ -31,11 +33,21 @@ class MachineProbe(StrEnum):
 
 #: A daemon that crashes soon after each start would pass a single probe.
 _OF_DAEMONS = (MachineProbe.INGRESS, MachineProbe.STORAGE)
+#: These hang on all machines while the storage pauses.
+_OF_VOLUMES = (MachineProbe.BLOCK_VOLUME, MachineProbe.SHARED_VOLUME)
+#: How often such a hang postpones the verdict, each time by ``PROBE_S``.
+_POSTPONEMENTS_MAX = 5
 
 
 def longest_s(limit_s: float, steady_s: float) -> float:
     """Return an upper bound for the duration of an :class:`Examination`, with its pauses and its witnesses."""
     return 2 * (limit_s + steady_s) + 5 * PROBE_S
+
+
+def extra_s(limit_s: float, steady_s: float) -> float:
+    """Return how much longer the probes may take than under the default policy, for which deadlines leave room."""
+    default = Policy()
+    return max(0.0, longest_s(limit_s, steady_s) - longest_s(default.trial_limit, default.commit_after))
 
 
 def excused(failed: Iterable[str], witnesses: Collection[Results]) -> list[str]:
@@ -70,6 +82,8 @@ class Examination:
         self._steady_s = steady_s
         self._placed_by_s = 0.0
         self._passing_since: dict[str, float] = {}
+        self._postponements = 0
+        self._is_last_chance = False
 
     @property
     def pending(self) -> list[str]:
@@ -102,6 +116,19 @@ class Examination:
         }
         self.due = [probe for probe in self.due if not self._is_settled(probe)]
         self.passed.update(self._passing_since.keys() - self.due)
+
+    def postpone(self, unfinished: Collection[str], hangs_elsewhere: bool) -> bool:
+        """Grant more time if a hang of the whole storage may explain the failures, and return whether it does.
+
+        Witnesses that answer may have seen the end of the hang, so the probes then get a last chance.
+        """
+        is_hang = all(probe in _OF_VOLUMES and probe in unfinished for probe in self.failures)
+        if not is_hang or self._is_last_chance or self._postponements == _POSTPONEMENTS_MAX:
+            return False
+        self._postponements += 1
+        self._is_last_chance = not hangs_elsewhere
+        self._limit_s = self.spent_s + PROBE_S
+        return True
 
     def conclude(self, excuses: Collection[str]) -> None:
         """Drop the excused probes, and fail the update if another one has failed."""

@@ -40,5 +40,6 @@ def _suspects(halted: RebootRound, cluster: Cluster) -> tuple[str, ...]:
     if turn is None or turn.round != halted.number:
         return ()
     if turn.failure:
-        return turn.suspects
+        changed = {other for other, its_turn in cluster.turns.items() if its_turn.has_changed_machine}
+        return tuple(suspect for suspect in turn.suspects if suspect in changed)
     return (machine,) if turn.is_installed else ()  # It has not become healthy by its deadline.

@@ -107,6 +107,7 @@ class Facts:
     lacks_baseline: bool = False
     probing: str = ""  # those that have yet to pass
     verdict: str = ""  # why they condemn the update
+    has_stopped_units: bool = False  # no other machine has taken them, so they would be down during the probes
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,11 +52,11 @@ def _decide(facts: Facts, own: TurnFacts) -> Decision:
         return _ending(facts, own)
     window = facts.window if turn.installs else ""
     decision = states.decide(replace(facts, target=turn.purpose, staged=True, window=window))
-    if decision.step is Step.GIVE_UP and facts.probing and not facts.unwell and not has_drain_failed(facts):
+    if decision.step is Step.GIVE_UP and facts.probing and not has_drain_failed(facts):
         # The reboot is postponed, but the packages are installed.
         if facts.draining and not facts.drained_by_operator:
             return Decision(State.SETTLING, "taking units again", Step.UNDRAIN)
-        return states.probe_or_quarantine(facts)
+        return _probing(facts)
     if not facts.token or decision.step is Step.GIVE_UP:
         return decision
     if turn.before is None:
@@ -68,6 +68,13 @@ def _decide(facts: Facts, own: TurnFacts) -> Decision:
     return replace(decision, reason="rebooting") if decision.step is Step.REBOOT else decision
 
 
+def _probing(facts: Facts) -> Decision:
+    """An unhealthy machine cannot be probed, so it waits with the lock."""
+    if facts.unwell:
+        return Decision(State.SETTLING, f"checking: {facts.unwell}")
+    return states.probe_or_quarantine(facts)
+
+
 def _ending(facts: Facts, own: TurnFacts) -> Decision:
     """The machine must be healthy before units return, and they must be before it releases the lock."""
     is_checked = own.turn.before is not None and not own.turn.is_canceled
@@ -75,10 +82,12 @@ def _ending(facts: Facts, own: TurnFacts) -> Decision:
         return Decision(State.SETTLING, "leaving the queue of the lock", Step.LEAVE_QUEUE)
     is_draining = facts.draining and not facts.drained_by_operator
     is_called_off = not own.has_rebooted and (own.turn.is_canceled or bool(own.turn.failure))
-    # The units that a drain has stopped in vain do not wait for the probes.
-    if facts.probing and not facts.unwell and not (is_draining and is_called_off):
-        return states.probe_or_quarantine(facts)
-    if (is_checked or (facts.probing and own.has_rebooted)) and (why := facts.unwell or own.regression):
+    if facts.probing:
+        # Units that run nowhere else, or that the drain has stopped in vain, do not wait for the probes.
+        if is_draining and (is_called_off or (own.turn.has_stopped_units and not facts.unwell)):
+            return Decision(State.SETTLING, "taking units again", Step.UNDRAIN)
+        return _probing(facts)
+    if is_checked and (why := facts.unwell or own.regression):
         return Decision(State.SETTLING, f"checking: {why}")
     if is_draining:
         return Decision(State.SETTLING, "taking units again", Step.UNDRAIN)

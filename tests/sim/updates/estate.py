@@ -29,11 +29,11 @@ WEB = f"[Container]\nImage=web:1\n{_SERVICE}"
 class Estate(Site):
     """With ``slots``, the machines are updated by system releases instead of packages."""
 
-    def __init__(self, world: World, slots: Path | None = None, agents: int = 0) -> None:
+    def __init__(self, world: World, slots: Path | None = None, agents: int = 0, size: int = 3) -> None:
         self.events = []
         self._slots = None
         self._folder = slots
-        Stage.__init__(self, world, 1, before=self._equip, agents=agents)
+        Stage.__init__(self, world, 1, size, before=self._equip, agents=agents)
         self.ask = self.fleet.do
         self.ask("release.policy", policy={"commit_after": 1.0, "drain_limit": 20.0, "soak": 0.0})
         self.ask("notify.add", url=HOOK, name="hook")

@@ -14,9 +14,13 @@ from fleet.troubles.kinds import KINDS
 from fleet.troubles.postponed_reboots import POSTPONED_S
 from fleet.troubles.trouble import Kind
 from kernel.sim import Faults, World
+from runners.sim.processes import _Shim
 
 from ...fleet.compose.projects import project
+from ..apps.shop import service
 from ..apps.test_depends_on import CHECKED, SHOP, Composed
+from ..apps.test_restores import REPOSITORY, Case
+from ..shell import in_front_of
 from .estate import Estate
 
 thorough = pytest.mark.thorough
@@ -179,3 +183,35 @@ def test_a_system_release_waits_for_a_job(world: World, tmp_path: Path, monkeypa
     shop.complete("long.service")
     estate.wait(lambda: "m1" in estate.updated(), 60)
     assert estate.starts("long") == 1
+
+
+@thorough
+@pytest.mark.parametrize("task", ["backup", "restore"])
+def test_a_round_waits_for_a_backup_or_a_restore(world: World, monkeypatch: pytest.MonkeyPatch, task: str) -> None:
+    start = _Shim.start
+    finishers = []
+
+    def start_or_hold(shim: _Shim, step: str, main: bool, fence: int) -> None:
+        if shim.unit == f"{task}.shop.service" and step == "start.0":
+            finishers.append(lambda: start(shim, step, main, fence))
+        else:
+            start(shim, step, main, fence)
+
+    monkeypatch.setattr(_Shim, "start", start_or_hold)
+    estate = Estate(world, agents=1)
+    with in_front_of(estate.fleet) as shell:
+        database = service(more="Affinity=machine=a1\n[Service]\nStateDirectory=rows\n")
+        Case(shell, monkeypatch).back_up({"db": database})
+        shell.ok("app", task, "shop", REPOSITORY, "--no-block")
+    estate.wait(lambda: finishers)
+    estate.systems["a1"].available = ["docker.io"]
+    estate.ask("release.policy", policy={"security_updates": True})
+    estate.round(f"waiting for the {task} of shop")
+    world.run(25)
+    assert not estate.events
+    assert not estate.holders()
+    assert estate.state("a1") == "ready"
+    assert estate.where("shop-db") == "a1"
+    [finish] = finishers
+    finish()
+    estate.wait(lambda: ("a1", "reboot", 0) in estate.events, 60)
