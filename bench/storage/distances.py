@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import tempfile
 import time
 from collections.abc import Iterator
@@ -13,7 +12,7 @@ from tests.real.sites import move
 from tests.real.sites.database import Client, DatabaseSites, started
 from tests.real.storage.site import missing
 
-from ..lab import Lab, MissingError
+from ..lab import Lab, MissingError, median
 from ..table import Row
 from .sites import keep_logs
 
@@ -21,29 +20,31 @@ ROUND_TRIPS_MS = (0, 2, 10, 20)
 #: Seconds of each run of pgbench.
 _RUN_S = 8
 #: Each transaction is one insert, so that clients wait only for the storage, and not for each other's locks.
-_PGBENCH = "echo 'insert into rows values (-1)' | pgbench -n -f - -c {clients} -T {seconds}"
+_PGBENCH = """
+cd /dev/shm
+echo 'insert into rows values (-1)' | pgbench -n -f - -c {clients} -T {seconds} --log >/dev/null
+cat pgbench_log.* && rm pgbench_log.*
+"""
 
 
 def commits(lab: Lab) -> list[Row]:
     """PostgreSQL's commits while the three sites of the storage are 0, 2, 10 and 20 ms apart."""
-    cluster = lab.shared(_three_sites)
     rows = []
-    for round_trip_ms in ROUND_TRIPS_MS:
-        cluster.set_round_trip(round_trip_ms / 1000)
-        alone = _commits_per_s(cluster, 1)
-        together = _commits_per_s(cluster, 8)
-        result = f"{1000 / alone:.1f} ms each; {alone:.0f}/s with 1 client, {together:.0f}/s with 8"
-        lab.say(result)
-        rows.append(Row(f"commits on Ceph, sites {round_trip_ms} ms apart", result))
+    with _in_sites(lab, "abc") as cluster:
+        for round_trip_ms in ROUND_TRIPS_MS:
+            cluster.set_round_trip(round_trip_ms / 1000)
+            alone = _commit_times_ms(cluster, 1)
+            together = _commit_times_ms(cluster, 8)
+            rates = f"{len(alone) / _RUN_S:.0f}/s with 1 client, {len(together) / _RUN_S:.0f}/s with 8"
+            rows.append(Row(f"commits on Ceph, sites {round_trip_ms} ms apart", f"p50 {median(alone):.1f} ms; {rates}"))
     return rows
 
 
 def power_cuts(lab: Lab) -> list[Row]:
     """Each of three sites loses power in turn, until PostgreSQL commits again; beside the loss of its machine alone."""
-    cluster = lab.shared(_three_sites)
-    cluster.set_round_trip(0.005)
     pauses: dict[str, float] = {}
-    with Client(cluster, timeout_s=2).writing() as client:
+    with _in_sites(lab, "aabbcc") as cluster, Client(cluster, timeout_s=2).writing() as client:
+        cluster.set_round_trip(0.005)
         machine_s = _pause(lab, cluster, client, [cluster.home()])
         left = sorted(set(cluster.layout.values()))
         while left:
@@ -69,7 +70,6 @@ def power_cuts(lab: Lab) -> list[Row]:
 
 def changing_provider(lab: Lab) -> list[Row]:
     """A live cluster moves from private addresses to another provider, 30 ms away."""
-    lab.unshare()
     with _folder(lab) as folder, move.at_old_provider(folder) as cluster, Client(cluster, 10).writing() as client:
         began = time.monotonic()
         move.move(cluster, client)
@@ -87,9 +87,9 @@ def changing_provider(lab: Lab) -> list[Row]:
     ]
 
 
-def _commits_per_s(cluster: DatabaseSites, clients: int) -> float:
-    output = cluster.in_database("sh", "-c", _PGBENCH.format(clients=clients, seconds=_RUN_S))
-    return float(re.findall(r"tps = ([\d.]+)", output)[0])
+def _commit_times_ms(cluster: DatabaseSites, clients: int) -> list[float]:
+    output = cluster.in_database("sh", "-ec", _PGBENCH.format(clients=clients, seconds=_RUN_S))
+    return [int(line.split()[2]) / 1000 for line in output.splitlines()]
 
 
 def _pause(lab: Lab, cluster: DatabaseSites, client: Client, numbers: list[int]) -> float:
@@ -108,9 +108,9 @@ def _pause(lab: Lab, cluster: DatabaseSites, client: Client, numbers: list[int])
 
 
 @contextmanager
-def _three_sites(lab: Lab) -> Iterator[DatabaseSites]:
-    with _folder(lab) as folder, started(DatabaseSites(folder, "aabbcc")) as cluster:
-        cluster.add(4, 5, 6)
+def _in_sites(lab: Lab, layout: str) -> Iterator[DatabaseSites]:
+    with _folder(lab) as folder, started(DatabaseSites(folder, layout)) as cluster:
+        cluster.add(*range(4, len(layout) + 1))
         cluster.do("storage", "enable", "--size", "2G")
         cluster.deploy()
         cluster.await_settled()
@@ -121,7 +121,8 @@ def _three_sites(lab: Lab) -> Iterator[DatabaseSites]:
 def _folder(lab: Lab) -> Iterator[Path]:
     if reason := missing():
         raise MissingError(reason)
-    lab.say("starting six machines")
+    lab.unshare()
+    lab.say("starting machines in several sites")
     folder = Path(tempfile.mkdtemp(dir=lab.folder))
     try:
         yield folder

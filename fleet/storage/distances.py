@@ -8,8 +8,6 @@ from .cluster import Distance, StorageCluster
 ROUND_TRIP_S_MAX = 0.02
 #: The longest that can be accepted. The monitors' leases and elections last only a second.
 ACCEPTED_S_MAX = 0.1
-#: A write goes to one member, and from there to the others.
-_ROUND_TRIPS_PER_WRITE = 2
 
 
 def longest(cluster: StorageCluster) -> Distance | None:
@@ -24,9 +22,9 @@ def describe(cluster: StorageCluster, distance: Distance) -> str:
 
 
 def cost(round_trip_s: float) -> str:
-    """Say what a distance between members means for applications."""
-    added_ms = _ROUND_TRIPS_PER_WRITE * round_trip_s * 1000
-    return f"each synced write, such as a database's commit, takes about {added_ms:.0f} ms longer"
+    """Say what a distance means for a write, which goes to one member, and from there to the others."""
+    round_trip_ms = round_trip_s * 1000
+    return f"each synced write, such as a database's commit, takes {round_trip_ms:.0f} to {2 * round_trip_ms:.0f} ms longer"
 
 
 def objection(before: StorageCluster, after: StorageCluster, is_accepted: bool = False) -> str:

@@ -138,6 +138,9 @@ GUARANTEES = {
         "real/apps/test_own_data.py::test_staging_is_refused_the_live_volume_and_is_refreshed_from_backups"
     ),
     "a suggested check can fail": "real/apps/test_suggestions.py::test_a_site_that_insists_on_its_name_and_on_https",
+    "the storage keeps each copy in another site": (
+        "real/storage/test_crush.py::test_each_copy_is_in_another_site_until_the_rule_is_reverted[installed]"
+    ),
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
