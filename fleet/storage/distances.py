@@ -23,8 +23,8 @@ def describe(cluster: StorageCluster, distance: Distance) -> str:
 
 def cost(round_trip_s: float) -> str:
     """Say what a distance means for a write, which goes to one member, and from there to the others."""
-    round_trip_ms = round_trip_s * 1000
-    return f"each synced write, such as a database's commit, takes {round_trip_ms:.0f} to {2 * round_trip_ms:.0f} ms longer"
+    least_ms = round_trip_s * 1000
+    return f"each synced write, such as a database's commit, takes {least_ms:.0f} to {2 * least_ms:.0f} ms longer"
 
 
 def objection(before: StorageCluster, after: StorageCluster, is_accepted: bool = False) -> str:
