@@ -196,7 +196,7 @@ WORKS: dict[str, Work] = {
 }
 #: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
-#: Seconds after which the whole command gives up, whatever hangs.
+#: Seconds after which a row is given up, whatever hangs.
 _LIMIT_S = {True: 1500, False: 25200}
 #: Seconds more for each hollow fleet that is asked for.
 _HOLLOW_S = 3600
@@ -204,7 +204,7 @@ _HOLLOW_S = 3600
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="short runs of everything, about 10 minutes")
+    parser.add_argument("--quick", action="store_true", help="short runs of everything")
     parser.add_argument(
         "--only", action="append", default=[], metavar="NAME", help="rows whose name begins so; repeatable"
     )
@@ -277,13 +277,13 @@ def main() -> int:
         effort = replace(effort, updated_fleet=arguments.hollow[0], cores_plain=arguments.hollow[0])
     if arguments.compose:
         effort = replace(effort, compose_fleet=arguments.compose, cores_compose=arguments.compose)
-    signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}
     try:
         with Lab(effort, say) as lab:
             known = facts.gather(lab.folder, arguments.quick)
             for name, work in works.items():
+                signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
                 if not name.startswith(("traffic", "deploy", "kubernetes", "storage")):
                     lab.unshare()
                 fresh = _measure(name, work, lab) + turns.check(name, lab.running)

@@ -121,9 +121,6 @@ GUARANTEES = {
     "an update is judged by what still works": (
         "real/storage/test_half_dead.py::test_probes_find_a_broken_runc_and_broken_mounts_and_leave_nothing"
     ),
-    "each site has a copy of the data": (
-        "real/storage/test_crush.py::test_each_copy_is_in_another_site_until_the_rule_is_reverted[installed]"
-    ),
     "a server behind NAT stays reachable": (
         "real/sites/test_home_server.py::test_the_home_server_opens_an_idle_tunnel_by_itself"
     ),
