@@ -269,9 +269,9 @@ class Placements:
             self._by_load.add((len(self.on.get(candidate.id, ())), candidate.id))
         self.machines[candidate.id] = candidate
         self.architectures[candidate.id] = candidate.architecture
-        self._note_machine(candidate.id, site_of(dict(candidate.metadata)))
+        self._note_machine(candidate.id, site_of(dict(candidate.metadata)), candidate.draining or candidate.shuts_down)
 
-    def _note_machine(self, machine: str, site: str | None) -> None:
+    def _note_machine(self, machine: str, site: str | None, is_emptying: bool = False) -> None:
         """Update the indexes that depend on a machine's labels. ``site`` is None if the machine is gone."""
         self._domains = {}
         self._site_domains = {}
@@ -279,7 +279,7 @@ class Placements:
         self._note_resized(machine)
         if self._sites is not None:
             were_too_many = self._sites.are_too_many
-            self._sites.update(machine, site)
+            self._sites.update(machine, site, is_emptying)
             if self._sites.are_too_many != were_too_many:
                 self._orders = {}
 
@@ -288,7 +288,8 @@ class Placements:
         if self._sites is None:
             self._sites = SiteIndex()
             for machine, candidate in self.machines.items():
-                self._sites.update(machine, site_of(dict(candidate.metadata)))
+                is_emptying = candidate.draining or candidate.shuts_down
+                self._sites.update(machine, site_of(dict(candidate.metadata)), is_emptying)
         return self._sites
 
     def services(self) -> ServiceIndex:

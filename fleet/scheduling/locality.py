@@ -104,12 +104,22 @@ def machines_with_data(keeper: UnitSpec, state: Placements) -> list[str]:
 
 
 def _sites_of_others(spec: UnitSpec, state: Placements) -> Counter[str]:
-    """Count the other units of a unit's application in each site."""
+    """Count the other units of a unit's application in each site.
+
+    Those that are about to move do not count, as in the forecast that tells a drain where to send images.
+    """
     sites = state.sites().by_machine
+    emptying = state.sites().emptying
+
+    def lasting_sites(unit: str) -> list[str]:
+        return [sites[machine] for machine in state.where.get(unit, ()) if machine in sites and machine not in emptying]
+
     counts = Counter[str]()
     for service in state.services().of(spec.application):
         if "@." in service:
             counts.update(state._spread_of(service, SITE_KEY))
+            for machine in emptying:
+                counts[sites[machine]] -= state.load(machine).instances.get(service, 0)
         else:
-            counts.update(sites[machine] for machine in state.where.get(service, ()) if machine in sites)
-    return counts - Counter(sites[machine] for machine in state.where.get(spec.name.full, ()) if machine in sites)
+            counts.update(lasting_sites(service))
+    return counts - Counter(lasting_sites(spec.name.full))

@@ -16,6 +16,8 @@ class SiteIndex:
     def __init__(self) -> None:
         self.by_machine: dict[str, str] = {}
         self.sizes = Counter[str]()
+        #: The machines that are drained or are shutting down.
+        self.emptying: set[str] = set()
 
     @property
     def are_too_many(self) -> bool:
@@ -31,8 +33,11 @@ class SiteIndex:
         """Return the site by which the orders of machines are divided."""
         return "" if self.are_too_many else self.by_machine.get(machine, "")
 
-    def update(self, machine: str, site: str | None) -> None:
+    def update(self, machine: str, site: str | None, is_emptying: bool = False) -> None:
         """Note the site of a machine, or that the machine is gone (None)."""
+        self.emptying.discard(machine)
+        if is_emptying:
+            self.emptying.add(machine)
         if machine in self.by_machine:
             former = self.by_machine.pop(machine)
             self.sizes[former] -= 1

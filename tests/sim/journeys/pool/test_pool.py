@@ -8,11 +8,23 @@ from ...seeds import few_of
 from ..journey import POOL_LENGTH, replay, shorten, travel_in_pool
 from ..mutants import POOL_MUTANTS, planted
 from .model import SEARCH, SHOP, Pool, Server
-from .steps import Retire
+from .steps import Drain, Retire
 
 LARGE_AGENT = (Server("m1", 8), Server("a1", 16))
+THREE_SITES = (
+    Server("m1", 8, site="c"),
+    Server("m2", 8, site="a"),
+    Server("m3", 8, site="b"),
+    Server("a1", 8, site="a"),
+)
 
 FOUND = {
+    "a drain between distant sites follows its images": (
+        Pool(
+            2204, THREE_SITES, (SHOP, SEARCH), has_storage=True, search_gib=5, search_states="limit", round_trip_ms=18
+        ),
+        [Drain(target="web", is_slow=True)],
+    ),
     "a retirement waits for no finished job": (Pool(1, LARGE_AGENT), [Retire(target="web")]),
     "a retirement moves nothing to too small a machine": (
         Pool(1, LARGE_AGENT, (SHOP, SEARCH), search_gib=10, search_states="limit"),
