@@ -6,6 +6,8 @@ from typing import Literal
 
 import pytest
 
+from fleet.updates.rounds import RETURN_S
+
 from ...rules import Rule, require
 from ..admin import Admin
 from ..model import SEARCH, PoolModel
@@ -45,7 +47,10 @@ class Update(PoolStep, frozen=True):
             for name in user.model.servers:
                 self._offer(user, name, updated, patch)
             user.insist("machine", "updates", "enable", "--soak", "1s")
-            user.wait(lambda: _progress(user, number), seconds=_TURN_S * len(user.model.servers), every_s=3)
+            seconds = _TURN_S * len(user.model.servers)
+            if self.breaks == "health checks":
+                seconds += RETURN_S  # A service that cannot move has until the turn's deadline to become healthy.
+            user.wait(lambda: _progress(user, number), seconds=seconds, every_s=3)
         status = user.ask("machine.updates")["round"]
         user.note(f"{sorted(updated)} are updated, and the round is {status['state']} {status['reason']}")
         if self.breaks:
