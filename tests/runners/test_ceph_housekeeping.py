@@ -43,7 +43,12 @@ class Monitors(Ceph):
             "osd_metadata": [{"ceph_release": "reef"}],
             "crushmap": {"buckets": [{"items": [{"id": n, "weight": one} for n, one in enumerate(self.weights)]}]},
         }
-        return json.dumps(report if prefix == "report" else []).encode()
+        answers = {
+            "report": report,
+            "osd dump": {"fsid": "0" * 32, "epoch": 1, "osds": [], "pools": []},
+            "osd crush dump": {"buckets": [], "rules": [], "tunables": {"choose_total_tries": 50}},
+        }
+        return json.dumps(answers.get(prefix, [])).encode()
 
     @contextmanager
     def manager(self, *_: object) -> Iterator[None]:

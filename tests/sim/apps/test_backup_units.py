@@ -14,6 +14,7 @@ from fleet.records import TimerRecord
 from fleet.unitfile import parser, timer
 from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Policy
 from kernel.backups import Snapshot
+from runners.sim.processes import _Shim
 
 from ..files.site import act_as, open_site, until
 from ..shell import Shell
@@ -74,7 +75,14 @@ def test_a_new_schedule_keeps_what_the_removed_one_kept(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize("is_operator", [False, True])
-def test_a_running_backup_is_listed_and_ends_with_its_application(shell: Shell, is_operator: bool) -> None:
+def test_a_running_backup_is_listed_and_ends_with_its_application(shell: Shell, monkeypatch, is_operator: bool) -> None:
+    start = _Shim.start
+
+    def run_until_stopped(shim: _Shim, step: str, main: bool, fence: int) -> None:
+        """A simulated command ends after 10 ms, unless it is the main process."""
+        start(shim, step, main or step == "start.0", fence)
+
+    monkeypatch.setattr(_Shim, "start", run_until_stopped)
     shell.ok("app", "backup", "shop", "rest:https://me:secret@example.com/", "--every=daily", "--no-block")
     shell.ok("app", "backup", "shop", "/elsewhere", "--no-block")
     shell.ask(
