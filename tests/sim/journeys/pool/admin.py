@@ -131,7 +131,7 @@ class Admin(Person):
         self.wait(self.lack_of_leader, Rule.QUORUM)
         self.wait(self._outage_after_relief, Rule.PLACEMENT)
         self.wait(self._unfinished, Rule.STATUS, every_s=2)
-        self.await_working(self.pool.applications, Rule.PLACEMENT)
+        self.wait(self._outage_after_relief, Rule.PLACEMENT)  # The first wait may have seen a copy that was cut off.
         for machine in self.site.fleet.machines:
             require(machine.failure is None, Rule.CRASH, f"{machine.name} has ended with {machine.failure!r}")
 
