@@ -11,7 +11,7 @@ from fleet.records import Turn
 from fleet.records.machines import Quarantine
 from fleet.updates import restarts, versions
 from fleet.updates.fitness import fitness, regression
-from fleet.updates.probes import extra_s
+from fleet.updates.policy import extra_probing_s
 from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Facts
 from fleet.updates.turns import TurnFacts
@@ -118,4 +118,4 @@ class OwnTurn:
 
 def _deadline(facts: Facts, step_s: float) -> float:
     """Return when a step, and the drain and the probes that may follow it, must be over."""
-    return round(facts.now + step_s + facts.drain_limit + extra_s(facts.trial_limit, facts.commit_after), 3)
+    return round(facts.now + step_s + facts.drain_limit + extra_probing_s(facts.trial_limit, facts.commit_after), 3)

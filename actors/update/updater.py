@@ -20,6 +20,7 @@ from brain import commands
 from fleet.records import ORDERS, UPDATES, Orders, UpdateResult, UpdateStatus, key_of
 from fleet.storage.daemons import ROLE_KEY
 from fleet.updates import probes, quarantines, states, turns, waves
+from fleet.updates.policy import extra_probing_s
 from fleet.updates.release import Statement
 from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Decision, Facts, State, Step
@@ -457,13 +458,13 @@ class Updater(StoreClient):
             await self._return(facts)
 
     async def _install(self, turn: OwnTurn, facts: Facts) -> None:
-        limit = INSTALL_S + probes.extra_s(facts.trial_limit, facts.commit_after)
+        limit = INSTALL_S + extra_probing_s(facts.trial_limit, facts.commit_after)
         await self._lock.set_phase(facts, "installing", limit)
         await turn.install(facts)
         self._drain.restart_clock()
 
     async def _reboot_machine(self, turn: OwnTurn, facts: Facts) -> None:
-        limit = RETURN_S + probes.extra_s(facts.trial_limit, facts.commit_after)
+        limit = RETURN_S + extra_probing_s(facts.trial_limit, facts.commit_after)
         away = turn.rebooting(facts, limit)
         if await self._lock.announce_reboot(facts, limit, {"rebooting": self.identity.version, "turn": away}):
             await self.outcome(lambda done: turn.watch.port.reboot())  # never returns

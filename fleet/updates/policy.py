@@ -13,6 +13,7 @@ from msgspec import Meta
 
 from ..records import Record
 from ..unitfile import calendar, syntax
+from .probes import longest_s
 
 #: The maximum number of windows, and of blockers of each kind, in a policy.
 RULES_MAX = 50
@@ -145,3 +146,9 @@ def _check_query(text: str) -> None:
         raise ValueError(
             f"block_queries: {text!r} is not URL EXPRESSION, like 'http://prometheus:9090 ALERTS{{severity=\"page\"}}'"
         )
+
+
+def extra_probing_s(limit_s: float, steady_s: float) -> float:
+    """Return how much longer the probes may take than under the default policy, for which deadlines leave room."""
+    default = Policy()
+    return max(0.0, longest_s(limit_s, steady_s) - longest_s(default.trial_limit, default.commit_after))

@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 
-from .policy import Policy
-
 #: Seconds after which a probe without an answer has failed.
 PROBE_S = 60.0
 #: The number of machines without the update that repeat a failed probe.
@@ -42,12 +40,6 @@ _POSTPONEMENTS_MAX = 5
 def longest_s(limit_s: float, steady_s: float) -> float:
     """Return an upper bound for the duration of an :class:`Examination`, with its pauses and its witnesses."""
     return 2 * (limit_s + steady_s) + 5 * PROBE_S
-
-
-def extra_s(limit_s: float, steady_s: float) -> float:
-    """Return how much longer the probes may take than under the default policy, for which deadlines leave room."""
-    default = Policy()
-    return max(0.0, longest_s(limit_s, steady_s) - longest_s(default.trial_limit, default.commit_after))
 
 
 def excused(failed: Iterable[str], witnesses: Collection[Results]) -> list[str]:
