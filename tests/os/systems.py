@@ -17,6 +17,8 @@ from ..real.cluster import argosy_command
 from ..test_tidy import ROOT
 
 PICTURE = ROOT / "examples" / "picture"
+#: Docker looks here first for its programs, because :func:`make` cannot replace a file in ``/usr``.
+ENGINE_PROGRAMS = "engine"
 
 
 def argosy(*words: str | Path) -> str:
@@ -36,6 +38,9 @@ def build(folder: Path) -> Path:
     for name in ("docker.socket", "docker.service", "containerd.service"):  # they take a third of an emulated boot
         (units / f"{name}.d").mkdir()
         (units / f"{name}.d" / "test.conf").write_text("[Unit]\nConditionHost=!m[123]\n")
+    search_path = f"[Service]\nEnvironment=PATH=/{ENGINE_PROGRAMS}:/usr/sbin:/usr/bin\n"
+    for name in ("docker.service", "containerd.service"):
+        (units / f"{name}.d" / "path.conf").write_text(search_path)
     argosy("os", "build", "--out", folder / "argosy.img", "--files", folder / "files")
     return folder / "argosy.img"
 
