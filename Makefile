@@ -9,6 +9,7 @@ BIN := $(CURDIR)/$(VENV)/bin
 INSTALLED := $(VENV)/.installed
 INSTALLED_TEST := $(VENV)/.installed-test
 COLLECTED := $(VENV)/.collected
+QUICK_READY := $(VENV)/.quick-ready
 # Exact versions of everything that is installed here; `make lock` renews them.
 PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
 # Tests that run beside each other: enough to keep two cores busy.  More would only add idle clusters.
@@ -16,6 +17,7 @@ LANES ?= 5
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
 MERGE_CHECK := promise or not thorough
 QUICK := ($(MERGE_CHECK)) and not slow
+QUICK_PLACES = $$($(BIN)/python -m tests.suite.targets)
 # Each test's result is written to build/TARGET.jsonl at once.  RESUME=1 leaves out those that have passed there.
 RESUME ?=
 SUITE = -n $(LANES) --dist loadgroup --results=$(CURDIR)/build/$@.jsonl $(if $(RESUME),--resume)
@@ -50,7 +52,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update chaos check test test-fast test-slow test-all test-compiled test-os fuzz soak bench wheel deb compiled \
-	test-area test-debian13 test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-test debian-qemu app-tools
+	test-area test-debian13 test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-quick debian-test debian-qemu app-tools
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -73,16 +75,26 @@ $(COLLECTED): $(INSTALLED_TEST)
 	@$(BIN)/python -m compileall -q $(PACKAGES)
 	@touch $@
 
+# The same for `make test`, which needs neither the linters nor a browser.
+$(QUICK_READY): $(INSTALLED)
+	$(PIP) --no-build-isolation --editable '.[quick]'
+	@$(PYTEST) --collect-only $(QUICK_PLACES) >/dev/null || true
+	@$(BIN)/python -m compileall -q $(PACKAGES)
+	@touch $@
+
 # Debian packages: installed when missing and allowed; otherwise the demo says what it uses instead.
 debian-demo:
 	@deploy/debian-packages haproxy $(if $(ENGINE),docker.io busybox-static iptables iproute2) $(if $(STORE),etcd-server) || true
 
-debian-test:
-	@deploy/debian-packages haproxy keepalived prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
-		systemd libnss-systemd dbus curl openssl pebble lego e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
-		squashfs-tools cryptsetup-bin fdisk dosfstools mtools nftables conntrack kmod lsof gcc libc6-dev musl-tools \
-		ceph-mon ceph-osd ceph-mds ceph-mgr ceph-common ceph-fuse qemu-block-extra qemu-system-common qemu-utils rsync knot $(if $(CI),,|| true)
+debian-quick:
+	@deploy/debian-packages haproxy etcd-server etcd-client docker.io busybox-static iproute2 iptables nftables conntrack \
+		wireguard-tools wireguard-go systemd curl openssl openssh-client mount procps gcc libc6-dev musl-tools $(if $(CI),,|| true)
 	@command -v docker >/dev/null || deploy/debian-packages docker-cli $(if $(CI),,|| true)
+
+debian-test: debian-quick
+	@deploy/debian-packages keepalived prometheus libnss-systemd dbus pebble lego e2fsprogs chromium restic \
+		squashfs-tools cryptsetup-bin fdisk dosfstools mtools kmod lsof \
+		ceph-mon ceph-osd ceph-mds ceph-mgr ceph-common ceph-fuse qemu-block-extra qemu-system-common qemu-utils rsync knot $(if $(CI),,|| true)
 
 debian-qemu: debian-test
 	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make $(MAKECMDGOALS)" >&2; exit 1; }
@@ -109,7 +121,7 @@ demo-update: $(INSTALLED) debian-demo
 	$(BIN)/argosy demo-update --dir .argosy/demo-update $(if $(ONCE),--once)
 
 # Kill every kind of actor of a temporary local cluster; SEED=N repeats an order.
-chaos: $(INSTALLED_TEST) debian-demo
+chaos: $(INSTALLED) debian-demo
 	$(BIN)/python -m tests.chaos $(if $(SEED),--seed $(SEED))
 
 check: $(INSTALLED_TEST)
@@ -160,10 +172,12 @@ compiled: $(WHEEL)
 test-setup:
 	@$(MAKE) --no-print-directory --silent -j2 debian-test $(COLLECTED)
 
-test: test-setup
-	$(PYTEST) $(SUITE) -m '$(QUICK)'
+test: LANES = 3
+test:
+	@$(MAKE) --no-print-directory --silent -j2 debian-quick $(QUICK_READY)
+	$(PYTEST) $(SUITE) -m '$(QUICK)' $(QUICK_PLACES)
 
-# The rest of the merge check: the real tests that need an expensive cluster, and the longer simulations.
+# The rest of the merge check: the simulations, the command line, and the real tests of the other promises.
 # Two lanes run Ceph, which leaves time for only one more.
 test-slow: LANES = 3
 test-slow: test-setup
@@ -173,10 +187,10 @@ test-area: test-setup
 	@test -n "$(AREA)" || { echo "name a folder of tests, such as: make test-area AREA=ingress" >&2; exit 2; }
 	$(PYTEST) $(SUITE) --area=$(AREA)
 
-# The part of `make test` that starts no cluster.  These tests seldom wait, so three lanes fill two cores.
+# The part of the merge check that starts no cluster.  These tests seldom wait, so three lanes fill two cores.
 test-fast: LANES = 3
 test-fast: $(COLLECTED)
-	$(PYTEST) $(SUITE) -m '$(QUICK)' --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
+	$(PYTEST) $(SUITE) -m '$(MERGE_CHECK)' --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
 
 # Every test once.  Those of the merge check have run uncompiled before each merge, so here they run compiled.
 test-all: export PYTEST_ADDOPTS := --maxfail=0 $(PYTEST_ADDOPTS)

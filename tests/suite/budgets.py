@@ -8,9 +8,8 @@ from . import durations
 from .durations import Duration
 from .targets import REAL, Target
 
-#: Seconds as in the table of durations; a 2 GHz Xeon takes 1.4 times as long.  On two of its cores, `make test` then fits
-#: into 10 minutes with the setup of a fresh machine, and `.ci/run` into 30 minutes.
-BUDGETS_S = {"make test": 600, ".ci/run": 2300, "make test-all": 14600}
+#: Seconds as in the table of durations; a 2 GHz Xeon takes 1.8 times as long.
+BUDGETS_S = {"make test": 270, ".ci/run": 2300, "make test-all": 14600}
 
 
 def recorded_s(measured: dict[str, Duration]) -> dict[str, float]:

@@ -13,7 +13,7 @@ from pathlib import Path, PurePath
 from typing import NamedTuple
 
 from . import results
-from .targets import REAL, REAL_CPU_S, Target, target_of
+from .targets import QUICK_CPU_S, REAL, REAL_CPU_S, Target, target_of
 
 TABLE = Path(__file__).with_suffix(".tsv")
 #: A test that stays below this wall time and `LISTED_CPU_S` has no row of its own.
@@ -66,6 +66,19 @@ def update(records: list[Path], table: Path = TABLE) -> None:
     table.write_text("".join(["wall_s\tcpu_s\ttarget\ttest\n", *rows]))
 
 
+def unrecorded(tests: list[results.Result], known: dict[str, Duration]) -> dict[str, float]:
+    """Return the expensive tests that have no row, with their cost in the table's units. The costliest is first."""
+    slowness = _slowness(tests, known)
+    new = [result for result in tests if result.outcome == "passed" and result.test not in known]
+    costs = Counter({result.test: _own(result, slowness).cpu_s for result in new})
+    return {test: cpu_s for test, cpu_s in costs.most_common() if cpu_s >= QUICK_CPU_S}
+
+
+def total_s(tests: list[results.Result], known: dict[str, Duration]) -> float:
+    """Return the cost of a run in the table's units."""
+    return sum(result.cpu_s for result in tests) / _slowness(tests, known)
+
+
 def _slowness(tests: list[results.Result], known: dict[str, Duration]) -> float:
     """Return the factor by which known tests were slower than in the table.  Real tests vary too much to count."""
     ratios = [
@@ -78,7 +91,7 @@ def _slowness(tests: list[results.Result], known: dict[str, Duration]) -> float:
 
 
 def _own(result: results.Result, slowness: float) -> Duration:
-    """Return a test's own cost.  A new test first runs in `make test`, and that cost may then move it."""
+    """Return a test's own cost.  A new test first runs before each merge, and that cost may then move it."""
     cpu_s = round((result.cpu_s - result.shared_cpu_s) / slowness, 1)
     target = target_of(result.test, cpu_s, is_marked_thorough=result.target is Target.THOROUGH)
     return Duration(result.wall_s, cpu_s, target)

@@ -42,6 +42,9 @@ CLAIMS = {
 }
 #: What the rest of the manual promises.
 GUARANTEES = {
+    "a release keeps its route and its volume": (
+        "real/apps/test_first_site.py::test_an_application_serves_its_route_and_keeps_its_volume_across_a_release"
+    ),
     "a site is as available as under Compose": (
         "real/apps/availability/test_events.py::test_argosy_is_as_available_as_compose"
     ),

@@ -21,7 +21,7 @@ THOROUGH_CLUSTERS = (
     "tests/real/units/lifecycle/",
     "tests/real/units/test_sessions.py",
 )
-#: Files whose tests before a merge take turns on one cluster, in this order.  Their `thorough` tests may change a cluster
+#: Files whose tests in one target take turns on one cluster, in this order.  Their `thorough` tests may change a cluster
 #: for good, so a file gets its own when one of those is selected.
 SHARING_FILES = (
     "tests/real/api/test_fleet_api.py",

@@ -20,12 +20,12 @@ class Target(StrEnum):
 REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
 #: A real test that costs this much CPU time runs before a merge only if it proves a promise.
 REAL_CPU_S = 0.3
-#: Any other test runs in `make test` if it costs less than this.
-QUICK_CPU_S = 0.5
-#: It runs before a merge if it costs less than this.
+#: Any other test runs before a merge if it costs less than this.
 CHEAP_CPU_S = 1.0
+#: In `QUICK_PLACES`, it runs in `make test` if it costs less than this.
+QUICK_CPU_S = 0.5
 
-#: Tests that hold the whole source to a rule, or that guard production from a release: `make test` runs them whatever
+#: Tests that hold the whole source to a rule, or that guard production from a release: they run before a merge whatever
 #: they cost.
 RULES = (
     "tests/interface/",
@@ -44,28 +44,26 @@ RULES = (
     "tests/brain/test_previous_version.py",
     "tests/metrics/test_catalogue.py",
 )
-#: These rules each import a whole earlier release, so they run in `make test-slow`.
-SLOW_RULES = "tests/interface/test_modules.py::test_every_member_and_parameter_of"
-#: Real tests that need an expensive cluster of their own.  Those that run before a merge do so in `make test-slow`.
-SLOW_CLUSTERS = (
-    "tests/real/apps/",
-    "tests/real/console/",
-    "tests/real/containers/test_container_units.py",
-    "tests/real/external_store/test_external_store.py",
-    "tests/real/faults/test_faults.py",
-    "tests/real/faults/test_partitions.py",
-    "tests/real/faults/test_quorum.py",
-    "tests/real/ingress/test_provider.py",
-    "tests/real/install/",
-    "tests/real/membership/",
-    "tests/real/recovery/",
-    "tests/real/security/test_auth.py",
-    "tests/real/security/test_unit_identity.py",
-    "tests/real/sites/",
-    "tests/real/storage/",
-    "tests/real/systemd/",
-    "tests/real/units/test_volumes.py",
-    "tests/real/updates/test_upgrade.py",
+#: All that `make test` collects: the layers below the actors, and on real components the store, a failover and a Compose
+#: application. Their tests may need only the packages of the make target `debian-quick`.
+QUICK_PLACES = (
+    "tests/actors/",
+    "tests/brain/",
+    "tests/conformance/test_etcdctl3.py",
+    "tests/conformance/test_recorded_requests.py",
+    "tests/fleet/",
+    "tests/gateway/",
+    "tests/kernel/",
+    "tests/real/apps/test_first_site.py",
+    "tests/real/faults/test_actor_kill.py",
+    "tests/real/faults/test_kill.py",
+    "tests/real/faults/test_power.py",
+    "tests/sim/scheduling/",
+    "tests/sim/store/",
+    "tests/suite/test_budgets.py",
+    "tests/test_manual.py",
+    "tests/test_tidy.py",
+    "tests/transport/",
 )
 
 
@@ -84,10 +82,12 @@ def target_of(test: str, cpu_s: float, is_marked_thorough: bool = False) -> Targ
         limit_s = REAL_CPU_S if test.startswith(REAL) else CHEAP_CPU_S
         if is_marked_thorough or (cpu_s >= limit_s and not test.startswith(RULES)):
             return Target.THOROUGH
-    if test.startswith(REAL):
-        return Target.SLOW if test.startswith(SLOW_CLUSTERS) else Target.QUICK
-    if test.startswith(SLOW_RULES):
+    if not test.startswith(QUICK_PLACES):
         return Target.SLOW
     if cpu_s < QUICK_CPU_S or is_promise(test) or test.startswith(RULES):
         return Target.QUICK
     return Target.SLOW
+
+
+if __name__ == "__main__":
+    print(*QUICK_PLACES)

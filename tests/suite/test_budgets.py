@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from ..again import ROOT
-from . import durations
+from . import durations, staleness
 from .budgets import BUDGETS_S, recorded_s, unrecorded_files
 from .promises import CLAIMS
 from .results import COMPLETE, Result
@@ -17,10 +17,10 @@ from .targets import Target
 PROOF = f"tests/{CLAIMS['keeps it running']}"
 MERGED = [
     Result(PROOF, "passed", 60, 20, shared_cpu_s=4),
-    *(Result(f"tests/test_again.py::quick[{n}]", "passed", 0.1, 0.1) for n in range(30)),
+    *(Result(f"tests/brain/test_locks.py::quick[{n}]", "passed", 0.1, 0.1) for n in range(30)),
 ]
-THOROUGH = [Result("tests/test_again.py::slow", "passed", 100, 100, shared_cpu_s=10, target=Target.THOROUGH)]
-SLOW = [Result("tests/test_again.py::cheap", "passed", 2, 0.5, target=Target.SLOW)]
+THOROUGH = [Result("tests/brain/test_locks.py::slow", "passed", 100, 100, shared_cpu_s=10, target=Target.THOROUGH)]
+SLOW = [Result("tests/brain/test_locks.py::cheap", "passed", 2, 0.5, target=Target.SLOW)]
 END = Result(COMPLETE, "passed")
 
 
@@ -66,9 +66,24 @@ def test_a_test_that_is_gone_counts_until_its_target_has_run_without_it(tmp_path
     assert after(tmp_path, {"test": [*MERGED, END], "test-thorough": [END]})["make test-all"] == 23
 
 
+def test_a_whole_run_names_the_expensive_tests_without_a_row(tmp_path: Path) -> None:
+    after(tmp_path, {"test": [*MERGED, END]})
+    known = durations.read(tmp_path / "table")
+    record = tmp_path / "test"
+    new = Result("tests/brain/test_locks.py::new", "passed", 7, 7)
+
+    record.write_bytes(msgspec.json.Encoder().encode_lines([*MERGED, new]))
+    assert staleness.report(record, known) == []
+
+    record.write_bytes(msgspec.json.Encoder().encode_lines([*MERGED, new, END]))
+    total, _, *named = staleness.report(record, known)
+    assert total.endswith("30 s; recorded: 23 s")
+    assert named == [f"   7.0 s  {new.test}"]
+
+
 def test_a_slower_processor_changes_no_duration(tmp_path: Path) -> None:
     def record(cpu_s: float) -> list[Result]:
-        return [*(Result(f"tests/test_again.py::known[{n}]", "passed", 1, cpu_s) for n in range(20)), END]
+        return [*(Result(f"tests/brain/test_locks.py::known[{n}]", "passed", 1, cpu_s) for n in range(20)), END]
 
     assert after(tmp_path, {"test": record(0.4)})["make test"] == pytest.approx(8)
     assert after(tmp_path, {"test": record(1.2)})["make test"] == pytest.approx(8)

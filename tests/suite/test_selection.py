@@ -13,7 +13,7 @@ import pytest
 from ..again import ROOT
 from ..sim.seeds import few_of
 from . import durations
-from .promises import CLAIMS, PROOFS
+from .promises import CLAIMS, GUARANTEES, PROOFS
 from .results import Result
 from .selection import ceph_lane, is_in_area
 from .targets import REAL, Target, names_of, target_of
@@ -41,11 +41,12 @@ def test_the_merge_check_runs_the_proof_of_every_promise() -> None:
 @pytest.mark.parametrize(
     ("test", "cpu_s", "is_marked", "expected"),
     [
-        ("tests/sim/test_a.py::test_quick", 0.4, False, Target.QUICK),
-        ("tests/sim/test_a.py::test_cheap", 0.9, False, Target.SLOW),
-        ("tests/sim/test_a.py::test_long", 1.0, False, Target.THOROUGH),
-        ("tests/sim/test_a.py::test_marked", 0.0, True, Target.THOROUGH),
-        ("tests/sim/rehearsals/test_a.py::test_long", 5.0, False, Target.QUICK),
+        ("tests/sim/store/test_a.py::test_quick", 0.4, False, Target.QUICK),
+        ("tests/sim/store/test_a.py::test_cheap", 0.9, False, Target.SLOW),
+        ("tests/sim/store/test_a.py::test_long", 1.0, False, Target.THOROUGH),
+        ("tests/sim/store/test_a.py::test_marked", 0.0, True, Target.THOROUGH),
+        ("tests/sim/rehearsals/test_a.py::test_long", 5.0, False, Target.SLOW),
+        ("tests/sim/units/test_a.py::test_new", 0.0, False, Target.SLOW),
         ("tests/real/api/test_a.py::test_long", 0.3, False, Target.THOROUGH),
         ("tests/real/apps/test_a.py::test_quick", 0.1, False, Target.SLOW),
         (f"tests/{CLAIMS['keeps it running']}", 50.0, True, Target.QUICK),
@@ -56,12 +57,19 @@ def test_cost_marks_and_promises_choose_the_target(test, cpu_s, is_marked, expec
     assert target_of(test, cpu_s, is_marked) is expected
 
 
+def test_make_test_proves_the_store_a_failover_and_an_application() -> None:
+    store = CLAIMS["a replicated key-value store"]
+    failover = CLAIMS["moves it when a machine fails"]
+    application = GUARANTEES["a release keeps its route and its volume"]
+    assert {target_of(f"tests/{proof}", 50.0) for proof in (store, failover, application)} == {Target.QUICK}
+
+
 def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Path) -> None:
     found = [
-        Result("tests/test_again.py::computes", "passed", 9, 9),
-        Result("tests/test_again.py::waits", "passed", 60, 0.2),
-        Result("tests/test_again.py::starts_the_cluster", "passed", 9, 9, shared_cpu_s=8.8),
-        Result("tests/test_again.py::hangs", "timeout", 150, 9),
+        Result("tests/brain/test_locks.py::computes", "passed", 9, 9),
+        Result("tests/brain/test_locks.py::waits", "passed", 60, 0.2),
+        Result("tests/brain/test_locks.py::starts_the_cluster", "passed", 9, 9, shared_cpu_s=8.8),
+        Result("tests/brain/test_locks.py::hangs", "timeout", 150, 9),
         Result("tests/test_tidy.py::reads_all_files", "passed", 9, 9),
     ]
     record, table = tmp_path / "record", tmp_path / "table"
