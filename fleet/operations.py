@@ -9,14 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from shlex import quote
 
-from msgspec import Struct
-
 from . import records
 from .apps.clones.records import CLONES, ClonePhase, CloneRecord
 from .apps.records import APPS, AppRecord, Phase
 from .apps.rehearsals.records import REHEARSALS, Purpose, Rehearsals
 from .deploy.restart import RESTARTS, RestartRecord
 from .ingress import certificates
+from .operation_row import Operation
 from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
 from .retirement import records as retirement
 from .steering.records import TOUR, Tour
@@ -25,22 +24,6 @@ from .storage.membership import CREATE_S
 from .updates import rounds
 from .updates.states import State
 from .volumes import operations as volumes
-
-
-class Operation(Struct, frozen=True):
-    """Work that the cluster carries on by itself."""
-
-    kind: str
-    subject: str  # an application, a unit, a volume, a machine or a host name
-    phase: str
-    reason: str = ""  # why it was begun, waits, or has failed
-    deadline: float | None = None  # when the current step stops waiting, in seconds since 1970, if the record tells
-    cancel: str = ""  # the command that ends it; empty if none can now
-    progress: str = ""
-    is_over: bool = False
-    application: str = ""  # that it belongs to, if its record tells
-    volumes: tuple[str, ...] = ()  # that it reads or writes, if its record tells
-    attempt: int = 1  # more than 1 if it had to start again; ``reason`` then says why
 
 
 def of_release(app: str, record: AppRecord) -> Operation | None:

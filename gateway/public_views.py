@@ -8,8 +8,8 @@ import msgspec
 
 from actors.operator.access import Forbidden
 from actors.operator.command import Command
-from actors.operator.commands.monitoring.operations import Operations
 from actors.operator.verbs import app, cluster, deploy, lock, machine, trouble, unit
+from actors.operator.verbs.cluster_status import Operations
 from fleet.events.rows import EventRow
 from fleet.troubles.trouble import Subject, Trouble, Troubles, id_of
 from fleet.troubles.units import RESULTS

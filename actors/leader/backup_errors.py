@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-import msgspec
 from msgspec.structs import replace
 
 from fleet.notify.damping import ENTRIES_MAX
@@ -20,14 +19,6 @@ LINES = 30
 LOG_S = 2.0
 
 
-class _Stream(msgspec.Struct):
-    lines: list[tuple[float, str, str]]  # the time, the text and the invocation
-
-
-class _Logs(msgspec.Struct):
-    streams: list[_Stream]
-
-
 async def with_restic_errors(actor: Actor, troubles: Troubles, ids: Collection[str]) -> Troubles:
     """Return the troubles, with a fuller ``alert_reason`` for the first failed backups among ``ids``."""
     failed = [one for one in troubles.troubles if one.id in ids and one.kind is Kind.BACKUP_FAILED and one.unit]
@@ -36,11 +27,12 @@ async def with_restic_errors(actor: Actor, troubles: Troubles, ids: Collection[s
 
 
 async def _quoted(actor: Actor, trouble: Trouble) -> Trouble:
+    query = unit_verbs.LOGS.query([trouble.unit], lines=LINES)
     try:
-        answer = await actor.ask(actor.system.find("control"), unit_verbs.LOGS([trouble.unit], lines=LINES), LOG_S)
-        lines = [line for stream in msgspec.convert(answer, _Logs).streams for line in stream.lines]
+        answer = await actor.ask(actor.system.find("control"), query.command, LOG_S)
+        lines = [line for stream in query.read(answer).streams for line in stream.lines]
     except Exception:  # The message still names the command that shows the log.
         return trouble
-    _, _, last_run = max(lines, default=(0.0, "", ""))
-    error = restic_error(text for _, text, run in lines if run == last_run)
+    last_run = max(lines).invocation if lines else ""
+    error = restic_error(line.text for line in lines if line.invocation == last_run)
     return replace(trouble, alert_reason=f"{trouble.reason}; {error}") if error else trouble

@@ -37,6 +37,18 @@ def is_unknown_verb(error: BaseException) -> bool:
     return str(error).startswith(_UNKNOWN)
 
 
+class Deferred(Generic[R]):
+    """Decorates a function that imports the type of an answer, so that only the commands that read it load it."""
+
+    def __init__(self, load: Callable[[], type[R]]) -> None:
+        self.load = load
+
+
+def optional(answer: type[R]) -> type[R | None]:
+    """Return the type of an answer that may be None.  The type checker takes no union for a class."""
+    return cast("type[R | None]", answer | None)
+
+
 class Verb(Generic[P, A]):
     """Makes the commands of one name.  It takes the same parameters as the class of its arguments.
 
@@ -61,7 +73,7 @@ class Verb(Generic[P, A]):
         """A command with those fields of ``arguments`` that differ from their defaults."""
         return Command(self.name, msgspec.to_builtins(arguments, builtin_types=(bytes,)))
 
-    def answering(self, answer: type[R]) -> TypedVerb[P, A, R]:
+    def answering(self, answer: type[R] | Deferred[R]) -> TypedVerb[P, A, R]:
         """Return the same verb with the type of its answer."""
         return TypedVerb(self.name, cast("Callable[P, A]", self.arguments), answer)
 
@@ -81,11 +93,16 @@ class Query(Generic[R]):
 class TypedVerb(Verb[P, A], Generic[P, A, R]):
     """A verb whose answer has a type: ``session.fetch(verb.query(...))`` returns that type."""
 
-    __slots__ = ("answer",)
+    __slots__ = ("_answer",)
 
-    def __init__(self, name: str, arguments: Callable[P, A], answer: type[R]) -> None:
+    def __init__(self, name: str, arguments: Callable[P, A], answer: type[R] | Deferred[R]) -> None:
         super().__init__(name, arguments)
-        self.answer = answer
+        self._answer = answer
+
+    @property
+    def answer(self) -> type[R]:
+        """The type of the answer."""
+        return self._answer.load() if isinstance(self._answer, Deferred) else self._answer
 
     def query(self, *args: P.args, **kwargs: P.kwargs) -> Query[R]:
         """Return the command that calling the verb makes, with the type of its answer."""

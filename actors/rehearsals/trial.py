@@ -21,7 +21,6 @@ from fleet.records import ALIVE, STATES, UNITS, StateRecord, key_of
 from kernel.errors import ArgosyError, Missing
 
 from ..operator.commands.app.app_rehearsals import service_of
-from ..operator.commands.monitoring.logs import Logs, LogStream
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_clone, app_rehearsal, app_service
 from ..operator.verbs import deploy as deploy_verbs
@@ -30,6 +29,7 @@ from ..operator.verbs.app import AppStatus, DeployArguments
 from ..operator.verbs.app_clone import Clone
 from ..operator.verbs.app_rehearsal import Service, deployment_of
 from ..operator.verbs.app_service import Replica
+from ..operator.verbs.logs import Logs, LogStream
 from ..stored_units import unit_record
 from .work import RUN_S, Ended, EndedByUnit, RunWork, Work, lines
 

@@ -10,12 +10,12 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from actors.operator.commands.monitoring.logs import Logs
 from actors.operator.verb import Query
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import RestoreArguments, Task
 from actors.operator.verbs.app_rehearsal import NOW, ScheduleArguments
+from actors.operator.verbs.logs import Logs
 from fleet.apps import way_back
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.parts import oldest_data

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ..apps.records import AppRecord
-from ..operations import Operation
+from ..operation_row import Operation
 from ..records import AuditEntry, VolumeOperation, VolumePhase
 from .rows import COMMAND, Level, Note
 

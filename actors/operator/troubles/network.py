@@ -10,9 +10,9 @@ from fleet.troubles import links
 from fleet.troubles.report import Check, Findings, some
 
 from ..call import Call
-from ..commands.machine.cluster import ClusterStatus
 from ..conditions import reach_of
 from ..verbs import trouble as trouble_verbs
+from ..verbs.cluster_status import ClusterStatus
 from .probes import PROBE_S, Probe, probe_all
 
 #: The most machines that one check probes, and the most members that probe each other.

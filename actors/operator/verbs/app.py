@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Struct
 
@@ -14,8 +14,12 @@ from fleet.troubles.survival import Survival
 from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, Since
 
 from ..arguments import Arguments, FilesArguments
-from ..verb import Verb
+from ..verb import Deferred, Verb, optional
+from .logs import LogStream
 from .rows import PlanRow, ScheduleRow, UnitRow
+
+if TYPE_CHECKING:
+    from fleet.apps.deployed import Deployed
 
 
 class AppArguments(Arguments, frozen=True):
@@ -288,20 +292,53 @@ class AppPlan(Struct, frozen=True):
     facts: list[str] | None = None
 
 
+class Removed(Struct):
+    """What was deleted with an application, and what stays."""
+
+    app: str
+    deleted_volumes: list[str]
+    kept_volumes: list[str]
+    deleted_secrets: list[str]
+    ended_backups: dict[str, str] = {}  # the repository of each destroyed service; without passwords
+    remembered: list[str] = []  # the kind and subject of each choice that the next deployment makes again
+    forgotten: list[str] = []  # those that the cluster cannot remember yet
+    kept_secrets: list[str] = []
+
+
+class DataRollback(Struct, frozen=True):
+    """What a rollback with data would do.  What was written since ``time``, in seconds since 1970, is lost."""
+
+    app: str
+    undoes: int  # the release before which the copies were made
+    release: int  # whose files come back
+    time: float
+    copies: dict[str, str]  # by volume: a snapshot, or the id of a backup's part
+    backup: str  # the application's backup with those parts, if they are parts
+    left_out: list[str]  # the data that stays as it is, each with the reason
+    warnings: list[str]
+
+
+@Deferred
+def _deployed() -> type[Deployed | None]:
+    from fleet.apps.deployed import Deployed
+
+    return optional(Deployed)
+
+
 PLAN = Verb("app.plan", DeployArguments).answering(AppPlan)
 #: Raises what ``app.deploy`` would raise about the name, before the client sends images and files.
-CHECK_TARGET = Verb("app.check-target", DeployArguments)
+CHECK_TARGET = Verb("app.check-target", DeployArguments).answering(type(None))
 CHECK_DATA = Verb("app.check-data", DeployArguments).answering(DataCheck)
 DEPLOY = Verb("app.deploy", DeployArguments).answering(AppPlan)
 ROLLBACK = Verb("app.rollback", RollbackArguments).answering(AppPlan)
-PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments)
+PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments).answering(DataRollback)
 DATA_ROLLBACK = Verb("app.data-rollback", DataRollbackArguments).answering(AppPlan)
-RESTART = Verb("app.restart", WaitArguments)
-REMOVE = Verb("app.remove", RemoveArguments)
-LIST = Verb("app.list", Arguments)
+RESTART = Verb("app.restart", WaitArguments).answering(list[UnitRow])
+REMOVE = Verb("app.remove", RemoveArguments).answering(Removed)
+LIST = Verb("app.list", Arguments).answering(list[AppRow])
 STATUS = Verb("app.status", StatusArguments).answering(AppStatus)
-RELEASES = Verb("app.releases", AppArguments)
+RELEASES = Verb("app.releases", AppArguments).answering(list[ReleaseRow])
 MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(MaintenanceState)
-KEEP = Verb("app.keep", KeepArguments)
-DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", DeployedArguments), "0.5.0"
-FAILURE_LOG = Verb("app.failure-log", AppArguments)
+KEEP = Verb("app.keep", KeepArguments).answering(type(None))
+DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", DeployedArguments).answering(_deployed), "0.5.0"
+FAILURE_LOG = Verb("app.failure-log", AppArguments).answering(list[LogStream])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Struct
 
@@ -11,8 +11,11 @@ from fleet.sessions import PageRequests
 from fleet.version import COMPARES_RELEASES, HAS_MAINTENANCE, Since
 
 from ..arguments import UnitFile
-from ..verb import Verb
+from ..verb import Deferred, Verb
 from .app import AppArguments, DeployArguments
+
+if TYPE_CHECKING:
+    from fleet.apps.rehearsals.updates import Tag
 
 #: In the place of a calendar: once, at once; and no longer.
 NOW, NEVER = "now", "never"
@@ -103,13 +106,20 @@ def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
     )
 
 
+@Deferred
+def _tags() -> type[list[Tag]]:
+    from fleet.apps.rehearsals.updates import Tag
+
+    return list[Tag]
+
+
 REHEARSE = Verb("app.rehearse", RehearseArguments).answering(Rehearsals)
 UPDATE = Verb("app.update", ScheduleArguments).answering(Rehearsals)
 VERIFY = Verb("app.verify", ScheduleArguments).answering(Rehearsals)
 CANCEL = Verb("app.cancel-rehearsal", AppArguments).answering(Rehearsals)
 SHOW = Verb("app.rehearsals", ShowArguments).answering(Rehearsals)
 
-CHECK = Verb("app.check-updates", ScheduleArguments)
+CHECK = Verb("app.check-updates", ScheduleArguments).answering(_tags)
 PLAN_UPDATE = Verb("app.plan-update", ImagesArguments)
 SERVICES = Verb("app.rehearsal-services", AppArguments)
 SUBJECTS = Verb("app.rehearsal-subjects", SubjectsArguments)

@@ -11,6 +11,7 @@ from fleet.sessions import Channel, CopyAction, Execute, Port, RunOptions, Text,
 from ..arguments import UnitArguments
 from ..verb import Verb
 from .app import AppArguments, WaitArguments
+from .rows import UnitRow
 
 Grace = Annotated[int, Meta(ge=0, le=86_400)]
 
@@ -126,17 +127,24 @@ class OpenArguments(UnitArguments, frozen=True):
     size: tuple[int, int] | None = None
 
 
-REPLICAS = Verb("app.replicas", ServiceArguments)
-STOP = Verb("app.stop", StopArguments)
+class Scaled(Struct):
+    """The replicas of the services that were named."""
+
+    instances: list[UnitRow]
+    warnings: list[str]
+
+
+REPLICAS = Verb("app.replicas", ServiceArguments).answering(list[Replica])
+STOP = Verb("app.stop", StopArguments).answering(list[UnitRow])
 GRACE_HERE = Verb("host.stop-grace", GraceArguments)
-START = Verb("app.start", ServicesArguments)
-SCALE = Verb("app.scale", ScaleArguments)
-RUN = Verb("app.run", RunArguments)
-AWAIT_RUN = Verb("app.await-run", OneOffArguments)
-END_RUN = Verb("app.end-run", OneOffArguments)
-ATTACH = Verb("app.attach", AttachArguments)
-EXEC = Verb("app.exec", ExecArguments)
-COPY = Verb("app.cp", CopyArguments)
-FORWARD = Verb("app.forward", ForwardArguments)
+START = Verb("app.start", ServicesArguments).answering(list[UnitRow])
+SCALE = Verb("app.scale", ScaleArguments).answering(Scaled)
+RUN = Verb("app.run", RunArguments).answering(OneOff)
+AWAIT_RUN = Verb("app.await-run", OneOffArguments).answering(Whereabouts)
+END_RUN = Verb("app.end-run", OneOffArguments).answering(bool)
+ATTACH = Verb("app.attach", AttachArguments).answering(str)
+EXEC = Verb("app.exec", ExecArguments).answering(str)
+COPY = Verb("app.cp", CopyArguments).answering(str)
+FORWARD = Verb("app.forward", ForwardArguments).answering(str)
 OPEN_HERE = Verb("host.open", OpenArguments)
-RESTART = Verb("app.restart-services", ServicesArguments)
+RESTART = Verb("app.restart-services", ServicesArguments).answering(list[UnitRow])

@@ -53,8 +53,8 @@ class ReadDumpArguments(Arguments, frozen=True):
     offset: int = 0
 
 
-OPEN_DUMP = Verb("volume.open-dump", DumpArguments)
-READ_DUMP = Verb("volume.read-dump", ReadDumpArguments)
+OPEN_DUMP = Verb("volume.open-dump", DumpArguments).answering(ReadDumpArguments)
+READ_DUMP = Verb("volume.read-dump", ReadDumpArguments).answering(bytes)
 OPEN_DUMP_HERE = Verb("host.volume-open-dump", OpenDumpArguments)
 READ_DUMP_HERE = Verb("host.volume-read-dump", ReadDumpArguments)
 WRITERS_HERE = Verb("host.volume-writers", WritersArguments)

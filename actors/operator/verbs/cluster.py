@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Struct
 
 from fleet.version import KNOWS_SITES, Since
 
 from ..arguments import Arguments, MachineArguments
-from ..verb import Verb
+from ..verb import Deferred, Query, Verb
+
+if TYPE_CHECKING:
+    from .cluster_status import ClusterStatus, Operations
 
 #: Moves in a minute with which the cluster rebalances by default.
 PER_MINUTE = 6
@@ -107,20 +110,112 @@ class ReleasedBrake(Struct):
     machines: list[str]
 
 
+class Format(Struct):
+    """The format in which snapshots are written now, and the size of the live keys."""
+
+    format: str  # compact or plain
+    choice: str
+    bytes: int  # as counted against the quota
+    plain_bytes: int  # with every key and value in full
+    obstacles: list[str]  # why a store that needs the compact format does not have it
+    rewriting: list[str]  # after the choice of plain: members that have not confirmed plain files
+
+
+class History(Struct):
+    """The retention limits, the number of retained revisions, and the last compacted one."""
+
+    revisions: int
+    age_s: int
+    kept: int
+    compacted: int
+    bytes: int = 0
+    least_age_s: int = 0  # revisions that are younger are kept beyond the limit of their number; 0 for none
+
+
+class SavedSnapshot(Struct):
+    """A snapshot that is ready to be fetched."""
+
+    token: str
+    chunks: int
+    bytes: int
+
+
+class MoveRow(Struct, rename={"source": "from", "target": "to"}):
+    """The move of a unit to another machine."""
+
+    unit: str
+    source: str
+    target: str
+
+
+class Rebalance(Struct):
+    """Moves, and whether they are made."""
+
+    moves: list[MoveRow]
+    applied: bool
+    #: The services whose traffic is balanced differently afterwards.
+    services: list[str] = []
+
+
+class StallGrace(Struct):
+    """The grace period of stalled machines."""
+
+    seconds: float
+
+
+class VoterList(Struct):
+    """The names of voters and of learners, and how many may vote."""
+
+    size: int
+    voters: list[str]
+    standby: list[str]
+
+
+class SnapshotChunk(Struct):
+    """A part of a saved snapshot."""
+
+    data: bytes
+
+
+class MovedStore(Struct):
+    """The store that now keeps the log."""
+
+    store: str
+
+
+@Deferred
+def _status() -> type[ClusterStatus]:
+    from .cluster_status import ClusterStatus
+
+    return ClusterStatus
+
+
+@Deferred
+def _operations() -> type[Operations]:
+    from .cluster_status import Operations
+
+    return Operations
+
+
 EVENTS = Verb("events", EventsArguments)
 EVENTS_HERE = Verb("host.events", CopyEventsArguments)
 VERSION = Verb("version", Arguments)
-STATUS = Verb("cluster.status", Arguments)
-OPERATIONS = Verb("cluster.operations", Arguments)
+STATUS = Verb("cluster.status", Arguments).answering(_status)
+OPERATIONS = Verb("cluster.operations", Arguments).answering(_operations)
 RAFT_STATUS = Verb("raft.status", Arguments)
-STALL_GRACE = Verb("cluster.stall-grace", StallGraceArguments)
-VOTERS = Verb("cluster.voters", VotersArguments)
-HISTORY = Verb("cluster.history", HistoryArguments)
-FORMAT = Verb("cluster.format", FormatArguments)
+STALL_GRACE = Verb("cluster.stall-grace", StallGraceArguments).answering(StallGrace)
+VOTERS = Verb("cluster.voters", VotersArguments).answering(VoterList)
+HISTORY = Verb("cluster.history", HistoryArguments).answering(History)
+FORMAT = Verb("cluster.format", FormatArguments).answering(Format)
 FORMAT_HERE = Verb("host.format", Arguments)
-REBALANCE = Verb("cluster.rebalance", RebalanceArguments)
+REBALANCE = Verb("cluster.rebalance", RebalanceArguments).answering(Rebalance)
 RELEASE_BRAKE = Verb("cluster.release-brake", ReleaseBrakeArguments).answering(ReleasedBrake)
-MOVE_STORE = Verb("cluster.move-store", StoreArguments)
+MOVE_STORE = Verb("cluster.move-store", StoreArguments).answering(MovedStore)
 PROMOTE = Verb("cluster.promote", MachineArguments)
 TRANSFER = Verb("cluster.transfer", TransferArguments)
-SNAPSHOT = Verb("cluster.snapshot", SnapshotArguments)
+SNAPSHOT = Verb("cluster.snapshot", SnapshotArguments).answering(SavedSnapshot)
+
+
+def snapshot_chunk(token: str, number: int) -> Query[SnapshotChunk]:
+    """Return the query for a chunk of a saved snapshot.  With a token, the verb has this other answer."""
+    return Query(SNAPSHOT(token=token, chunk=number), SnapshotChunk)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from fleet.files.sync import Report
+from fleet.files.written import Written
+
 from ..arguments import Arguments
 from ..verb import Verb
 
@@ -85,11 +88,11 @@ class WrittenArguments(Arguments, frozen=True):
         return self.application
 
 
-WRITTEN = Verb("file.written", WrittenArguments)
+WRITTEN = Verb("file.written", WrittenArguments).answering(dict[str, list[Written] | None])
 WRITTEN_HERE = Verb("host.file-written", WrittenArguments)
-COMPARE = Verb("file.compare", CompareArguments)
+COMPARE = Verb("file.compare", CompareArguments).answering(list[Report])
 COMPARE_HERE = Verb("host.file-compare", CompareHereArguments)
-OFFER = Verb("file.offer", OfferArguments)
-PUT = Verb("file.put", PutArguments)
-PLAN_SECRET = Verb("secret.plan-version", PinArguments)
-PIN_SECRET = Verb("secret.keep-version", PinArguments)
+OFFER = Verb("file.offer", OfferArguments).answering(list[int])
+PUT = Verb("file.put", PutArguments).answering(type(None))
+PLAN_SECRET = Verb("secret.plan-version", PinArguments).answering(str)
+PIN_SECRET = Verb("secret.keep-version", PinArguments).answering(str)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET, Struct, UnsetType
 
 from ..arguments import Arguments
 from ..verb import Verb
@@ -42,9 +42,24 @@ class ServerArguments(Arguments, frozen=True):
     names: list[str]
 
 
-TOKEN = Verb("cluster.token", TokenArguments)
+class Authorities(Struct):
+    """The certificates that a new machine is to trust, in PEM."""
+
+    certificate: bytes
+    cluster: str = ""
+    version: str = ""
+
+
+class IssuedToken(Struct):
+    """A join token, and the seconds for which it is valid."""
+
+    token: str
+    ttl_s: int
+
+
+TOKEN = Verb("cluster.token", TokenArguments).answering(IssuedToken)
 JOIN = Verb("join", JoinArguments)
-AUTHORITY = Verb("authority", Arguments)
+AUTHORITY = Verb("authority", Arguments).answering(Authorities)
 AUTHORITY_KEYS = Verb("authority.keys", CertificateArguments)
 RENEW = Verb("certificate.renew", CertificateArguments)
 SERVER = Verb("certificate.server", ServerArguments)

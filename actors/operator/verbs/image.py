@@ -12,7 +12,7 @@ from fleet.images.manifest import Blobs
 
 from ...blobs.pieces import Piece
 from ..arguments import Arguments
-from ..verb import Verb
+from ..verb import Verb, optional
 
 #: The most images that one command asks about.
 NAMES_MAX = 2_000
@@ -194,15 +194,15 @@ class Stock(Struct, frozen=True):
     is_short: bool = False
 
 
-SHOW = Verb("image.show", TagArguments)
-BEGIN = Verb("image.begin", BeginArguments)
-WRITE = Verb("image.write", WriteArguments)
-COPY = Verb("image.copy", PushArguments)
-PUSH = Verb("image.push", PushArguments)
+SHOW = Verb("image.show", TagArguments).answering(optional(Pushed))
+BEGIN = Verb("image.begin", BeginArguments).answering(Begun)
+WRITE = Verb("image.write", WriteArguments).answering(type(None))
+COPY = Verb("image.copy", PushArguments).answering(bool)
+PUSH = Verb("image.push", PushArguments).answering(Pushed)
 LIST = Verb("image.list", ApplicationArguments)
 PRUNE = Verb("image.prune", PruneArguments)
-RESOLVE = Verb("image.resolve", ResolveArguments)
-VOLUMES = Verb("image.volumes", VolumesArguments)
+RESOLVE = Verb("image.resolve", ResolveArguments).answering(Resolution)
+VOLUMES = Verb("image.volumes", VolumesArguments).answering(Declared)
 UNUSED = Verb("image.unused", NamesArguments)
 SURVEY_HERE = Verb("host.survey-image", ClaimArguments)
 CLAIM_HERE = Verb("host.claim-image", ClaimArguments)

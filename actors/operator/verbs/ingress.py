@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.server_errors import Answers
@@ -136,12 +136,58 @@ class Outages(Struct, frozen=True):
     omitted: int = 0
 
 
-ENABLE = Verb("ingress.enable", EnableArguments)
+class ProxyRow(Struct):
+    """HAProxy on one machine: ``serving``, ``starting``, ``failing`` or ``unknown``."""
+
+    machine: str
+    state: str
+    problem: str = ""
+    floating: str = ""  # the state of fleet.ingress.floating.Holding; empty without a floating address
+
+
+class InstanceRow(Struct):
+    """An instance that names a route; ``address`` is empty if the ingress cannot reach its port."""
+
+    unit: str
+    machine: str
+    address: str
+    withdrawn: bool
+
+
+class RouteRow(Struct):
+    """A route: ``serving``, ``maintenance``, ``unreachable``, ``no instance``, ``no ingress`` or ``disabled``."""
+
+    route: str
+    host: str
+    path: str
+    service: str
+    tls: str
+    state: str
+    instances: int  # that get its requests
+    endpoints: list[InstanceRow]
+    ingresses: list[str]  # of the machines that were asked, those whose HAProxy has it
+    problems: list[str]
+    options: list[str] = []
+    #: The number of endpoints that ``endpoints_max`` has left out, if any.
+    omitted: int | UnsetType = UNSET
+
+
+class Listing(Struct):
+    """The state of the ingress."""
+
+    enabled: bool
+    machines: list[ProxyRow]
+    routes: list[RouteRow]
+    #: If this is a page and more follow, ``after`` for the next one.
+    next: str | UnsetType = UNSET
+
+
+ENABLE = Verb("ingress.enable", EnableArguments).answering(list[ProxyRow])
 #: The same command under a name that older hosts refuse: they would ignore the provider, and use VRRP.
-ENABLE_WITH_PROVIDER = Verb("ingress.enable-with-provider", EnableArguments)
+ENABLE_WITH_PROVIDER = Verb("ingress.enable-with-provider", EnableArguments).answering(list[ProxyRow])
 DISABLE = Verb("ingress.disable", DisableArguments)
 OUTAGES = Verb("ingress.outages", OutagesArguments).answering(Outages)
-LIST = Verb("ingress.list", ListArguments)
+LIST = Verb("ingress.list", ListArguments).answering(Listing)
 LOGS = Verb("ingress.logs", LogsArguments)
 LOGS_HERE = Verb("host.requests", LogsArguments)
 CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)
@@ -150,6 +196,6 @@ CHECK_MAINTENANCE_HERE = Verb("host.check-maintenance", CheckMaintenanceArgument
 CHECK_PORTS_HERE = Verb("host.check-ports", CheckPortsArguments).answering(RoutedUnits)
 ANSWERS_HERE = Verb("host.route-answers", Arguments).answering(RouteAnswers)
 COUNT_HERE = Verb("host.ingress", Arguments)
-ENTRANCES = Verb("ingress.entrances", Arguments)
+ENTRANCES = Verb("ingress.entrances", Arguments).answering(list[Entrance])
 FIREWALL_HERE = Verb("host.firewall", Arguments)
 PORTS_HERE = Verb("host.ingress-ports", Arguments)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
+from fleet.figures.values import Disk
 from fleet.records import DistributionState
 from fleet.updates.probes import MachineProbe
 
@@ -93,17 +94,83 @@ class ProbeResult(Struct):
     failure: str
 
 
-LIST = Verb("machine.list", Arguments)
+class MachineRow(Struct):
+    """A machine, as listings show it."""
+
+    id: str
+    name: str
+    address: str
+    metadata: dict[str, str]
+    state: str
+    voter: bool | UnsetType = UNSET
+    role: str = ""
+    units: int = 0
+    version: str = ""
+    slot: str = ""
+    system: str = ""
+    last_seen_s: float | None = None  # None: it is lost
+    endpoint: str = ""
+    #: A lost machine has those that it reported last.  They are None from a host before 0.3.0.
+    problems: list[str] | None = None
+    cannot_write: bool = False
+    # None where they were not seen; see :class:`MachineFigures`
+    cpu: float | None = None
+    cpus: float | None = None
+    memory_bytes: int | None = None
+    memory_total_bytes: int | None = None
+    load: float | None = None
+    disk_free_bytes: int | None = None
+    disk_used: float | None = None
+    argosy: str = ""  # the version of the program; ``version`` may be that of a system release
+    stalled: bool = False  # it is up, but its host process does not renew its lease
+
+
+class MachineDetails(MachineRow, kw_only=True):
+    """A machine with everything that is known of it; times are Unix times, memory in bytes.
+
+    Here ``cpus``, like ``memory``, is what units may reserve.
+    """
+
+    architecture: str
+    systemd: str
+    supervisor: str
+    engine: str
+    memory: int
+    reserved_cpus: float
+    reserved_memory: int
+    drain_reason: str | UnsetType = UNSET
+    drain_deadline: float | UnsetType = UNSET
+    leaving: list[str] | UnsetType = UNSET
+    running: list[str]
+    disks: tuple[Disk, ...] = ()
+    cannot: list[str] | UnsetType = UNSET  # what it is unable to do; absent if it is lost
+
+
+class Drained(Struct):
+    """A machine, and the units that it still has."""
+
+    machine: str
+    left: list[str]
+    warnings: list[str] = []
+
+
+class EndedGrace(Struct):
+    """The machine whose lease has ended."""
+
+    machine: str
+
+
+LIST = Verb("machine.list", Arguments).answering(list[MachineRow])
 PAGE = Verb("machine.page", PageArguments)
-SHOW = Verb("machine.show", MachineArguments)
-DRAIN = Verb("machine.drain", DrainArguments)
-UNDRAIN = Verb("machine.undrain", MachineArguments)
-END_GRACE = Verb("machine.end-grace", EndGraceArguments)
-METADATA = Verb("machine.metadata", MetadataArguments)
+SHOW = Verb("machine.show", MachineArguments).answering(MachineDetails)
+DRAIN = Verb("machine.drain", DrainArguments).answering(Drained)
+UNDRAIN = Verb("machine.undrain", MachineArguments).answering(Drained)
+END_GRACE = Verb("machine.end-grace", EndGraceArguments).answering(EndedGrace)
+METADATA = Verb("machine.metadata", MetadataArguments).answering(dict[str, str])
 REBOOT = Verb("machine.reboot", RebootArguments).answering(RoundStatus)
-OUTAGES = Verb("machine.outages", RebootArguments)
+OUTAGES = Verb("machine.outages", RebootArguments).answering(list[str])
 REBOOT_OUTAGE_HERE = Verb("host.reboot-outage", MachineArguments).answering(str)
 CANCEL_REBOOTS = Verb("machine.cancel-reboots", Arguments).answering(RoundStatus)
 UPDATES = Verb("machine.updates", Arguments).answering(Updates)
 SELF_TEST_HERE = Verb("host.self-test", ProbeArguments).answering(ProbeResult)
-REMOVE = Verb("machine.remove", RemoveArguments)
+REMOVE = Verb("machine.remove", RemoveArguments).answering(bool)

@@ -17,4 +17,4 @@ class NamesArguments(Arguments, frozen=True):
     prefix: str = ""
 
 
-LIST = Verb("names", NamesArguments)
+LIST = Verb("names", NamesArguments).answering(list[str])

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from fleet.network.check import Target
 from fleet.network.records import Mode, NetworkConfig
 
@@ -48,7 +50,28 @@ class TunnelsArguments(Arguments, frozen=True):
     subnets: tuple[str, ...]
 
 
-ENABLE = Verb("network.enable", EnableArguments)
+class NetworkRow(Struct):
+    """A machine's part in the network.
+
+    ``state``: ready, pending, failed, off (it takes no part), lost, or unknown while the cluster has no leader.
+    """
+
+    machine: str
+    id: str
+    state: str
+    subnet: str
+    address: str
+    public_key: str
+    mode: str
+    driver: str
+    mtu: int
+    port: int
+    container_range: str
+    service_range: str
+    detail: str
+
+
+ENABLE = Verb("network.enable", EnableArguments).answering(list[NetworkRow])
 STATUS = Verb("network.status", Arguments)
 CHECK = Verb("network.check", CheckArguments)
 SURVEY_HERE = Verb("host.network-survey", SurveyArguments)

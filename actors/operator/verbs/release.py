@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from fleet.updates.policy import Policy
 from fleet.updates.release import Envelope
 
 from ..arguments import Arguments, MachineArguments
@@ -80,7 +81,7 @@ class ForgetArguments(MachineArguments, frozen=True):
 LIST = Verb("release.list", ChannelArguments)
 STATUS = Verb("release.status", ChannelArguments)
 TRUST = Verb("release.trust", TrustArguments)
-POLICY = Verb("release.policy", PolicyArguments)
+POLICY = Verb("release.policy", PolicyArguments).answering(Policy)
 PUT = Verb("release.put", Pieces)
 MISSING = Verb("release.missing", ManifestArguments)
 PUBLISH = Verb("release.publish", PublishArguments)

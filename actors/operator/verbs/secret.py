@@ -57,10 +57,18 @@ class RecoverArguments(Arguments, frozen=True):
     keys: str
 
 
-SET = Verb("secret.set", SetArguments)
-DELETE = Verb("secret.delete", DeleteArguments)
+class SecretRow(Struct):
+    """A secret, or a login if ``kind`` is ``registry``."""
+
+    name: str
+    kind: str = "secret"
+    username: str = ""
+
+
+SET = Verb("secret.set", SetArguments).answering(bool)
+DELETE = Verb("secret.delete", DeleteArguments).answering(bool)
 USERS = Verb("secret.users", SecretArguments).answering(Users)
-LIST = Verb("secret.list", Arguments)
+LIST = Verb("secret.list", Arguments).answering(list[SecretRow])
 ROTATE = Verb("secret.rotate", Arguments)
 RECOVERY_KEY = Verb("secret.recovery-key", Arguments)
 RECOVER = Verb("secret.recover", RecoverArguments)

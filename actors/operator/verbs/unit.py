@@ -2,8 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
 from ..arguments import Arguments, FilesArguments, PageArguments, UnitArguments, UnitsArguments
-from ..verb import Verb
+from ..verb import Deferred, Verb
+from .logs import Logs
+
+if TYPE_CHECKING:
+    from .rows import UnitRow
+    from .unit_status import Explanation, UnitDetails, UnitStatus
 
 
 class SubmitArguments(FilesArguments, frozen=True):
@@ -119,12 +128,63 @@ class ExchangeArguments(UnitArguments, frozen=True):
     closes: bool = False
 
 
-SUBMIT = Verb("unit.submit", SubmitArguments)
-START = Verb("unit.start", ChangeArguments)
+class Submitted(Struct):
+    """``units``: each with its change: created, replaced, kept (another file is stored) or none (the same one is)."""
+
+    units: list[dict[str, str]]
+    warnings: list[str]
+
+
+class OpenedSession(Struct):
+    """A session in a unit, with the unit's full name and the id of its machine."""
+
+    unit: str
+    machine: str
+    session: str
+
+
+class SessionNews(Struct):
+    """The new output of a session, by the name of its stream.  ``code`` is None until its command has ended."""
+
+    output: list[tuple[str, bytes]]
+    code: int | None
+    error: str
+
+
+@Deferred
+def _rows() -> type[list[UnitRow]]:
+    from .rows import UnitRow
+
+    return list[UnitRow]
+
+
+@Deferred
+def _details() -> type[list[UnitDetails]]:
+    from .unit_status import UnitDetails
+
+    return list[UnitDetails]
+
+
+@Deferred
+def _status() -> type[UnitStatus]:
+    from .unit_status import UnitStatus
+
+    return UnitStatus
+
+
+@Deferred
+def _explanation() -> type[Explanation]:
+    from .unit_status import Explanation
+
+    return Explanation
+
+
+SUBMIT = Verb("unit.submit", SubmitArguments).answering(Submitted)
+START = Verb("unit.start", ChangeArguments).answering(_rows)
 STOP = Verb("unit.stop", ChangeArguments)
 LOAD = Verb("unit.load", ChangeArguments)
 UNLOAD = Verb("unit.unload", ChangeArguments)
-RESTART = Verb("unit.restart", ChangeArguments)
+RESTART = Verb("unit.restart", ChangeArguments).answering(_rows)
 RESTART_ROLLING = Verb("unit.restart-rolling", ChangeArguments)
 RELOAD = Verb("unit.reload", UnitsArguments)
 DESTROY = Verb("unit.destroy", ChangeArguments)
@@ -133,15 +193,16 @@ LIST = Verb("unit.list", Arguments)
 PAGE = Verb("unit.page", UnitPageArguments)
 FILES = Verb("unit.files", Arguments)
 HISTORY = Verb("unit.history", UnitArguments)
-WHY = Verb("unit.why", ExplainArguments)
-CAT = Verb("unit.cat", UnitArguments)
-RECORDS = Verb("unit.records", RecordsArguments)
-STATUS = Verb("unit.status", ExplainArguments)
+WHY = Verb("unit.why", ExplainArguments).answering(_explanation)
+CAT = Verb("unit.cat", UnitArguments).answering(str)
+RECORDS = Verb("unit.records", RecordsArguments).answering(_details)
+STATUS = Verb("unit.status", ExplainArguments).answering(_status)
 PROCESSES_HERE = Verb("host.processes", UnitArguments)
-LOGS = Verb("unit.logs", LogsArguments)
+LOGS = Verb("unit.logs", LogsArguments).answering(Logs)
 LOG_HERE = Verb("host.log", LogArguments)
 FIND_LOGS_HERE = Verb("host.find-logs", UnitsArguments)
-ENTER = Verb("unit.enter", EnterArguments)
-EXCHANGE = Verb("unit.exchange", ExchangeArguments)
+ENTER = Verb("unit.enter", EnterArguments).answering(OpenedSession)
+#: Only a request with ``wait`` gets this answer.
+EXCHANGE = Verb("unit.exchange", ExchangeArguments).answering(SessionNews)
 ENTER_HERE = Verb("host.enter", EnterArguments)
 EXCHANGE_HERE = Verb("host.exchange", ExchangeArguments)

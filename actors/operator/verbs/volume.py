@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from fleet.records import StorageChoice, VolumePhase
+from kernel.backups import Snapshot
 from kernel.findings import Question
 
 from ..arguments import Arguments, FilesArguments
@@ -202,29 +203,101 @@ class OperationRow(Struct):
     release: int = 0
 
 
-LIST = Verb("volume.list", Arguments)
-FORGET = Verb("volume.forget", VolumeArguments)
+class Forgotten(Struct):
+    """The units that may start without the data."""
+
+    volume: str
+    machine: str
+    units: list[str]
+
+
+class CopyProgress(Struct):
+    """How far the copy of an operation's present phase is; ``rate``: in bytes per second."""
+
+    done_bytes: int
+    total_bytes: int
+    rate: int
+    seconds_left: float | None
+
+
+class VolumeRow(Struct):
+    """A volume on a machine.
+
+    ``state``: ready, old, lost, moving, converting, restoring, importing or missing; ``moving_to``: the name of its
+    next machine; ``operation``: a move or restore that is under way, or the last one if that has failed.
+    """
+
+    volume: str
+    machine: str
+    state: str
+    moving_to: str
+    units: list[str]
+    operation: str = ""
+    kind: str = "local"  # or block, or shared
+    size: int | None = None  # bytes, of a replicated one
+    used: int | None = None
+    copy: CopyProgress | None = None
+
+
+class RestoreSource(Struct, frozen=True):
+    """The backup or snapshot that a restore would take; ``time``: of its data, in seconds since 1970."""
+
+    snapshot: str
+    volume: str  # whose data it has
+    time: float
+    warnings: tuple[str, ...] = ()
+
+
+class Repaired(Struct):
+    """A volume, the snapshot with its state before the repair, and the end of e2fsck's report."""
+
+    volume: str
+    machine: str
+    snapshot: str
+    report: str
+
+
+class Resized(Struct):
+    """A volume with its new size, and the room that is left; in bytes."""
+
+    volume: str
+    size: int
+    free: int
+
+
+class SnapshotRow(Struct):
+    """A snapshot.  ``size``: the bytes with which it counts against the room; times in seconds since 1970."""
+
+    snapshot: str
+    time: float
+    expires: float
+    size: int
+    is_held: bool = False  # it does not expire while the window of a failed migration is open
+
+
+LIST = Verb("volume.list", Arguments).answering(list[VolumeRow])
+FORGET = Verb("volume.forget", VolumeArguments).answering(Forgotten)
 START_MOVE = Verb("volume.start-move", StartMoveArguments).answering(OperationRow)
 RESTORE = Verb("volume.restore", RestoreArguments).answering(OperationRow)
-PLAN_RESTORE = Verb("volume.plan-restore", RestoreArguments)
+PLAN_RESTORE = Verb("volume.plan-restore", RestoreArguments).answering(RestoreSource)
 REPLICATE = Verb("volume.replicate", ReplicateArguments).answering(OperationRow)
 LOCALIZE = Verb("volume.localize", VolumeArguments).answering(OperationRow)
-RESIZE = Verb("volume.resize", ResizeArguments)
-REPAIR = Verb("volume.repair", VolumeArguments)
-DELETE = Verb("volume.delete", VolumeArguments)
-SNAPSHOTS = Verb("volume.snapshots", VolumeArguments)
-DELETE_SNAPSHOT = Verb("volume.delete-snapshot", SnapshotsArguments)
+RESIZE = Verb("volume.resize", ResizeArguments).answering(Resized)
+REPAIR = Verb("volume.repair", VolumeArguments).answering(Repaired)
+DELETE = Verb("volume.delete", VolumeArguments).answering(type(None))
+SNAPSHOTS = Verb("volume.snapshots", VolumeArguments).answering(list[SnapshotRow])
+DELETE_SNAPSHOT = Verb("volume.delete-snapshot", SnapshotsArguments).answering(type(None))
 IMPORT = Verb("volume.import", ImportArguments).answering(OperationRow)
-IMPORT_PIECE = Verb("volume.import-piece", ImportPieceArguments)
+IMPORT_PIECE = Verb("volume.import-piece", ImportPieceArguments).answering(str)
 CANCEL = Verb("volume.cancel", VolumeArguments).answering(OperationRow)
 OPERATION = Verb("volume.operation", OperationArguments).answering(OperationRow)
-BACKUPS = Verb("volume.backups", BackupArguments)
-INIT_REPOSITORY = Verb("volume.init-repository", BackupArguments)
+BACKUPS = Verb("volume.backups", BackupArguments).answering(list[Snapshot])
+INIT_REPOSITORY = Verb("volume.init-repository", BackupArguments).answering(type(None))
 MOVE = Verb("volume.move", MoveArguments)
 BEGIN = Verb("volume.begin", BeginArguments)
 COPY = Verb("volume.copy", CopyArguments)
 FINISH = Verb("volume.finish", FinishArguments)
-PATH = Verb("volume.path", VolumeArguments)
+PATH = Verb("volume.path", VolumeArguments).answering(str)
 PATH_HERE = Verb("host.volume-path", VolumeArguments)
 SEARCH_HERE = Verb("host.volume-search", SearchArguments)
 #: Seconds to wait for the answer to the next verb.

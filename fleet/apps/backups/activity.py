@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from shlex import quote
 
-from ...operations import Operation
+from ...operation_row import Operation
 from ...volumes.backup_jobs import PROGRAM
 from . import tasks
 

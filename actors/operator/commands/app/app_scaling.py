@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -21,20 +20,12 @@ from ... import rights
 from ...app_rights import check_confined
 from ...call import Call
 from ...verbs import deploy as deploy_verbs
-from ...verbs.app_service import ScaleArguments
-from ...verbs.rows import UnitRow
+from ...verbs.app_service import ScaleArguments, Scaled
 from ...verbs.unit import ChangeArguments
 from ..unit import scaling, units
 from ..unit.edits import change_units, instance, is_timer, numbered
 from ..unit.listings import rows_in_turns
 from .app_services import parts_of, settled_parts, stored_units
-
-
-class Scaled(Struct):
-    """The replicas of the services that were named."""
-
-    instances: list[UnitRow]
-    warnings: list[str]
 
 
 class _Change(NamedTuple):

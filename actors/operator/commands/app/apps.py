@@ -8,7 +8,6 @@ from contextlib import suppress
 from typing import TypeVar
 
 import msgspec
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -44,16 +43,17 @@ from ...verbs.app import (
     KeepArguments,
     ReleaseRow,
     RemoveArguments,
+    Removed,
     ServiceRow,
     StatusArguments,
     WaitArguments,
 )
 from ...verbs.app_service import ServicesArguments
+from ...verbs.logs import LogStream
 from ...verbs.rows import UnitRow
 from ...verbs.secret import SecretArguments
 from ...verbs.unit import ChangeArguments
 from ..admission import admit, admit_and_commit
-from ..monitoring.logs import LogStream
 from ..security import secrets
 from ..unit.edits import EDIT_TRIES, change_units, is_timer, want
 from ..unit.listings import rows, rows_in_turns
@@ -296,19 +296,6 @@ async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]
             call, ChangeArguments(others, args.within, args.no_block), is_alone=True, application=name
         )
     return rows(fleet, units)
-
-
-class Removed(Struct):
-    """What was deleted with an application, and what stays."""
-
-    app: str
-    deleted_volumes: list[str]
-    kept_volumes: list[str]
-    deleted_secrets: list[str]
-    ended_backups: dict[str, str] = {}  # the repository of each destroyed service; without passwords
-    remembered: list[str] = []  # the kind and subject of each choice that the next deployment makes again
-    forgotten: list[str] = []  # those that the cluster cannot remember yet
-    kept_secrets: list[str] = []
 
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:

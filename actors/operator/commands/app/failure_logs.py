@@ -7,9 +7,10 @@ from fleet.apps.records import LogSpan, Release
 from fleet.records import key_of
 
 from ...call import Call
+from ...verbs.logs import LogRow, LogStream
 from ...verbs.unit import LogsArguments
 from ..clones.past import log_horizon
-from ..monitoring.logs import LogRow, LogStream, show_logs
+from ..monitoring.logs import show_logs
 
 
 async def read_failure_log(call: Call, name: str, release: Release, lines: int) -> list[LogStream]:

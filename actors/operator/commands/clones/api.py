@@ -24,7 +24,7 @@ from ....repositories import only_reads_backups
 from ....stored_units import new_record
 from ...access import Forbidden
 from ...call import Call
-from ...verbs.app import AppPlan, DeployArguments, RemoveArguments
+from ...verbs.app import AppPlan, DeployArguments, RemoveArguments, Removed
 from ...verbs.app_backup import RestoreArguments
 from ...verbs.app_clone import (
     Clone,
@@ -183,7 +183,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     return await app_releases.deploy(call, renamed)
 
 
-async def remove(call: Call, args: RemoveArguments) -> apps.Removed:
+async def remove(call: Call, args: RemoveArguments) -> Removed:
     """Remove an application.  A clone always loses its volumes and secrets too."""
     await catch_up(call, name := args.name)
     fleet = call.fleet
@@ -194,7 +194,7 @@ async def remove(call: Call, args: RemoveArguments) -> apps.Removed:
         except Missing:
             if not is_freed:
                 raise
-            return apps.Removed(name, [], [], [])
+            return Removed(name, [], [], [])
     clone = find_clone(fleet, name)
     await begin_removal(call, clone, "")
 
@@ -204,7 +204,7 @@ async def remove(call: Call, args: RemoveArguments) -> apps.Removed:
 
     if not args.no_block:
         await fleet.until(is_gone, args.within, lambda: find_clone(fleet, name).record.unavailable(name))
-    return apps.Removed(name, sorted(clone.record.volumes), [], list(clone.record.secrets))
+    return Removed(name, sorted(clone.record.volumes), [], list(clone.record.secrets))
 
 
 # -- the steps of the job that reads a backup ---------------------------------------------------------

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from itertools import islice
 
-from msgspec import Struct
-
 from brain import commands, keyspace
 from brain.keyspace import FORMAT, PLAIN
 from fleet.sizes import format_size
@@ -16,22 +14,11 @@ from ....replica.state import Replica
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs import cluster as cluster_verbs
-from ...verbs.cluster import FormatArguments
+from ...verbs.cluster import Format, FormatArguments
 
 CHOICES = ("auto", "plain")
 #: The most obstacles that are shown, and seconds that a member has to answer.
 OBSTACLES_MAX, ANSWER_S = 10, 2.0
-
-
-class Format(Struct):
-    """The format in which snapshots are written now, and the size of the live keys."""
-
-    format: str  # compact or plain
-    choice: str
-    bytes: int  # as counted against the quota
-    plain_bytes: int  # with every key and value in full
-    obstacles: list[str]  # why a store that needs the compact format does not have it
-    rewriting: list[str]  # after the choice of plain: members that have not confirmed plain files
 
 
 def _replica(call: Call) -> Replica:

@@ -2,26 +2,16 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
-
 from brain import commands, retention
 from brain.store import Store
 from kernel.errors import BadRequest
 
 from ....replica.messages import Save
 from ...call import Call
-from ...verbs.cluster import HistoryArguments, SnapshotArguments
+from ...verbs.cluster import History, HistoryArguments, SavedSnapshot, SnapshotArguments
 
 #: Seconds that a snapshot is kept for the operator who fetches it.
 SNAPSHOT_KEPT_S = 120.0
-
-
-class SavedSnapshot(Struct):
-    """A snapshot that is ready to be fetched."""
-
-    token: str
-    chunks: int
-    bytes: int
 
 
 async def save_snapshot(call: Call, args: SnapshotArguments) -> SavedSnapshot | dict[str, bytes]:
@@ -42,17 +32,6 @@ async def save_snapshot(call: Call, args: SnapshotArguments) -> SavedSnapshot | 
     if args.chunk == len(chunks) - 1:
         del saved[args.token]
     return {"data": chunks[args.chunk]}
-
-
-class History(Struct):
-    """The retention limits, the number of retained revisions, and the last compacted one."""
-
-    revisions: int
-    age_s: int
-    kept: int
-    compacted: int
-    bytes: int
-    least_age_s: int  # revisions that are younger are kept beyond the limit of their number; 0 for none
 
 
 def _history(store: Store) -> History:

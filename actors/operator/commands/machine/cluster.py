@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import msgspec
-from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet.cluster.stalls import STALLS
 from fleet.updates import drift
-from fleet.updates.drift import Drift
 from kernel._aliases import keep_old_names
 
 from ....replica.messages import MemberInfo, ReplicaStatus
@@ -16,48 +14,13 @@ from ...arguments import Arguments
 from ...call import Call
 from ...conditions import MachineCondition, conditions
 from ...verbs import cluster as cluster_verbs
+from ...verbs.cluster_status import ClusterStatus, MemberRow, ProblemRow
 from .members import STORES
 
 
 def show_version(call: Call, _: Arguments) -> dict[str, str]:
     """The version of this host."""
     return {"version": call.host.version, "machine": call.host.machine}
-
-
-class MemberRow(Struct):
-    """A machine with a copy of the store; ``seen``: whether it has answered the leader."""
-
-    id: str
-    name: str
-    address: str
-    role: str  # leader, voter or learner
-    state: str  # active, unreachable, or unknown without a leader
-    seen: bool
-    certificate_end: float  # Unix time
-    cannot_write: bool = False
-
-
-class ProblemRow(Struct):
-    """A problem, and the name of the machine that has it."""
-
-    machine: str
-    text: str
-
-
-class ClusterStatus(Struct):
-    """The members; ``quorum_margin``: how many of the voters that answer and can write may still be lost."""
-
-    name: str
-    members: list[MemberRow]
-    leader: str
-    term: int
-    commit_index: int
-    revision: int
-    authority_end: float  # Unix time; 0 without TLS
-    quorum_margin: int
-    store: str  # what keeps the log: one of STORES
-    drift: list[Drift]
-    problems: list[ProblemRow] = []  # of all machines, those of members first
 
 
 async def show_status(call: Call, _: Arguments) -> ClusterStatus:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from msgspec import UNSET, Struct
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from fleet.conflicts import Kind, Request
@@ -26,7 +26,7 @@ from ...arguments import MachineArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
-from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments
+from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments, Drained
 from ..retirement import stored as stored_retirement
 from ..volume.storage_guards import await_copies, drain_warnings
 from .machines import change_orders
@@ -39,14 +39,6 @@ UNITS_SHOWN, REFUSALS_SHOWN = 10, 3
 #: Seconds between checks whether the remaining units can leave a machine; and so many times what one took.
 STUCK_CHECK_S, STUCK_CHECK_REST = 2.0, 4.0
 _LEAVES_LAST = "leaves after the others"
-
-
-class Drained(Struct):
-    """A machine, and the units that it still has."""
-
-    machine: str
-    left: list[str]
-    warnings: list[str] = []
 
 
 async def drain(call: Call, args: DrainArguments) -> Drained:

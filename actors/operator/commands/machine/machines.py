@@ -6,13 +6,13 @@ import re
 from collections.abc import Callable
 from operator import methodcaller
 
-from msgspec import UNSET, Struct, UnsetType
+from msgspec import UNSET, UnsetType
 from msgspec.structs import asdict, replace
 
 from brain import commands, kv
 from brain.store import Item, prefix_end
 from fleet.conflicts import Request
-from fleet.figures.values import Disk, MachineFigures
+from fleet.figures.values import MachineFigures
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import MEMBERS
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
@@ -29,7 +29,7 @@ from ...call import Call
 from ...conditions import MachineCondition, conditions
 from ...fleet_mirror import FleetMirror
 from ...reboot_deadlines import is_rebooting
-from ...verbs.machine import REMOVE, MetadataArguments, RemoveArguments
+from ...verbs.machine import REMOVE, MachineDetails, MachineRow, MetadataArguments, RemoveArguments
 from ..admission import admit_and_commit
 from ..unit.snapshots import take_part
 from ..volume.storage import check_removal
@@ -41,57 +41,6 @@ METADATA_MAX, METADATA_VALUE_MAX = 100, 256
 REMOVED_S = (CERTIFICATE_DAYS + 1) * 86400
 #: Seconds that another voter has to remove this one.
 _REMOVE_S = 30.0
-
-
-class MachineRow(Struct):
-    """A machine, as listings show it."""
-
-    id: str
-    name: str
-    address: str
-    metadata: dict[str, str]
-    state: str
-    voter: bool | UnsetType
-    role: str
-    units: int
-    version: str
-    slot: str
-    system: str
-    last_seen_s: float | None  # None: it is lost
-    endpoint: str
-    problems: list[str]  # of a lost machine: those that it reported last
-    cannot_write: bool
-    # None where they were not seen; see :class:`MachineFigures`
-    cpu: float | None
-    cpus: float | None
-    memory_bytes: int | None
-    memory_total_bytes: int | None
-    load: float | None
-    disk_free_bytes: int | None
-    disk_used: float | None
-    argosy: str = ""  # the version of the program; ``version`` may be that of a system release
-    stalled: bool = False  # it is up, but its host process does not renew its lease
-
-
-class MachineDetails(MachineRow, kw_only=True):
-    """A machine with everything that is known of it; times are Unix times, memory in bytes.
-
-    Here ``cpus``, like ``memory``, is what units may reserve.
-    """
-
-    architecture: str
-    systemd: str
-    supervisor: str
-    engine: str
-    memory: int
-    reserved_cpus: float
-    reserved_memory: int
-    drain_reason: str | UnsetType = UNSET
-    drain_deadline: float | UnsetType = UNSET
-    leaving: list[str] | UnsetType = UNSET
-    running: list[str]
-    disks: tuple[Disk, ...]
-    cannot: list[str] | UnsetType = UNSET  # what it is unable to do; absent if it is lost
 
 
 async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from msgspec import Struct
-
 from brain import commands
 from brain.protocol import EXTERNAL
 from brain.store import Store
@@ -18,7 +16,7 @@ from ....leader.voter_manager import size_of
 from ....replica.messages import NO_LEADER, ChangeConfig, TransferLeadership
 from ...arguments import MachineArguments
 from ...call import Call
-from ...verbs.cluster import StoreArguments, TransferArguments, VotersArguments
+from ...verbs.cluster import StoreArguments, TransferArguments, VoterList, VotersArguments
 
 #: The stores that can keep the log, and the seconds in which the new one must catch up.
 STORES, MOVE_S = (EXTERNAL, "built-in"), 30.0
@@ -33,14 +31,6 @@ def transfer(call: Call, args: TransferArguments) -> bool:
     """Make another voter the leader."""
     call.actor.raft_ref.tell(TransferLeadership(call.fleet.find_machine(args.to) if args.to else ""))
     return True
-
-
-class VoterList(Struct):
-    """The names of voters and of learners, and how many may vote."""
-
-    size: int
-    voters: list[str]
-    standby: list[str]
 
 
 async def voters(call: Call, args: VotersArguments) -> VoterList:

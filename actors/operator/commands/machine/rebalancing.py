@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
-
 from brain import commands
 from fleet.cluster.geography import ADOPTED
 from fleet.conflicts import Kind, Request
@@ -19,30 +17,13 @@ from ...call import Call
 from ...fleet_view import view_of
 from ...misplaced import Placed, safe_move, unadopted_services
 from ...secret_users import missing_secrets
-from ...verbs.cluster import PER_MINUTE, RebalanceArguments
+from ...verbs.cluster import PER_MINUTE, MoveRow, Rebalance, RebalanceArguments
 from ..admission import admit_and_commit
 
 #: The highest rate of a rebalance, in moves per minute.
 PER_MINUTE_MAX = 600
 #: The most moves between sites in one plan.
 _MOVES_MAX = 10_000
-
-
-class MoveRow(Struct, rename={"source": "from", "target": "to"}):
-    """The move of a unit to another machine."""
-
-    unit: str
-    source: str
-    target: str
-
-
-class Rebalance(Struct):
-    """Moves, and whether they are made."""
-
-    moves: list[MoveRow]
-    applied: bool
-    #: The services whose traffic is balanced differently afterwards.
-    services: list[str] = []
 
 
 async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:

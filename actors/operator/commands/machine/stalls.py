@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -13,23 +12,11 @@ from fleet.version import JUDGES_STALLS
 from kernel.errors import BadRequest, Failed
 
 from ...call import Call
-from ...verbs.cluster import StallGraceArguments
-from ...verbs.machine import EndGraceArguments
+from ...verbs.cluster import StallGrace, StallGraceArguments
+from ...verbs.machine import EndedGrace, EndGraceArguments
 
 #: Seconds between two looks at the lease that is to end.
 _POLL_S = 0.1
-
-
-class StallGrace(Struct):
-    """The grace period of stalled machines."""
-
-    seconds: float
-
-
-class EndedGrace(Struct):
-    """The machine whose lease has ended."""
-
-    machine: str
 
 
 async def stall_grace(call: Call, args: StallGraceArguments) -> StallGrace:

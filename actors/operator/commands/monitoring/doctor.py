@@ -57,10 +57,11 @@ from ...troubles.crowding import unevenness
 from ...troubles.network import MEMBERS_MAX, Network
 from ...troubles.probes import probe_all
 from ...troubles.stopped import stopped_services
+from ...verbs.cluster_status import ClusterStatus
 from ...verbs.trouble import ProbeArguments, TroublesArguments
 from ..app.app_records import contents, rehearsals_of
 from ..backup import cluster_backups
-from ..machine.cluster import ClusterStatus, show_status
+from ..machine.cluster import show_status
 from ..traffic.ingress import config_of
 from ..traffic.site_outages import unserved_sites
 from . import notify

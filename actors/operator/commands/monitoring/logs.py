@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from itertools import accumulate
-from typing import NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -21,6 +20,7 @@ from ...arguments import UnitsArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import unit as unit_verbs
+from ...verbs.logs import LogRow, Logs, LogStream
 from ...verbs.unit import LogArguments, LogsArguments
 from ..clones.past import log_horizon
 from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, check_application, find_sources
@@ -33,14 +33,6 @@ LINES_MAX = 100_000
 GREP_CHARS_MAX = 1_000
 
 
-class LogRow(NamedTuple):
-    """A line; ``invocation``: the start of the unit that wrote it."""
-
-    time: float
-    text: str
-    invocation: str = ""
-
-
 class LogReply(Struct, omit_defaults=True):
     """Lines, the position after them, and notices about lines that are missing."""
 
@@ -48,26 +40,6 @@ class LogReply(Struct, omit_defaults=True):
     lines: list[LogRow]
     notices: list[str] = []
     is_filtered: bool = False  # by ``until`` and ``grep``, which a host of version 0.2.0 ignores
-
-
-class LogStream(Struct, omit_defaults=True):
-    """The lines of a unit on a machine; ``source`` names both for the next request."""
-
-    unit: str
-    machine: str
-    source: str
-    position: str
-    lines: list[LogRow]
-    error: str = ""
-    notices: list[str] = []
-
-
-class Logs(Struct):
-    """Logs, notices about what could not be searched for them, and this host's Unix time."""
-
-    streams: list[LogStream]
-    notices: list[str]
-    time: float
 
 
 async def show_logs(call: Call, args: LogsArguments) -> Logs:

@@ -4,31 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain.store import Store, prefix_end
 from fleet.apps.backups.activity import of_task
-from fleet.operations import SOURCES, Operation
+from fleet.operation_row import Operation
+from fleet.operations import SOURCES
 from fleet.records import ORDERS, ROLLOUTS, UNITS, RolloutRecord, key_of, name_in
 
 from ....pace import Pace
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
+from ...verbs.cluster_status import Operations
 from ..backup.task_states import task_of
 from ..machine.drains import is_occupied
 from ..unit.rollouts import rollout_row
 
 #: The most operations in an answer.
 LISTED_MAX = 1_000
-
-
-class Operations(Struct):
-    """The first operations, and how many there are."""
-
-    operations: list[Operation]
-    total: int
 
 
 async def list_operations(call: Call, _: Arguments) -> Operations:

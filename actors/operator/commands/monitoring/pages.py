@@ -18,10 +18,10 @@ from ...call import Call
 from ...completion import Completion
 from ...fleet_mirror import FleetMirror
 from ...unit_index import PAGE_STATES, Entry, UnitIndex, shared_entry
+from ...verbs.machine import MachineRow
 from ...verbs.rows import UnitRow
 from ...verbs.unit import UnitPageArguments
 from ..machine import machines
-from ..machine.machines import MachineRow
 from ..unit import listings
 
 #: The most rows of one unit on a page: a global unit has one for each machine.

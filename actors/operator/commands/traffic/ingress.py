@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from urllib.parse import urlsplit
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -28,7 +27,7 @@ from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import new_record, unit_record
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ...verbs.ingress import DisableArguments, EnableArguments
+from ...verbs.ingress import DisableArguments, EnableArguments, ProxyRow
 from ..security.supplied_secrets import read_supplied
 from ..unit.edits import EDIT_TRIES
 from .ingress_acme import with_credentials
@@ -40,15 +39,6 @@ POLL_S, PATIENCE_S = 0.1, 3.0
 #: Seconds for which the machines must agree on the holder: longer than one that hears nothing waits to take over.
 AGREED_S = 5.0
 _KEYS = CONFIG, key_of(UNITS, UNIT), FRONT, FLOATING, key_of(UNITS, FLOATING_UNIT)
-
-
-class ProxyRow(Struct):
-    """HAProxy on one machine: ``serving``, ``starting``, ``failing`` or ``unknown``."""
-
-    machine: str
-    state: str
-    problem: str = ""
-    floating: str = ""  # the state of fleet.ingress.floating.Holding; empty without a floating address
 
 
 def items_below(store: Store, prefix: bytes) -> dict[bytes, Item]:

@@ -7,7 +7,6 @@ from functools import partial
 from ipaddress import IPv4Network
 
 import msgspec
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -31,7 +30,7 @@ from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of
 from ...verbs import network as network_verbs
-from ...verbs.network import EnableArguments, SurveyArguments, TunnelsArguments
+from ...verbs.network import EnableArguments, NetworkRow, SurveyArguments, TunnelsArguments
 from ..volume.storage_guards import own_storage
 
 #: Machines that are asked at the same time, and the seconds that they have to answer.
@@ -44,27 +43,6 @@ POLL_S, POLL_S_PER_MACHINE = 0.1, 0.0005
 SETTLE_S = 10.0
 LEFT_ALONE = "its host is not root, has a loopback address for --transport, or has private-network = false"
 _IN_USE = "containers use the present ranges; stop their units first, or only widen the ranges"
-
-
-class NetworkRow(Struct):
-    """A machine's part in the network.
-
-    ``state``: ready, pending, failed, off (it takes no part), lost, or unknown while the cluster has no leader.
-    """
-
-    machine: str
-    id: str
-    state: str
-    subnet: str
-    address: str
-    public_key: str
-    mode: str
-    driver: str
-    mtu: int
-    port: int
-    container_range: str
-    service_range: str
-    detail: str
 
 
 def _stored(store: Store) -> dict[bytes, Item]:

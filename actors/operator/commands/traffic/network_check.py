@@ -17,8 +17,8 @@ from ....network.service_names import TRANSLATION
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs import network as network_verbs
-from ...verbs.network import CheckArguments, TargetsArguments
-from .network import NetworkRow, overlay_of, status
+from ...verbs.network import CheckArguments, NetworkRow, TargetsArguments
+from .network import overlay_of, status
 
 #: Seconds that a machine has to open its probe, and to test its paths.
 PREPARE_S, CHECK_S = 15.0, 35.0

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 import msgspec
-from msgspec import UNSET, Struct, UnsetType
 
 from brain.store import Item, Store
 from fleet.ingress import offers
@@ -30,47 +29,11 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...route_index import RouteIndex
 from ...verbs import ingress as ingress_verbs
-from .ingress import ProxyRow, config_of, items_below, note_holdings, proxy_rows
+from ...verbs.ingress import InstanceRow, Listing, ProxyRow, RouteRow
+from .ingress import config_of, items_below, note_holdings, proxy_rows
 
 #: The most machines that are asked what their HAProxy serves, and the seconds that they have to answer.
 ASKED_MAX, ANSWER_S = 32, 3.0
-
-
-class InstanceRow(Struct):
-    """An instance that names a route; ``address`` is empty if the ingress cannot reach its port."""
-
-    unit: str
-    machine: str
-    address: str
-    withdrawn: bool
-
-
-class RouteRow(Struct):
-    """A route: ``serving``, ``maintenance``, ``unreachable``, ``no instance``, ``no ingress`` or ``disabled``."""
-
-    route: str
-    host: str
-    path: str
-    service: str
-    tls: str
-    state: str
-    instances: int  # that get its requests
-    endpoints: list[InstanceRow]
-    ingresses: list[str]  # of the machines that were asked, those whose HAProxy has it
-    problems: list[str]
-    options: list[str] = []
-    #: The number of endpoints that ``endpoints_max`` has left out, if any.
-    omitted: int | UnsetType = UNSET
-
-
-class Listing(Struct):
-    """The state of the ingress."""
-
-    enabled: bool
-    machines: list[ProxyRow]
-    routes: list[RouteRow]
-    #: If this is a page and more follow, ``after`` for the next one.
-    next: str | UnsetType = UNSET
 
 
 async def check_ports_here(call: Call, args: ingress_verbs.CheckPortsArguments) -> ingress_verbs.RoutedUnits:

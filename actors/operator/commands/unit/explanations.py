@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from msgspec import Struct
-
 from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord, VolumePhase
 from fleet.scheduling import placement
 from fleet.scheduling.criteria import EXPLANATIONS
@@ -25,6 +23,7 @@ from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.unit import ExplainArguments
+from ...verbs.unit_status import Explanation
 from ..machine import brake
 from .edits import finished_run, is_timer
 from .snapshots import take_part
@@ -35,17 +34,6 @@ NOBODY = "no machine qualifies"
 SKIPPED = "it was updated without being run, as happens in a rollback; 'argosy unit restart' runs it"
 #: The most machines whose refusal a short explanation shows.
 REFUSALS_SHOWN = 3
-
-
-class Explanation(Struct):
-    """One sentence about a unit, and one for each machine that might run it."""
-
-    unit: str
-    reason: str
-    machines: dict[str, str] = {}
-    #: The criterion of the ranking that decided for its machine, and the same as a sentence. Both may be empty.
-    criterion: str = ""
-    choice: str = ""
 
 
 async def why(call: Call, args: ExplainArguments) -> Explanation:

@@ -27,10 +27,11 @@ from ...fleet_mirror import FleetMirror
 from ...verbs import unit as unit_verbs
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ExplainArguments, RecordsArguments
+from ...verbs.unit_status import StatusRow, UnitDetails, UnitEvent, UnitStateRow, UnitStatus
 from ..clones.past import log_horizon
-from ..monitoring.logs import LogReply, LogRow
+from ..monitoring.logs import LogReply
 from .edits import is_timer
-from .explanations import Explanation, why
+from .explanations import why
 
 #: The most requests to machines for one ``unit status``.
 STATUS_SOURCES_MAX = 40
@@ -174,28 +175,6 @@ async def list_files(call: Call, _: Arguments) -> list[FileRow]:
     return await _of_all_units(call, of_unit)
 
 
-class UnitStateRow(Struct):
-    """The state of a unit on a machine; ``is_started``: whether the machine has executed the last start."""
-
-    machine: str
-    is_started: bool
-    hash: str
-    load: str
-    active: str
-    sub: str
-
-
-class UnitDetails(Struct):
-    """A unit with its file, its placements and its states."""
-
-    unit: str
-    content: str
-    desired: Desired
-    states: list[UnitStateRow]
-    machines: list[str]
-    is_global: bool
-
-
 async def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
     """Units by name, for the HTTP APIs that present them in their own formats."""
     if args.skip < 0 or (args.limit or 0) < 0:
@@ -258,15 +237,6 @@ def _states_of(fleet: FleetMirror, unit: str, record: UnitRecord) -> list[UnitSt
 # -- one unit --------------------------------------------------------------------------------------------
 
 
-class UnitEvent(Struct):
-    """Something that happened to a unit."""
-
-    time: float  # Unix time
-    machine: str
-    event: str
-    detail: str = ""
-
-
 def show_history(call: Call, args: UnitArguments) -> list[UnitEvent]:
     """The runs of a unit on its present machines, and the machines that it left; oldest first."""
     return _history(call.fleet, call.fleet.known_unit(args.unit))
@@ -289,12 +259,6 @@ def _history(fleet: FleetMirror, unit: str) -> list[UnitEvent]:
     return sorted(events, key=lambda event: (event.time, event.event != "ended"))
 
 
-class StatusRow(UnitRow):
-    """A row of ``unit status``."""
-
-    endpoints: dict[str, str] = {}  # HOST:PORT by the name of the port, while the unit is up and not failing
-
-
 async def _status_rows(call: Call, unit: str) -> list[StatusRow]:
     fleet = call.fleet
     # a host that was rolled back to 0.2.0 may leave a record behind, but its states name none
@@ -313,17 +277,6 @@ async def _status_rows(call: Call, unit: str) -> list[StatusRow]:
         if not (record.withdrawal or record.fallback_for)
     }
     return [StatusRow(**asdict(row), endpoints=addresses.get(row.machine, {})) for row in rows(fleet, [unit])]
-
-
-class UnitStatus(Struct):
-    """Everything about one unit; ``processes`` as the machines list them."""
-
-    unit: str
-    rows: list[StatusRow]
-    why: Explanation
-    history: list[UnitEvent]
-    processes: list[dict[str, Any]]
-    log: list[LogRow]
 
 
 async def show_status(call: Call, args: ExplainArguments) -> UnitStatus:

@@ -26,7 +26,7 @@ from ...call import Call
 from ...fleet_mirror import CHECK_S, FleetMirror
 from ...verbs import unit as unit_verbs
 from ...verbs.rows import UnitRow
-from ...verbs.unit import ChangeArguments, SubmitArguments
+from ...verbs.unit import ChangeArguments, SubmitArguments, Submitted
 from ..admission import admit
 from .edits import (
     EDIT_BATCH,
@@ -53,13 +53,6 @@ PASS_REST, PASS_REST_S_MAX = 4.0, 1.0
 
 
 # -- files -------------------------------------------------------------------------------------------
-
-
-class Submitted(Struct):
-    """``units``: each with its change: created, replaced, kept (another file is stored) or none (the same one is)."""
-
-    units: list[dict[str, str]]
-    warnings: list[str]
 
 
 class Destroyed(Struct):

@@ -1,0 +1,35 @@
+"""The answers that carry the logs of units."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec import Struct
+
+
+class LogRow(NamedTuple):
+    """A line; ``invocation``: the start of the unit that wrote it."""
+
+    time: float
+    text: str
+    invocation: str = ""
+
+
+class LogStream(Struct, omit_defaults=True):
+    """The lines of a unit on a machine; ``source`` names both for the next request."""
+
+    unit: str
+    machine: str
+    source: str
+    position: str
+    lines: list[LogRow]
+    error: str = ""
+    notices: list[str] = []
+
+
+class Logs(Struct):
+    """Logs, notices about what could not be searched for them, and this host's Unix time."""
+
+    streams: list[LogStream]
+    notices: list[str] = []
+    time: float | None = None  # None from a host before 0.3.0
