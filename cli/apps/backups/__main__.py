@@ -22,7 +22,7 @@ from .session import PatientSession
 
 
 def main() -> int:
-    """Run one backup or restore; returns the exit status."""
+    """Run the action that the command line names, and return the service's exit status."""
     parser = argparse.ArgumentParser(PROGRAM)
     parser.add_argument("--base", required=True)
     parser.add_argument("action", choices=("backup", "restore", "clone"))
@@ -31,15 +31,20 @@ def main() -> int:
     parser.add_argument("--max-pause", type=float)
     args = parser.parse_args()
     logging.basicConfig(format="%(message)s", level=logging.INFO)
-    session, address = PatientSession(endpoint=f"unix://{args.base}/{SOCKET_NAME}"), os.environ["RESTIC_REPOSITORY"]
+    session = PatientSession(endpoint=f"unix://{args.base}/{SOCKET_NAME}")
+    address = os.environ["RESTIC_REPOSITORY"]
     try:
         if args.action == "backup":
-            policy = Policy.parse(text) if (text := os.environ.get(VARIABLE)) else None
+            policy_text = os.environ.get(VARIABLE)
+            policy = Policy.parse(policy_text) if policy_text else None
             task = BackupTask(args.application, address, args.keep, args.max_pause, policy)
             if task.is_of_cluster:
                 return back_up_cluster(session, task)
             return back_up(session, task, os.environ["ARGOSY_UNIT"])
-        (supply_clone if args.action == "clone" else restore)(session, args.application, address)
+        if args.action == "clone":
+            supply_clone(session, args.application, address)
+        else:
+            restore(session, args.application, address)
     except (ArgosyError, ValueError, KeyboardInterrupt) as error:
         print(f"error: {without_password(str(error)) or 'interrupted'}", file=sys.stderr)
         return FAILED

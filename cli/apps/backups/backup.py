@@ -1,4 +1,30 @@
-"""Makes one backup of an application."""
+"""Makes one backup of an application, as the service ``backup.APP.service``.
+
+A backup is a set of restic snapshots. Its *parts* hold the volumes, their dumps and the pushed images. Its *manifest*
+holds the release with its files and secrets, and names the parts. The steps are:
+
+1. Wait until no release is being deployed. Read the *inventory*, which lists what to save, and the files and secrets.
+2. Save the images that the repository lacks.
+3. If there are several replicated volumes, snapshot them all in the storage during one pause. This is the *moment*.
+4. Run a *capture* on each machine with volumes: a service that saves them (see ``runners/backup/job.py``).
+5. Read the inventory again. If another release has begun, the data may not fit the saved one, so return to step 1.
+6. Save the manifest. The backup exists from this point on, and not before.
+7. Check the repository if that is due, and delete the backups that have expired.
+
+No step writes to a volume or stops the application. A run never resumes an earlier one, but begins at step 1. A crash
+or a power cut leaves this behind:
+
+- After step 1: nothing.
+- In steps 2 to 5: parts without a manifest, which ``app backups`` does not list and ``app restore`` cannot choose.
+  Earlier backups are intact. The next run reuses the images. A later step 7 deletes the other parts once they are older
+  than ``catalog.ORPHAN_S``, unless the policy keeps everything.
+- In steps 3 and 4, also: snapshots in the storage, which the leader deletes when they expire, and captures, which may
+  go on until the next run destroys them. No unit stays paused, because each pause has a time limit.
+- After step 6: a complete backup that can be restored, although the service has not reported success. The next run
+  makes up for step 7.
+
+A restic that was killed also leaves its lock in the repository, so each run first removes dead locks.
+"""
 
 from __future__ import annotations
 
@@ -35,196 +61,306 @@ from .session import answer, wait
 
 logger = logging.getLogger("argosy.backup")
 
-#: Attempts at a backup during which no release begins.
+#: How many times a backup is attempted if new releases keep interrupting it.
 ATTEMPTS_MAX = 3
-#: Seconds to wait for the end of a deployment, and for a machine to begin reading its volumes.
-DEPLOYMENT_S, START_S = 3600.0, 300.0
+#: Seconds to wait for the end of a deployment.
+DEPLOYMENT_S = 3600.0
+#: Seconds to wait for a machine to start its capture.
+START_S = 300.0
 #: The lines of a failed capture's log that are repeated.
 _LOG_LINES = 5
 
 
 def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
-    """Make a backup as the service ``unit``, check the repository and delete old backups; returns the exit status."""
+    """Take all steps of a backup as the service ``unit``, and return its exit status.
+
+    If the repository turns out to be damaged and can be repaired, the backup is repeated.
+    """
     repository.restic().remove_dead_locks()
-    series, was_damaged = catalog.series_of(task.application), False
+    series = catalog.series_of(task.application)
+    backups: list[AppBackup] = []
+
+    def add_backup() -> None:
+        backups.append(_make_backup(session, task, unit))
+
+    was_repaired = False
     try:
-        made = [_make(session, task, unit)]
+        add_backup()
     except (Failed, VolumeError) as error:
-        if not (was_damaged := upkeep.repairs_cause(task.rules, str(error))):
+        was_repaired = upkeep.repairs_cause(task.rules, str(error))
+        if not was_repaired:
             raise
-        made = [_make(session, task, unit)]
-    flaw = upkeep.after_backup(
-        task.rules, lambda one: one.series == series, lambda: made.append(_make(session, task, unit))
-    )
-    flaw = Flaw.REPAIRED if was_damaged and flaw is not Flaw.DAMAGED else flaw
-    reasons = {one.unsafe for one in made[-1].volumes.values()}
-    return exit_status(next((cause for cause in Unsafe if cause.reason in reasons), None), flaw)
+        add_backup()
+    flaw = upkeep.after_backup(task.rules, lambda snapshot: snapshot.series == series, add_backup)
+    if was_repaired and flaw is not Flaw.DAMAGED:
+        flaw = Flaw.REPAIRED
+    return exit_status(_why_unsafe(backups[-1]), flaw)
 
 
-def _make(session: ClientSession, task: BackupTask, unit: str) -> AppBackup:
+def _why_unsafe(backup: AppBackup) -> Unsafe | None:
+    """Return why a volume of the backup was not saved at a single point in time, or None if all were."""
+    reasons = {part.unsafe for part in backup.volumes.values()}
+    return next((cause for cause in Unsafe if cause.reason in reasons), None)
+
+
+def _make_backup(session: ClientSession, task: BackupTask, unit: str) -> AppBackup:
+    """Repeat steps 1 to 6 until no release interrupts them, and return the backup."""
     for _ in range(ATTEMPTS_MAX):
-        if (backup := _Attempt(session, task, unit).make()) is not None:
-            break
+        backup = _Attempt(session, task, unit).make()
+        if backup is not None:
+            logger.info("backup %s of %s is made", backup.id[:8], task.application)
+            if backup.unsafe:
+                logger.warning("warning: it is unsafe: %s", backup.unsafe)
+            return backup
         logger.info("%s was deployed meanwhile, so its data may not fit the saved release", task.application)
-    else:
-        raise Failed(f"{task.application} was deployed during each of {ATTEMPTS_MAX} attempts; no backup was made")
-    logger.info("backup %s of %s is made", backup.id[:8], task.application)
-    if backup.unsafe:
-        logger.warning("warning: it is unsafe: %s", backup.unsafe)
-    return backup
+    raise Failed(f"{task.application} was deployed during each of {ATTEMPTS_MAX} attempts; no backup was made")
+
+
+def _log_caveats(inventory: Inventory) -> None:
+    """Tell the operator what the backup lacks, and what its restore will need."""
+    for omission in inventory.omitted:
+        logger.warning("warning: not in the backup: %s", omission)
+    if inventory.beyond:
+        reasons = "; ".join(inventory.beyond)
+        logger.warning("warning: a restore in a new cluster will need --trust (%s)", reasons)
+    for note in inventory.notes:
+        logger.info("note: %s", note)
 
 
 class _Attempt:
+    """One pass through steps 1 to 6."""
+
     def __init__(self, session: ClientSession, task: BackupTask, unit: str) -> None:
         self._session = session
         self._task = task
         self._unit = unit
         self._series = catalog.series_of(task.application)
-        self._tag = f"argosy-app-backup={uuid4().hex}"  # of all snapshots that it makes
+        #: Every snapshot that this attempt saves has this tag, whichever machine saves it.
+        self._attempt_tag = f"argosy-app-backup={uuid4().hex}"
 
     def make(self) -> AppBackup | None:
-        """The backup; None if another release has begun."""
-        wait(lambda: "" if self._inventory() else "the application is still being deployed", DEPLOYMENT_S)
-        if (inventory := self._inventory()) is None:
+        """Make the backup and return it. Return None, without saving a manifest, if another release has begun."""
+        wait(lambda: "" if self._read_inventory() else "the application is still being deployed", DEPLOYMENT_S)
+        inventory = self._read_inventory()
+        if inventory is None:
             return None
-        manifest = self._manifest(inventory).dump()
+        manifest = self._build_manifest(inventory).dump()
+
         self._save_images(inventory)
         is_apart = self._save_volumes(inventory)
-        if (later := self._inventory()) is None or later.release != inventory.release:
+
+        inventory_after = self._read_inventory()
+        if inventory_after is None or inventory_after.release != inventory.release:
             return None
-        tags = catalog.manifest_tags(inventory.release, self._parts(inventory), bool(inventory.omitted), is_apart)
-        if migration := inventory.failed_migration or later.failed_migration:
-            tags.append(catalog.migration_tag(migration))
-            logger.warning("warning: the backup is marked, because the migration of release %d has failed", migration)
-        logger.info("saving release %d, with its files and secrets", inventory.release)
-        self._save(MANIFEST, lambda: [manifest], [*tags, f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()])
-        for text in inventory.omitted:
-            logger.warning("warning: not in the backup: %s", text)
-        if inventory.beyond:
-            reasons = "; ".join(inventory.beyond)
-            logger.warning("warning: a restore in a new cluster will need --trust (%s)", reasons)
-        for text in inventory.notes:
-            logger.info("note: %s", text)
-        snapshots = repository.snapshots()
-        own = next(one for one in snapshots if one.volume == MANIFEST and self._tag in one.tags and one.is_complete)
-        return catalog.choose(snapshots, self._task.application, own.id)
+        failed_migration = inventory.failed_migration or inventory_after.failed_migration
+        self._save_manifest(manifest, inventory, is_apart, failed_migration)
+        _log_caveats(inventory)
+        return self._find_backup()
 
-    def _inventory(self) -> Inventory | None:
-        found = self._session.call(verbs.INVENTORY(self._task.application))
-        return msgspec.convert(found, Inventory) if found is not None else None
+    # -- reading the application (step 1) ----------------------------------------------------------
 
-    def _manifest(self, inventory: Inventory) -> Manifest:
+    def _read_inventory(self) -> Inventory | None:
+        """Return what the backup must save, or None while a release is being deployed."""
+        reply = self._session.call(verbs.INVENTORY(self._task.application))
+        return msgspec.convert(reply, Inventory) if reply is not None else None
+
+    def _build_manifest(self, inventory: Inventory) -> Manifest:
+        """Read the shipped files and the secrets into a manifest, which stays in memory until step 6."""
         files = {version: self._read_file(version) for version in inventory.files}
         secrets = {name: answer(self._session, verbs.READ_SECRET(name), bytes) for name in inventory.secrets}
         return Manifest(FORMAT, VERSION, inventory, files, secrets)
 
     def _read_file(self, version: str) -> bytes:
+        """Read the archive of a shipped file. It ends with the first piece that is not full."""
         pieces: list[bytes] = []
         while not pieces or len(pieces[-1]) == PIECE_BYTES:
             pieces.append(answer(self._session, verbs.READ_FILE(version, len(pieces)), bytes))
         return b"".join(pieces)
 
-    def _save(self, kind: str, source: repository.Source, tags: list[str]) -> None:
-        tags = [*tags, self._tag, SAFE_TAG, f"{RUN_TAG}{uuid4().hex}"]
-        host = host_name(kind, self._series, is_dump=False)
-        repository.save_dump(source, [f"--host={host}", *(f"--tag={tag}" for tag in tags)])
-
-    def _own_snapshots(self) -> list[Snapshot]:
-        """Those that a new backup may be made of.  Another cluster could delete its images at any time."""
-        usable = (one for one in repository.snapshots() if one.is_complete and not one.is_damaged)
-        return [one for one in usable if one.series == self._series and (one.is_own or self._tag in one.tags)]
+    # -- saving the parts (steps 2 to 4) -----------------------------------------------------------
 
     def _save_images(self, inventory: Inventory) -> None:
-        saved = {tag for one in self._own_snapshots() for tag in one.tags}
+        """Save the pushed images that have no usable snapshot yet. Backups share these snapshots."""
+        saved_tags = {tag for snapshot in self._usable_snapshots() for tag in snapshot.tags}
         for image in inventory.images:
-            if (tag := catalog.image_tag(image.digest)) not in saved:
+            tag = catalog.image_tag(image.digest)
+            if tag not in saved_tags:
                 logger.info("saving the image %s", image.tag)
-                self._save(IMAGE, partial(read_image, self._session, image), [tag])
+                self._save_stream(IMAGE, partial(read_image, self._session, image), [tag])
 
     def _save_volumes(self, inventory: Inventory) -> bool:
-        """Save all volumes; returns whether the replicated ones have failed to be of one moment."""
-        self._destroy_captures()  # of a run that was killed
+        """Save all volumes. Return True if the replicated volumes were snapshotted at different times."""
+        self._destroy_captures()  # A run that was killed may have left some.
         replicated = inventory.settings.replicated
         if len(replicated) < 2:
-            self._capture(inventory)
+            self._run_captures(inventory)
             return False
-        moment, unused = self._take_moment(replicated), replicated
+        moment = self._take_moment(replicated)
+        # A capture deletes the snapshots that it has read. Those of the other volumes must be dropped here.
+        unread_volumes = replicated
         try:
-            self._capture(inventory, moment.snapshot)
-            unused = self._saved_otherwise(replicated, moment.snapshot)
+            self._run_captures(inventory, moment.snapshot)
+            unread_volumes = self._not_read_from(moment.snapshot, replicated)
         finally:
-            if moment.snapshot and unused:
-                with suppress(Failed):  # the leader deletes them later
-                    self._session.call(verbs.DROP_MOMENT(unused, moment.snapshot))
-        if not unused:
+            if moment.snapshot and unread_volumes:
+                with suppress(Failed):  # The leader deletes the snapshots when they expire.
+                    self._session.call(verbs.DROP_MOMENT(unread_volumes, moment.snapshot))
+        if not unread_volumes:
             logger.info("the replicated volumes are of one moment: %s", ", ".join(replicated))
             return False
-        problem = moment.problem or f"the snapshot of {unused[0]} could not be used"
+        problem = moment.problem or f"the snapshot of {unread_volumes[0]} could not be used"
         logger.warning("warning: each machine took its own snapshots, which may not fit each other (%s)", problem)
         return True
 
     def _take_moment(self, volumes: tuple[str, ...]) -> BackupMoment:
-        limit = self._task.max_pause
+        """Snapshot replicated volumes during one pause. A failure is returned, because the backup can go on."""
+        max_pause = self._task.max_pause
+        timeout_s = moments.longest_s(max_pause) + 30
         try:
-            return answer(self._session, verbs.TAKE_MOMENT(volumes, limit), BackupMoment, moments.longest_s(limit) + 30)
+            return answer(self._session, verbs.TAKE_MOMENT(volumes, max_pause), BackupMoment, timeout_s)
         except Failed as error:
             return BackupMoment(problem=str(error))
 
-    def _saved_otherwise(self, volumes: tuple[str, ...], moment: str) -> tuple[str, ...]:
-        """The volumes whose files were not read from the snapshots of a moment; the last run of a capture counts."""
-        made = (snapshot for snapshot in self._own_snapshots() if self._tag in snapshot.tags and not snapshot.dump)
-        tags = {snapshot.volume: snapshot.tags for snapshot in made}
-        return tuple(volume for volume in volumes if MOMENT_TAG + moment not in tags.get(volume, ()))
+    def _not_read_from(self, moment: str, volumes: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the volumes that the last run of their capture has not read from the snapshots named ``moment``."""
+        tags_by_volume = {
+            snapshot.volume: snapshot.tags
+            for snapshot in self._usable_snapshots()
+            if self._has_saved(snapshot) and not snapshot.dump
+        }
+        return tuple(volume for volume in volumes if MOMENT_TAG + moment not in tags_by_volume.get(volume, ()))
 
-    def _capture(self, inventory: Inventory, moment: str = "") -> None:
-        """Have each machine capture its volumes, all at the same time."""
-        task, files = self._task, list[UnitFile]()
-        policy = Policy(KEEP_ALL, dump_s=task.rules.dump_s)
-        tags = (self._tag, *repository.cluster_tags())  # a machine of version 0.4.0 does not add the second
-        if inventory.failed_migration:  # for whoever restores a single volume
-            tags += (catalog.migration_tag(inventory.failed_migration),)
+    def _run_captures(self, inventory: Inventory, moment: str = "") -> None:
+        """Start the captures of all machines at once, wait for them, and destroy them whatever the outcome."""
+        captures = []
         for number, (machine, volumes) in enumerate(sorted(inventory.volumes.items()), 1):
             logger.info("saving %s on %s", ", ".join(volumes), machine)
-            job = BackupJob(
-                tuple(volumes), task.repository, 0, task.max_pause, self._series, tags, True, policy, moment
-            )
-            files.append(UnitFile(tasks.capture_unit(self._unit, number), job.unit()))
-        if not files:
+            job = self._capture_job(tuple(volumes), moment, inventory.failed_migration)
+            captures.append(UnitFile(tasks.capture_unit(self._unit, number), job.unit()))
+        if not captures:
             return
         began = time.time()
         try:
-            self._session.call(unit_verbs.SUBMIT(files))
-            self._session.call(unit_verbs.START([file.name for file in files], no_block=True))
-            for file in files:
-                self._await_capture(file.name, began)
+            self._session.call(unit_verbs.SUBMIT(captures))
+            self._session.call(unit_verbs.START([capture.name for capture in captures], no_block=True))
+            for capture in captures:
+                self._await_capture(capture.name, began)
         finally:
             self._destroy_captures()
 
+    def _capture_job(self, volumes: tuple[str, ...], moment: str, failed_migration: int) -> BackupJob:
+        """Describe the capture of one machine's volumes. It deletes no backups, since step 7 does that."""
+        # A machine of version 0.4.0 does not add the cluster's tags by itself.
+        tags = (self._attempt_tag, *repository.cluster_tags())
+        if failed_migration:  # This warns an operator who restores a single volume.
+            tags += (catalog.migration_tag(failed_migration),)
+        return BackupJob(
+            volumes=volumes,
+            repository=self._task.repository,
+            keep=0,
+            max_pause=self._task.max_pause,
+            series=self._series,
+            tags=tags,
+            with_files=True,
+            policy=Policy(KEEP_ALL, dump_s=self._task.rules.dump_s),
+            moment=moment,
+        )
+
+    def _await_capture(self, unit: str, began: float) -> None:
+        """Wait for a capture to end, and raise :class:`Failed` with the end of its log if it has failed.
+
+        It may run for any length of time, but may wait for only ``START_S`` before each start.
+        """
+
+        def read_task() -> Task:
+            return answer(self._session, verbs.TASK(unit), Task)
+
+        def why_waiting() -> str:
+            current = read_task()
+            return f"{unit} still waits: {current.reason}" if current.state == "waiting" else ""
+
+        task = read_task()
+        while not task.is_over:
+            wait(why_waiting, START_S)
+            wait(lambda: unit if read_task().state == "running" else "")
+            task = read_task()
+        if task.state == "failed":
+            logs = self._session.call(unit_verbs.LOGS([unit], lines=_LOG_LINES, since=began))
+            lines = [f"{stream['machine']}: {line[1]}" for stream in logs["streams"] for line in stream["lines"]]
+            raise Failed("\n".join([f"no backup was made, because {unit} has failed ({task.reason})", *lines]))
+
     def _destroy_captures(self) -> None:
-        with suppress(Failed):  # at the first that does not exist
+        """Destroy the captures in the order of their numbers, up to the first that does not exist."""
+        with suppress(Failed):
             for number in count(1):
                 self._session.call(unit_verbs.DESTROY([tasks.capture_unit(self._unit, number)], no_block=True))
 
-    def _await_capture(self, unit: str, began: float) -> None:
-        def task() -> Task:
-            return answer(self._session, verbs.TASK(unit), Task)
+    # -- saving the manifest (step 6) --------------------------------------------------------------
 
-        while not (last := task()).is_over:
-            wait(lambda: f"{unit} still waits: {now.reason}" if (now := task()).state == "waiting" else "", START_S)
-            wait(lambda: unit if task().state == "running" else "")
-        if last.state == "failed":
-            logs = self._session.call(unit_verbs.LOGS([unit], lines=_LOG_LINES, since=began))
-            lines = [f"{stream['machine']}: {line[1]}" for stream in logs["streams"] for line in stream["lines"]]
-            raise Failed("\n".join([f"no backup was made, because {unit} has failed ({last.reason})", *lines]))
+    def _save_manifest(self, manifest: bytes, inventory: Inventory, is_apart: bool, failed_migration: int) -> None:
+        """Save the manifest with tags that name the parts, which turns them into a backup."""
+        parts = self._find_parts(inventory)
+        tags = catalog.manifest_tags(inventory.release, parts, omits_data=bool(inventory.omitted), is_apart=is_apart)
+        if failed_migration:
+            tags.append(catalog.migration_tag(failed_migration))
+            logger.warning(
+                "warning: the backup is marked, because the migration of release %d has failed", failed_migration
+            )
+        logger.info("saving release %d, with its files and secrets", inventory.release)
+        tags += [f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()]
+        self._save_stream(MANIFEST, lambda: [manifest], tags)
 
-    def _parts(self, inventory: Inventory) -> list[Snapshot]:
-        """The snapshots that the manifest names; of a capture that was repeated, those of its last run."""
-        snapshots = self._own_snapshots()
-        by_tag = {tag: one for one in snapshots for tag in one.tags}
-        made = {(one.volume, one.dump): one for one in snapshots if self._tag in one.tags and one.volume != IMAGE}
+    def _find_parts(self, inventory: Inventory) -> list[Snapshot]:
+        """Return the snapshots that the manifest must name, and raise :class:`Failed` if one is missing.
+
+        If a capture has run more than once, the snapshots of its last run are taken.
+        """
+        snapshots = self._usable_snapshots()
+        volume_parts = {
+            (snapshot.volume, snapshot.dump): snapshot
+            for snapshot in snapshots
+            if self._has_saved(snapshot) and snapshot.volume != IMAGE
+        }
         for machine, volumes in inventory.volumes.items():
-            if lacking := [volume for volume in volumes if (volume, "") not in made]:
-                raise Failed(f"{lacking[0]} has not arrived in the repository: is that another directory on {machine}?")
-        if deleted := [image.tag for image in inventory.images if catalog.image_tag(image.digest) not in by_tag]:
-            raise Failed(f"the image {deleted[0]} was deleted from the repository meanwhile; repeat the backup")
-        return [*made.values(), *(by_tag[catalog.image_tag(image.digest)] for image in inventory.images)]
+            for volume in volumes:
+                if (volume, "") not in volume_parts:
+                    raise Failed(f"{volume} has not arrived in the repository: is that another directory on {machine}?")
+        parts = list(volume_parts.values())
+        snapshots_by_tag = {tag: snapshot for snapshot in snapshots for tag in snapshot.tags}
+        for image in inventory.images:
+            image_part = snapshots_by_tag.get(catalog.image_tag(image.digest))
+            if image_part is None:
+                raise Failed(f"the image {image.tag} was deleted from the repository meanwhile; repeat the backup")
+            parts.append(image_part)
+        return parts
+
+    def _find_backup(self) -> AppBackup:
+        """Return this attempt's backup as a restore would find it."""
+        snapshots = repository.snapshots()
+        manifest = next(
+            snapshot
+            for snapshot in snapshots
+            if snapshot.volume == MANIFEST and self._has_saved(snapshot) and snapshot.is_complete
+        )
+        return catalog.choose(snapshots, self._task.application, manifest.id)
+
+    # -- the repository ----------------------------------------------------------------------------
+
+    def _save_stream(self, kind: str, source: repository.Source, tags: list[str]) -> None:
+        """Save an image or the manifest. No snapshot appears unless the whole stream was read."""
+        tags = [*tags, self._attempt_tag, SAFE_TAG, f"{RUN_TAG}{uuid4().hex}"]
+        host = host_name(kind, self._series, is_dump=False)
+        repository.save_dump(source, [f"--host={host}", *(f"--tag={tag}" for tag in tags)])
+
+    def _usable_snapshots(self) -> list[Snapshot]:
+        """Return the snapshots that may become parts. Another cluster's may not, since it could delete them."""
+        intact = (snapshot for snapshot in repository.snapshots() if snapshot.is_complete and not snapshot.is_damaged)
+        return [
+            snapshot
+            for snapshot in intact
+            if snapshot.series == self._series and (snapshot.is_own or self._has_saved(snapshot))
+        ]
+
+    def _has_saved(self, snapshot: Snapshot) -> bool:
+        """Return whether this attempt, or one of its captures, has saved a snapshot."""
+        return self._attempt_tag in snapshot.tags

@@ -1,4 +1,12 @@
-"""Makes one backup of the cluster's own state."""
+"""Makes one backup of the cluster's own state.
+
+1. Read a snapshot of the store into memory, and encrypt it.
+2. Save it as a single restic snapshot, which appears only when it is complete.
+3. Check the repository if that is due, and delete the backups that have expired.
+
+A crash before the end of step 2 leaves no new backup, and the earlier ones intact. After that the backup is complete,
+and the next run makes up for step 3.
+"""
 
 from __future__ import annotations
 
@@ -26,28 +34,33 @@ logger = logging.getLogger("argosy.backup")
 
 
 def back_up_cluster(session: ClientSession, task: BackupTask) -> int:
-    """Make a backup, check the repository and delete old backups; returns the exit status."""
+    """Take all steps, and return the service's exit status. The backup is repeated after a repair of the repository."""
     repository.restic().remove_dead_locks()
-    was_damaged = False
+    was_repaired = False
     try:
         _save(session, task)
     except VolumeError as error:
-        if not (was_damaged := upkeep.repairs_cause(task.rules, str(error))):
+        was_repaired = upkeep.repairs_cause(task.rules, str(error))
+        if not was_repaired:
             raise
         _save(session, task)
     flaw = upkeep.after_backup(
         task.rules, lambda snapshot: snapshot.volume == CLUSTER_STATE, lambda: _save(session, task)
     )
-    return exit_status(None, Flaw.REPAIRED if was_damaged and flaw is not Flaw.DAMAGED else flaw)
+    if was_repaired and flaw is not Flaw.DAMAGED:
+        flaw = Flaw.REPAIRED
+    return exit_status(None, flaw)
 
 
 def _save(session: ClientSession, task: BackupTask) -> None:
+    """Save an encrypted snapshot of the store in the repository (steps 1 and 2)."""
     now = round(time.time(), 3)
     try:
         snapshot = b"".join(snapshot_pieces(session))
-    except Failed:  # a host keeps one snapshot at a time, and somebody else may have asked for one
+    except Failed:  # A host keeps one snapshot at a time, and somebody else may have asked for one.
         snapshot = b"".join(snapshot_pieces(session))
-    key = session.fetch(verbs.BACKUP_KEY.query())  # afterwards, so that no secret in the snapshot has a newer key
+    # The key is read after the snapshot, so that no secret in the snapshot has a newer key.
+    key = session.fetch(verbs.BACKUP_KEY.query())
     header = envelope.Header(os.environ[repository.CLUSTER_VARIABLE], now, key.id, VERSION)
     content = envelope.encrypt(header, key.value, os.urandom(NONCE_BYTES), snapshot)
     tags = [SAFE_TAG, f"{RUN_TAG}{uuid4().hex}", f"{POLICY_TAG}{task.rules}", f"{KEY_TAG}{key.id}"]

@@ -17,12 +17,14 @@ from .session import answer
 
 
 def read_image(session: ClientSession, image: Image) -> Iterator[bytes]:
-    """The content of an image's snapshot.  Each blob is verified, because later backups share the snapshot."""
+    """Yield an image's blobs from the cluster. Each is verified, because later backups reuse the snapshot."""
     for digest, size in image.blobs:
-        offset, checksum = 0, hashlib.sha256()
+        offset = 0
+        checksum = hashlib.sha256()
         while offset < size:
             piece = answer(session, verbs.READ_LAYER(image.digest, Position(digest, offset)), Piece)
-            checksum.update(data := unpacked(piece))
+            data = unpacked(piece)
+            checksum.update(data)
             offset = size if piece.is_last else offset + len(data)
             yield data
         if digest != f"sha256:{checksum.hexdigest()}":
@@ -36,21 +38,25 @@ class SavedImage:
         self._read = read
         self._unread = iter(image.blobs)
         self.platform = image.platform
-        self.manifest = read(next(self._unread)[1])
+        _, manifest_size = next(self._unread)
+        self.manifest = read(manifest_size)
         self._digest = manifest.digest_of(self.manifest)
         if self._digest != image.digest:
             raise Failed(f"the image {image.tag} is damaged in the repository")
         self.blobs = dict(image.blobs)
 
     def parts(self, digest: str, size: int) -> Iterator[tuple[int, bytes, bool]]:
-        """A blob in parts of a given size: the offset of each, its data, and whether it is the last."""
+        """Yield a blob in parts of ``size`` bytes: the offset of each, its data, and whether it is the last.
+
+        The stream cannot seek, so the blobs before this one are read and dropped.
+        """
         if digest == self._digest:
             yield 0, self.manifest, True
             return
-        for name, total in self._unread:
-            for offset in range(0, max(total, 1), size):
-                data = self._read(min(size, total - offset))
-                if name == digest:
-                    yield offset, data, offset + size >= total
-            if name == digest:
+        for blob_digest, blob_size in self._unread:
+            for offset in range(0, max(blob_size, 1), size):
+                data = self._read(min(size, blob_size - offset))
+                if blob_digest == digest:
+                    yield offset, data, offset + size >= blob_size
+            if blob_digest == digest:
                 return

@@ -26,28 +26,30 @@ class OpenedBackup:
         with repository.opened_dump(self.backup.id) as read:
             self.manifest = Manifest.read(read)
         saved = self.manifest.inventory
-        self.inventory = (
-            image_tags.for_clone(clone, saved) if clone else image_tags.for_restore(application, saved, is_trusted)
-        )
+        if clone:
+            self.inventory = image_tags.for_clone(clone, saved)
+        else:
+            self.inventory = image_tags.for_restore(application, saved, is_trusted)
         if not self._is_consistent():
             option = "--from-backup" if clone else "--snapshot"
             raise Failed(f"backup {self.backup.id[:8]} does not match its manifest; choose another with {option}")
 
     def _is_consistent(self) -> bool:
-        """Whether the inventory, which the cluster checks, names what was shown and what will be stored."""
-        saved, tags = self.inventory, {tag for one in self.backup.parts for tag in one.tags}
+        """Return whether the inventory matches the backup's contents. The cluster checks only the inventory."""
+        inventory = self.inventory
+        part_tags = {tag for part in self.backup.parts for tag in part.tags}
         return (
-            {volume for group in saved.volumes.values() for volume in group} == self.backup.volumes.keys()
-            and set(saved.secrets) == self.manifest.secrets.keys()
-            and set(saved.files) == self.manifest.files.keys()
-            and all(image.blobs and catalog.image_tag(image.digest) in tags for image in saved.images)
+            {volume for group in inventory.volumes.values() for volume in group} == self.backup.volumes.keys()
+            and set(inventory.secrets) == self.manifest.secrets.keys()
+            and set(inventory.files) == self.manifest.files.keys()
+            and all(image.blobs and catalog.image_tag(image.digest) in part_tags for image in inventory.images)
         )
 
     def push_images(self, session: PatientSession) -> None:
         """Store the backup's images in the cluster."""
-        snapshots = {tag: one.id for one in self.backup.parts for tag in one.tags}
+        ids_by_tag = {tag: part.id for part in self.backup.parts for tag in part.tags}
         for image in self.inventory.images:
             tag = answer(session, verbs.IMAGE_TAG(image.digest, image.tag), str)
             logger.info("restoring the image %s", tag)
-            with repository.opened_dump(snapshots[catalog.image_tag(image.digest)]) as read:
+            with repository.opened_dump(ids_by_tag[catalog.image_tag(image.digest)]) as read:
                 push(session, SavedImage(image, read), tag, "", shows_progress=False)

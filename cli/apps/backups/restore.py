@@ -1,4 +1,34 @@
-"""Restores an application.  It keeps running, with its data, until the whole backup is on the machines."""
+"""Restores an application from a backup, as the service ``restore.APP.service``.
+
+``app restore`` stores a *request* and launches this service. The service drives the steps below, whose handlers are in
+``actors/operator/commands/backup/app_restores.py``. The leader restores each volume in an *operation* of its own (see
+``fleet/volumes/operations.py``).
+
+1. Clear up after an interrupted run: cancel its held operations, wait for the others, and start the units that the
+   request lists as stopped.
+2. Check that the backup may be restored, and choose a machine for each volume.
+3. Store the backup's images, secrets and files in the cluster, and have the machines fetch the images.
+4. *Stage* each volume: copy its backup to its machine, beside the present data. The operation is *held* there.
+5. Check again, list the running units in the request, and stop them.
+6. *Switch*: empty that list, and let the operations put the staged data in place. This is the point of no return.
+7. Begin the backup's release, and wait until it is live. ``--data-only`` skips this, and starts nothing.
+8. Delete the request. After an error this is done too, once held operations are canceled and listed units started.
+
+A crash or a power cut leaves this behind:
+
+- In steps 1 to 4: the application as it was, on its present data. There may be staged data, which is deleted when its
+  operation is canceled or expires, and the images, secrets and files of step 3.
+- In step 5: the present data, and an application that is partly or wholly stopped until the service runs again.
+- In step 6: a stopped application. The leader continues the operations without this service. Each succeeds or fails by
+  itself, so some volumes may have the backup's data and others the former. Only step 7 starts the application.
+- In step 7, once the release is stored: restored data, and a release that the leader continues. If the release fails,
+  the data stays restored.
+
+The service then runs again, on another voter if its machine is lost. If the release has begun, it only waits for it.
+Otherwise it begins at step 1, and copies every volume again, even one that was switched. But if the request has had no
+sign of life for ``tasks.RESUME_S``, it fails and goes to step 8. An application that was interrupted in step 5 then
+starts on its present data, and one that was interrupted in step 6 stays stopped until the operator repeats the restore.
+"""
 
 from __future__ import annotations
 
@@ -35,12 +65,14 @@ from .session import PatientSession, answer, wait
 
 logger = logging.getLogger("argosy.backup")
 
-#: Seconds between two signs of life, and between two lines about the progress of a volume.
-RENEW_S, PROGRESS_S = 60.0, 10.0
+#: Seconds between two signs of life.
+RENEW_S = 60.0
+#: Seconds between two lines about the progress of a volume.
+PROGRESS_S = 10.0
 
 
 def restore(session: PatientSession, name: str, address: str) -> None:
-    """Carry out the stored request.  After an interruption this starts over, unless the release has begun."""
+    """Carry out the stored request to restore the application ``name`` from the repository at ``address``."""
     may_resume = False
     try:
         request, release = answer(session, verbs.RENEW(name), tuple[RestoreRecord, int])
@@ -49,7 +81,7 @@ def restore(session: PatientSession, name: str, address: str) -> None:
                 release = _Restore(session, name, address, request).carry_out()
         if release:
             _await_release(session, name, release)
-    except KeyboardInterrupt:
+    except KeyboardInterrupt:  # The service is being stopped, perhaps to run elsewhere, so the request must stay.
         may_resume = True
         raise
     finally:
@@ -58,12 +90,14 @@ def restore(session: PatientSession, name: str, address: str) -> None:
 
 @contextmanager
 def _signs_of_life(session: PatientSession, name: str) -> Iterator[None]:
-    own, is_over = PatientSession(endpoint=session.endpoint), threading.Event()
+    """Renew the request from another thread during the block, so that a long restore can still be resumed."""
+    thread_session = PatientSession(endpoint=session.endpoint)
+    is_over = threading.Event()
 
     def renew() -> None:
         while not is_over.wait(RENEW_S):
-            with suppress(Failed):  # the next step meets the same error
-                own.call(verbs.RENEW(name))
+            with suppress(Failed):  # The restore's next step meets the same error, and reports it.
+                thread_session.call(verbs.RENEW(name))
 
     threading.Thread(target=renew, daemon=True).start()
     try:
@@ -73,147 +107,194 @@ def _signs_of_life(session: PatientSession, name: str) -> Iterator[None]:
 
 
 class _Restore:
+    """One pass from step 1 to the beginning of the release."""
+
     def __init__(self, session: PatientSession, name: str, address: str, request: RestoreRecord) -> None:
         self._session = session
         self._name = name
         self._address = address
         self._request = request
-        self._opened = opened = OpenedBackup(name, request.backup, request.trust)
-        self._backup, self._manifest, self._saved = opened.backup, opened.manifest, opened.inventory
-        self._supplied_at, self._has_kept = -GRACE_S - 1, False
+        self._opened = OpenedBackup(name, request.backup, request.trust)
+        self._backup = self._opened.backup
+        self._manifest = self._opened.manifest
+        self._inventory = self._opened.inventory
+        #: When :meth:`_supply` last stored anything, on the monotonic clock. At first, that is long ago.
+        self._supplied_at = -GRACE_S - 1
+        #: Whether the former data of some volume was kept, so that the restore can be undone.
+        self._has_kept_data = False
 
     def carry_out(self) -> int:
-        """Returns the number of the release that has begun; 0 if only data was asked for."""
-        session, name = self._session, self._name
-        wait(lambda: _listed("these volumes are still busy", session.call(verbs.END(name, True))), STOP_WAIT_S)
+        """Take the steps, and return the number of the release that has begun, or 0 with ``--data-only``."""
+        self._clear_earlier_run()
         try:
             checked = self._check()
             self._supply()
             self._fetch_images(checked)
-            staged = [self._stage(volume, machine, checked) for volume, machine in checked.homes.items()]
+            operations = [self._stage(volume, machine, checked) for volume, machine in checked.homes.items()]
+            # Staging may have taken hours, in which the cluster may have changed.
             self._supply()
-            session.call(verbs.CHECK(name, self._saved))  # the cluster may have changed meanwhile
-            logger.info("stopping %s, and putting its data in place", name)
-            files = ((unit, part.content) for unit, part in self._saved.contents.parts.items())
-            stop_s = STOP_WAIT_S + long_grace_periods(files)
-            wait(lambda: _listed("these units have not stopped", session.call(verbs.STOP(name))), stop_s)
+            self._session.call(verbs.CHECK(self._name, self._inventory))
+            self._stop_application()
         except ArgosyError as error:
             raise Failed(f"{error}; no data was replaced") from None
-        session.call(verbs.SWITCH(name, staged))
+
+        self._session.call(verbs.SWITCH(self._name, operations))  # Step 6, the point of no return.
         try:
-            for operation in staged:
+            for operation in operations:
                 self._await_volume(operation, checked.is_rebuild)
-            return self._release()
+            return self._begin_release()
         except ArgosyError as error:
-            raise Failed(f"{error}; {name} stays stopped, with data of the backup: repeat the restore") from None
+            raise Failed(f"{error}; {self._name} stays stopped, with data of the backup: repeat the restore") from None
+
+    def _clear_earlier_run(self) -> None:
+        """End what an interrupted run has left, and wait until its volumes are free (step 1)."""
+        end = verbs.END(self._name, may_resume=True)
+        wait(lambda: _obstacle("these volumes are still busy", self._session.call(end)), STOP_WAIT_S)
 
     def _check(self) -> Checked:
-        logger.info("checking backup %s, of release %d", self._backup.id[:8], self._saved.release)
-        checked = answer(self._session, verbs.CHECK(self._name, self._saved), Checked)
-        for text in (*checked.warnings, *(f"not in the backup: {one}" for one in self._saved.omitted)):
-            logger.warning("warning: %s", text)
-        for line in checked.notes:
-            logger.warning("%s", line)
+        """Have the cluster check the backup and choose the machines, and log its warnings (step 2)."""
+        short_id = self._backup.id[:8]
+        logger.info("checking backup %s, of release %d", short_id, self._inventory.release)
+        checked = answer(self._session, verbs.CHECK(self._name, self._inventory), Checked)
+        omissions = [f"not in the backup: {omission}" for omission in self._inventory.omitted]
+        for warning in checked.warnings + omissions:
+            logger.warning("warning: %s", warning)
+        for note in checked.notes:
+            logger.warning("%s", note)
         for volume in dict.fromkeys(part.volume for part in self._backup.parts if part.dump):
-            logger.info(
-                "note: 'argosy volume dump %s REPOSITORY --snapshot %s' prints a dump", volume, self._backup.id[:8]
-            )
+            logger.info("note: 'argosy volume dump %s REPOSITORY --snapshot %s' prints a dump", volume, short_id)
         return checked
 
     def _supply(self) -> None:
-        """Store the images, secrets and files; again before the cluster would remove them as unused."""
+        """Store the images, secrets and files, unless that was done recently (step 3).
+
+        Later steps call this again, because the cluster removes what no release has used within ``GRACE_S``.
+        """
         if time.monotonic() - self._supplied_at < GRACE_S / 4:
             return
         self._opened.push_images(self._session)
         self._supplied_at = time.monotonic()
+        self._store_secrets()
+        self._store_files()
+
+    def _store_secrets(self) -> None:
+        """Store the secrets that the cluster lacks. A secret that it has keeps its present value."""
         for name, value in self._manifest.secrets.items():
-            if not self._session.call(verbs.PUT_SECRET(name, value)):
-                if secrets.is_version(name):
-                    raise Failed(f"the cluster has another value for {name}; delete that secret")
-                logger.warning("warning: the secret %s has changed; the next deployment uses its present value", name)
-        if self._manifest.files and (older := machines_lacking(self._session, ENCRYPTS_FILES)):
-            logger.warning("warning: shipped files are stored in the clear: %s", refusal(ENCRYPTS_FILES, older))
-        for version, data in self._manifest.files.items():
-            send_archive(self._session, owner_of(version), version.partition("/")[2], data)
+            has_saved_value = self._session.call(verbs.PUT_SECRET(name, value))
+            if has_saved_value:
+                continue
+            if secrets.is_version(name):
+                raise Failed(f"the cluster has another value for {name}; delete that secret")
+            logger.warning("warning: the secret %s has changed; the next deployment uses its present value", name)
+
+    def _store_files(self) -> None:
+        """Store the files that were shipped with the backup's release."""
+        if not self._manifest.files:
+            return
+        old_machines = machines_lacking(self._session, ENCRYPTS_FILES)
+        if old_machines:
+            logger.warning("warning: shipped files are stored in the clear: %s", refusal(ENCRYPTS_FILES, old_machines))
+        for version, archive in self._manifest.files.items():
+            send_archive(self._session, owner_of(version), version.partition("/")[2], archive)
 
     def _fetch_images(self, checked: Checked) -> None:
+        """Have a machine fetch each image, so that a missing one ends the restore before anything is stopped."""
         for name, machine in checked.fetch_on.items():
-            part = self._saved.contents.parts[name]
+            part = self._inventory.contents.parts[name]
             unit = part.units[0] if part.units else name.replace("@.", "@1.")
             self._session.call(verbs.FETCH(unit, part.content, machine), FETCH_S + 5)
 
     def _stage(self, volume: str, machine: str, checked: Checked) -> str:
-        """Bring a volume's backup to its machine, beside the present data; returns the id of the operation."""
-        snapshot, overwrite = self._backup.volumes[volume].id, self._request.overwrite
+        """Copy a volume's backup to its machine, and return the id of the operation, which is then held (step 4)."""
         command = volume_verbs.RESTORE(
-            volume,
-            self._address,
-            snapshot,
-            machine,
-            "",
-            overwrite,
-            self._name,
-            checked.storage.get(volume),
-            self._request.no_keep,
+            volume=volume,
+            repository=self._address,
+            snapshot=self._backup.volumes[volume].id,
+            machine=machine,
+            source="",
+            overwrite=self._request.overwrite,
+            application=self._name,
+            storage=checked.storage.get(volume),
+            no_keep=self._request.no_keep,
         )
-        row = answer(self._session, command, OperationRow)
-        logger.info("copying %s to %s", volume, row.machine)
-        self._await_volume(row.id)
-        return row.id
+        operation = answer(self._session, command, OperationRow)
+        logger.info("copying %s to %s", volume, operation.machine)
+        self._await_volume(operation.id)
+        return operation.id
 
-    def _await_volume(self, operation: str, is_rebuild: bool = False) -> None:
-        """Wait until the restore of a volume is held, or done."""
+    def _stop_application(self) -> None:
+        """Stop the application's units, and wait until they have ended (step 5)."""
+        logger.info("stopping %s, and putting its data in place", self._name)
+        unit_files = ((unit, part.content) for unit, part in self._inventory.contents.parts.items())
+        timeout_s = STOP_WAIT_S + long_grace_periods(unit_files)
+        wait(lambda: _obstacle("these units have not stopped", self._session.call(verbs.STOP(self._name))), timeout_s)
+
+    def _await_volume(self, operation_id: str, is_rebuild: bool = False) -> None:
+        """Wait until an operation is held with its data staged, or is done. Raise :class:`Failed` if it fails."""
         report_at = time.monotonic() + PROGRESS_S
 
         def activity() -> str:
             nonlocal report_at
-            row = answer(self._session, volume_verbs.OPERATION(operation), OperationRow)
-            if row.phase == VolumePhase.FAILED:
-                raise Failed(f"{row.volume}: {row.summary}")
+            operation = answer(self._session, volume_verbs.OPERATION(operation_id), OperationRow)
+            if operation.phase == VolumePhase.FAILED:
+                raise Failed(f"{operation.volume}: {operation.summary}")
             if time.monotonic() > report_at:
                 report_at += PROGRESS_S
-                logger.info("%s: %s", row.volume, row.summary)
-            if row.phase == VolumePhase.DONE and row.kept_as:
-                self._has_kept = True
-                how = f"argosy volume restore {row.volume} --snapshot {row.kept_as}"
-                logger.info("%s is restored; '%s' brings its former data back", row.volume, how)
-            for note in row.notes if row.phase == VolumePhase.DONE else ():
-                part = self._backup.volumes[row.volume]
-                is_expected = is_rebuild and note == backups.warning(part)
-                text = backups.warning(replace(part, is_inherited=True)) if is_expected else note
-                if text:  # The operation knows only the id of its own part, which 'argosy app backups' does not list.
-                    logger.warning("warning: %s: %s", row.volume, text.replace(part.id[:8], self._backup.id[:8]))
-            return "" if row.is_waiting or row.phase == VolumePhase.DONE else row.activity
+                logger.info("%s: %s", operation.volume, operation.summary)
+            if operation.phase == VolumePhase.DONE:
+                self._note_restored(operation, is_rebuild)
+                return ""
+            return "" if operation.is_waiting else operation.activity
 
         wait(activity)
 
-    def _release(self) -> int:
+    def _note_restored(self, operation: OperationRow, is_rebuild: bool) -> None:
+        """Note whether a finished operation has kept the former data, and log its warnings."""
+        volume = operation.volume
+        if operation.kept_as:
+            self._has_kept_data = True
+            undo_command = f"argosy volume restore {volume} --snapshot {operation.kept_as}"
+            logger.info("%s is restored; '%s' brings its former data back", volume, undo_command)
+        for note in operation.notes:
+            part = self._backup.volumes[volume]
+            warning = note
+            if is_rebuild and note == backups.warning(part):  # A rebuild expects the backups of another cluster.
+                warning = backups.warning(replace(part, is_inherited=True))
+            if warning:  # The operation knows only the id of its own part, which 'argosy app backups' does not list.
+                logger.warning("warning: %s: %s", volume, warning.replace(part.id[:8], self._backup.id[:8]))
+
+    def _begin_release(self) -> int:
+        """Begin the backup's release and return its number, or return 0 with ``--data-only`` (step 7)."""
         if self._request.data_only:
             logger.info("the data of %s is restored; 'argosy app deploy' starts it", self._name)
             return 0
         self._supply()
-        number = answer(self._session, verbs.RELEASE(self._name, self._saved.contents, self._saved.commit), int)
-        if self._has_kept and self._request.after_release:
+        number = answer(self._session, verbs.RELEASE(self._name, self._inventory.contents, self._inventory.commit), int)
+        if self._has_kept_data and self._request.after_release:
             logger.info("'%s' undoes the whole restore", way_back.command(self._name, before=number))
         return number
 
 
-def _listed(what: str, names: list[str]) -> str:
-    return f"{what}: {', '.join(names[:5])}" if names else ""
+def _obstacle(problem: str, names: list[str]) -> str:
+    """Describe the units or volumes that :func:`wait` waits for. The text is empty if there are none."""
+    return f"{problem}: {', '.join(names[:5])}" if names else ""
 
 
 def _await_release(session: PatientSession, name: str, number: int) -> None:
-    def row() -> ReleaseRow:
-        for one in answer(session, app_verbs.RELEASES(name), list[ReleaseRow]):
-            if one.release == number:
-                return one
+    """Wait until a release has ended, and raise :class:`Failed` unless it has gone live."""
+
+    def read_release() -> ReleaseRow:
+        for release in answer(session, app_verbs.RELEASES(name), list[ReleaseRow]):
+            if release.release == number:
+                return release
         raise Failed(f"{name} no longer has release {number}")
 
     logger.info("starting %s as release %d", name, number)
-    wait(lambda: "" if row().ended else "it is being deployed")
-    if reason := row().reason:
-        how = f"'argosy app status {name}' shows what runs on it"
-        raise Failed(f"the data is restored, but release {number} has failed: {reason}; {how}")
+    wait(lambda: "" if read_release().ended else "it is being deployed")
+    reason = read_release().reason
+    if reason:
+        advice = f"'argosy app status {name}' shows what runs on it"
+        raise Failed(f"the data is restored, but release {number} has failed: {reason}; {advice}")
     for service in answer(session, app_verbs.STATUS(name), app_verbs.AppProgress).services:
         if service.warning:
             logger.warning("warning: %s: %s", service.unit, service.warning)

@@ -16,8 +16,10 @@ from transport.errors import RemoteError
 from ...session import ClientSession, is_transient
 
 T = TypeVar("T")
-#: Seconds for which a command is repeated, and between two attempts or polls.
-PATIENCE_S, POLL_S = 180.0, 0.25
+#: Seconds for which a command is repeated while the cluster does not answer.
+PATIENCE_S = 180.0
+#: Seconds between two attempts or polls.
+POLL_S = 0.25
 
 
 class PatientSession(ClientSession):
@@ -25,32 +27,32 @@ class PatientSession(ClientSession):
 
     def ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
         """Execute a command, and repeat it while the cluster does not answer, or reports progress."""
-        give_up = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + PATIENCE_S
         while True:
             try:
                 return self.try_ask(verb, timeout, **args)
             except (RemoteError, ClientTimeout, UnreachableError) as error:
                 if code_of(error) == StillPulling.code:
-                    give_up = time.monotonic() + PATIENCE_S
-                elif is_refusal(error) or time.monotonic() > give_up:
+                    deadline = time.monotonic() + PATIENCE_S
+                elif is_refusal(error) or time.monotonic() > deadline:
                     raise Failed(str(error)) from None
             time.sleep(POLL_S)
 
 
 def is_refusal(error: Exception) -> bool:
-    """Whether a host has answered a command with an error that would not pass by itself."""
+    """Return whether a host has answered with an error that repeating the command would not cure."""
     return not is_transient(error)
 
 
 def answer(session: ClientSession, command: Command, kind: type[T], seconds: float | None = None) -> T:
-    """The typed answer to a command."""
+    """Execute a command, and return its answer as the type ``kind``."""
     return msgspec.convert(session.call(command, seconds), kind, builtin_types=(bytes,))
 
 
 def wait(obstacle: Callable[[], str], seconds: float = float("inf")) -> None:
-    """Poll until there is no obstacle; raises :class:`Failed` with the one that outlasts the time."""
+    """Poll until ``obstacle`` returns an empty text. After ``seconds``, raise :class:`Failed` with its last text."""
     deadline = time.monotonic() + seconds
-    while found := obstacle():
+    while description := obstacle():
         if time.monotonic() > deadline:
-            raise Failed(f"after {seconds / 60:g} minutes, {found}")
+            raise Failed(f"after {seconds / 60:g} minutes, {description}")
         time.sleep(POLL_S)
