@@ -116,6 +116,7 @@ REPORTS_RISKS = Feature("0.8.0", Scope.VOTERS, "a notification about the new kin
 RETIRES_MACHINES = Feature("0.8.0", Scope.ALL, "'machine retire'")
 JUDGES_UPDATES = Feature("0.8.0", Scope.ALL, "judging an update by what still works")
 KNOWS_SITES = Feature("0.8.0", Scope.ALL, "spreading votes, data and traffic by site")
+DESCRIBES_SYSTEM = Feature("0.8.0", Scope.ALL, "finding the paths that a machine keeps in memory")
 RELEASES_BRAKE = Feature("0.8.0", Scope.VOTERS, "releasing the brake")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))

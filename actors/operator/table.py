@@ -110,7 +110,7 @@ from .commands.volume import (
     volume_storage,
     volumes,
 )
-from .troubles import distances, own_proxies, watches
+from .troubles import distances, own_proxies, volatile_paths, watches
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
@@ -128,6 +128,7 @@ from .verbs import (
     secret,
     service,
     unit,
+    volatility,
     volume,
 )
 from .verbs import app as app_verbs
@@ -335,6 +336,8 @@ _ROWS = (
     _define(trouble_verbs.PROBE_HERE, ADMINISTER, doctor.probe_here, is_logged=False),
     _define(trouble_verbs.OWN_PROXY_HERE, ADMINISTER, own_proxies.inspect_here, is_logged=False),
     _define(trouble_verbs.WATCHES_HERE, ADMINISTER, watches.count_here, is_logged=False),
+    _define(volatility.LIST, ADMINISTER, volatile_paths.list_paths, is_logged=False),
+    _define(volatility.EXAMINE_HERE, ADMINISTER, volatile_paths.examine_here, is_logged=False),
     # services
     _define(service.LIST, LOOK, services.list_services),
     # volumes

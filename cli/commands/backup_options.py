@@ -14,6 +14,7 @@ from fleet.version import HAS_BACKUP_POLICIES
 from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP_ALL, PolicyChange, Takeover
 
 from ..machine_versions import require
+from ..output.show import cell
 from ..session import FAILED, ClientSession, die, warn
 from ..usage.durations import Duration
 
@@ -111,6 +112,12 @@ def confirm_takeover(takeover: Takeover, yes: bool) -> None:
     )
     if takeover.deleted and not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
         die("no backup was made or deleted; --keep and --keep-monthly let you keep more", FAILED)
+
+
+def print_warnings(warnings: list[str]) -> None:
+    """Print what a host has to say about a backup that it has accepted."""
+    for warning in warnings:
+        warn(cell(f"warning: {warning}"))
 
 
 def cluster_cell(row: dict[str, Any]) -> str:

@@ -10,9 +10,9 @@ from fleet.volumes.backup_policy import KEEP, PolicyChange
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import ClientSession, warn
+from ..session import ClientSession
 from .app_backups import REPOSITORY_S, task_outcome, warn_of_password
-from .backup_options import cluster_cell, confirm_takeover, keep_option, repository_options
+from .backup_options import cluster_cell, confirm_takeover, keep_option, print_warnings, repository_options
 from .options import answers, lists, no_block_option, pass_session
 
 _COLUMNS: show.Columns = [
@@ -45,8 +45,7 @@ def cluster_backup(
     if change.take_over:
         confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
     begun = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
-    for warning in begun.warnings:
-        warn(f"warning: {warning}")
+    print_warnings(begun.warnings)
     return task_outcome(session, begun.task, no_block, f"the cluster is {'being backed' if no_block else 'backed'} up")
 
 

@@ -25,6 +25,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die
 from ..usage.help import Group
 from . import complete
+from ._erased_paths import warn_of_erased_paths
 from .options import answers, lists, pass_session
 
 #: The number of chunks that are uploaded with one request.
@@ -260,6 +261,7 @@ def rollout(
         }
     except ValueError as error:
         die(f"--waves or --soak: {error}", USAGE)
+    warn_of_erased_paths(session, channel, version)
     answer = session.call(release_verbs.ROLLOUT(channel=channel, version=version, plan=plan))
     return Answer(
         answer,

@@ -37,7 +37,7 @@ from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die,
 from ..usage.durations import Duration
 from ..usage.help import Group
 from . import complete
-from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
+from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options, print_warnings
 from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 if TYPE_CHECKING:
@@ -333,7 +333,8 @@ def volume_backup(
     files = {f"{backup.name}.service": backup.unit(policy.plain_keep or 10_000) if older else job.unit()}
     if every:
         files[f"{backup.name}.timer"] = timer
-    session.call(unit_verbs.SUBMIT(files=[UnitFile(n, text, path=n) for n, text in files.items()], replace=True))
+    units = [UnitFile(unit, text, path=unit) for unit, text in files.items()]
+    print_warnings(session.call(unit_verbs.SUBMIT(files=units, replace=True))["warnings"])
     if every:  # first, because the backup may outlast this command
         session.call(unit_verbs.START(units=[f"{backup.name}.timer"]))
     session.call(unit_verbs.RESTART(units=[backup.name], within=session.timeout - 1))

@@ -106,7 +106,9 @@ def _take(session: ClientSession, step: SettingsStep) -> None:
     elif verb == app_verbs.DEPLOY.name:
         problems = _follow_release(session, step.command.args["name"], answer["release"])
     elif verb == backup_verbs.BACKUP.name:
-        warn(f"a backup has started; 'argosy unit logs {msgspec.convert(answer, backup_verbs.Task).unit}' shows it")
+        task = msgspec.convert(answer, backup_verbs.Task)
+        for text in (f"a backup has started; 'argosy unit logs {task.unit}' shows it", *task.warnings):
+            warn(cell(text))
     elif verb == rebuild_verbs.BACKUP.name:
         begun = msgspec.convert(answer, rebuild_verbs.BackupBegun)
         for text in (f"a backup has started; 'argosy unit logs {begun.task.unit}' shows it", *begun.warnings):

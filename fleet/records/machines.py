@@ -26,6 +26,7 @@ class DistributionState(Record, frozen=True):
     has_booted_since_update: bool = False
     digest: str = ""  # of the names and versions of all installed packages
     is_image: bool = False  # it boots Argosy's system image, which only a release updates
+    packages_date: int = 0  # of the newest package in that image, in seconds since 1970; 0 if it is not known
 
 
 class Devices(Record, frozen=True, omit_defaults=True):

@@ -33,6 +33,7 @@ class Cost(IntEnum):
 #: By the first part of its id, the cost of each problem that is only a risk so far.
 _OF_RISKS = {
     "no-backup-password": Cost.NO_BACKUP_POSSIBLE,
+    "in-memory": Cost.LOST_DATA,
     "no-backup": Cost.LOST_DATA,
     "unsafe-backup": Cost.LOST_DATA,
     "open-database": Cost.INTRUSION,

@@ -202,7 +202,7 @@ KINDS = {
         ("overdue update of", "overdue updates"),
         "A security update is skipped, or needs a reboot that no round will do. A round or a system release has not "
         "advanced for a whole window, or for six hours in which it was allowed to. An image cannot be pulled for a "
-        "system release's drain. A rolled-out system image is 60 days old. An automatic reboot has waited for work "
+        "system release's drain. A system image's packages are 60 days old. An automatic reboot has waited for work "
         "until its window ended, or for six hours.",
         delay_s=_RETRIED_S,
         needs=REPORTS_RISKS,

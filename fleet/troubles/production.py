@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from ..volumes.backups import PASSWORD
 from .report import Check, Problem, some
 from .trouble import argosy, deploy_again
+from .unpatched import IMAGE_REMEDY
 
 #: Explains the placeholder of the commands that schedule backups.
 REPOSITORY = "REPOSITORY is outside the cluster, such as s3:https://HOST/BUCKET or a directory that all machines share"
@@ -90,8 +91,8 @@ def no_system_release(machines: Iterable[str]) -> Problem:
         id="no-security-updates/image",
         summary=f"no system release has been rolled out to {some(machines)}",
         reason="machines that boot the system image get security updates only with a new release",
-        remedy="Build one regularly with 'argosy os build', sign and publish it, and roll it out",
-        fix=argosy("release", "rollout", "VERSION"),
+        remedy=IMAGE_REMEDY,
+        fix=argosy("examples"),
     )
 
 

@@ -16,6 +16,8 @@ _STALLED_S = 6 * 3600.0
 _STALLED_S_MAX = 35 * DAY_S
 #: The age in days at which a system image is reported.
 IMAGE_DAYS_MAX = 60
+#: How machines that boot the system image get their updates.
+IMAGE_REMEDY = "Let a weekly CI job run examples/os/update-image.py, which builds and rolls out a release. To get it"
 _DETAILS = argosy("machine", "updates")
 
 
@@ -125,9 +127,23 @@ def old_image(cluster: str, channel: str, rollout: ReleaseRollout) -> Trouble:
         name=cluster,
         summary=f"system release {rollout.version} is more than {IMAGE_DAYS_MAX} days old",
         reason="machines that boot the system image get security updates only with a new release",
-        remedy="Build one with 'argosy os build', sign and publish it, and roll it out",
-        fix=f"{_release('rollout', channel)} VERSION",
+        remedy=IMAGE_REMEDY,
+        fix=argosy("examples"),
         details=_release("status", channel),
+    )
+
+
+def old_packages(cluster: str, machines: Collection[str]) -> Trouble:
+    """Even the newest package in the image of these machines is old, whenever that image was built."""
+    return _trouble(
+        Kind.UPDATES_OVERDUE,
+        "image-packages",
+        name=cluster,
+        summary=f"the packages in the system image of {some(machines)} are more than {IMAGE_DAYS_MAX} days old",
+        reason="no newer image has been rolled out, or it was built from an outdated mirror",
+        remedy=IMAGE_REMEDY,
+        fix=argosy("examples"),
+        details=argosy("release", "status"),
     )
 
 

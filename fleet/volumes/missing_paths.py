@@ -31,6 +31,9 @@ class PathMemory(Protocol):
     def forget(self, path: str, done: Callable[[bool | None, BaseException | None], None]) -> None:
         """Let a missing path start empty.  The result is whether it was missing."""
 
+    def find_volatile(self, paths: list[str], done: Callable[[list[str] | None, BaseException | None], None]) -> None:
+        """Examine the file systems of some paths.  The result has those that a reboot would erase."""
+
     def knows(self, path: str) -> bool:
         """Return whether a path has held data.  This does not block."""
 

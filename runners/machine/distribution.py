@@ -35,6 +35,7 @@ _RESCAN_S = 900.0
 #: The most skipped packages that a machine reports.
 _SKIPPED_MAX = 20
 _DPKG_STATUS = Path("/var/lib/dpkg/status")
+_PACKAGES_DATE = Path("/usr/lib/argosy/packages-date")
 _PROGRAM = "unattended-upgrade"
 _REBOOT_REQUIRED = Path("/run/reboot-required")
 _SETTINGS_FILE = Path("/etc/apt/apt.conf.d/99argosy")
@@ -126,6 +127,7 @@ class HostDistribution(Distribution):
             has_booted_since_update=self._has_apt and self._changed_at < needrestart.booted_at(),
             digest=self._digest,
             is_image=self._is_image,
+            packages_date=_packages_date() if self._is_image else 0,
         )
 
     def _read_packages(self) -> None:
@@ -206,6 +208,14 @@ class HostDistribution(Distribution):
             else:
                 skipped[name] = "unattended-upgrades excludes it, or a package that it needs"
         self._skipped = dict(sorted(skipped.items())[:_SKIPPED_MAX])
+
+
+def _packages_date() -> int:
+    """Return the date that the build has recorded in a system image, or 0."""
+    try:
+        return int(_PACKAGES_DATE.read_text())
+    except (OSError, ValueError):
+        return 0
 
 
 def _has_timer() -> bool:

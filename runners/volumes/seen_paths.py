@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
@@ -18,14 +18,14 @@ from kernel.atomic_file import write_atomically
 
 from ..machine.threads import call_in_thread
 from .host_paths import mount_of
+from .volatility import IN_MEMORY, volatile_among
 
 FILE = "paths.seen"
 #: The most paths that a machine remembers.  Those that were used longest ago give way.
 PATHS_MAX = 10_000
-#: File systems that are empty after every boot.
-_IN_MEMORY = ("tmpfs", "ramfs")
 _FSTAB = Path("/etc/fstab")
 
+_T = TypeVar("_T")
 _Done = Callable[[bool | None, BaseException | None], None]
 
 
@@ -62,14 +62,18 @@ class SeenPaths:
         """See the port."""
         self._call(lambda: self._examine(path, forgets=True), done)
 
+    def find_volatile(self, paths: list[str], done: Callable[[list[str] | None, BaseException | None], None]) -> None:
+        """See the port."""
+        self._call(lambda: volatile_among(paths), done)
+
     def knows(self, path: str) -> bool:
         """See the port."""
         return path in self._stored
 
-    def _call(self, work: Callable[[], bool], done: _Done) -> None:
+    def _call(self, work: Callable[[], _T], done: Callable[[_T | None, BaseException | None], None]) -> None:
         """Use a thread for each path, because a network share may hang."""
 
-        def ended(result: bool | None, error: BaseException | None) -> None:
+        def ended(result: _T | None, error: BaseException | None) -> None:
             with suppress(RuntimeError):  # the host is stopping
                 self._loop.call_soon_threadsafe(done, result, error)
 
@@ -117,7 +121,7 @@ def _sight_of(path: str) -> _Sight | None:
     point, kind = mount_of(resolved, Path("/proc/self/mounts").read_text(errors="replace"))
     point = point or "/"
     unmounted = tuple(disk for disk in _configured_mounts() if len(disk) > len(point) and contains(disk, resolved))
-    return _Sight(point, has_data, kind not in _IN_MEMORY, unmounted)
+    return _Sight(point, has_data, kind not in IN_MEMORY, unmounted)
 
 
 def _configured_mounts() -> list[str]:

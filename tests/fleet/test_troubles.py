@@ -151,6 +151,7 @@ def everything() -> Iterator[Any]:
     system_release = ReleaseRollout(2, "2.0", {}, "running", "", NOW)
     yield unpatched.halted_rollout("c", "stable", system_release, "m1 has failed")
     yield unpatched.blocked_rollout("c", "stable", system_release, {"m1": "db.service runs here"})
+    yield unpatched.old_packages("c", ["m1"])
     yield unpatched.old_image("c", "stable", system_release)
     yield advice.slow_default()
     yield advice.draws_requests("tls:a.test", "a.service", "shop", ["b.test"])

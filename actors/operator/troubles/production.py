@@ -22,6 +22,7 @@ from ..commands.app.app_records import rehearsals_of
 from ..commands.backup.app_exports import stored_specs
 from ..commands.backup.cluster_backups import is_scheduled
 from . import equipment, survival
+from .image_machines import boots_image
 from .precautions import Services
 
 _PASSWORD = key_of(SECRETS, backups.PASSWORD)
@@ -61,7 +62,7 @@ def _without_updates(call: Call) -> list[Problem]:
         system = record.distribution
         if system is None or system.is_managed or system.has_timer:
             continue
-        if not system.is_image:
+        if not boots_image(call.fleet, machine):
             stock.append(record.name)
         elif (status := call.fleet.find(UpdateStatus, UPDATES, machine)) is None or not status.results:
             images.append(record.name)

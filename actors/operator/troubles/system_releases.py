@@ -28,6 +28,7 @@ from ...leader.reboots import policy_of
 from ...pace import Pace
 from ...update.releases import release_key
 from ..call import Call
+from .image_machines import boots_image
 
 
 async def of_rollouts(call: Call) -> list[Trouble]:
@@ -95,7 +96,7 @@ def _of_channel(
     if reasons := _blocked(behind, is_overdue=bool(behind) and now >= unpatched.overdue_at(since, policy)):
         return unpatched.blocked_rollout(cluster, channel, rollout, reasons)
     is_old = now > target.created + unpatched.IMAGE_DAYS_MAX * DAY_S
-    if is_old and any(_boots_image(call, machine) for machine in alive):
+    if is_old and any(_has_undated_image(call, machine) for machine in alive):
         return unpatched.old_image(cluster, channel, rollout)
     return None
 
@@ -109,6 +110,8 @@ def _blocked(behind: list[UpdateStatus], is_overdue: bool) -> dict[str, str]:
     return {status.name: status.reason for status in first or behind}
 
 
-def _boots_image(call: Call, machine: str) -> bool:
+def _has_undated_image(call: Call, machine: str) -> bool:
+    """Return whether only its release tells the age of a machine's image."""
     record = call.fleet.find(MachineRecord, MACHINES, machine)
-    return record is not None and record.distribution is not None and record.distribution.is_image
+    is_dated = record is not None and record.distribution is not None and record.distribution.packages_date > 0
+    return not is_dated and boots_image(call.fleet, machine)

@@ -9,7 +9,7 @@ from fleet.troubles import unpatched
 from fleet.troubles.postponed_reboots import postponed
 from fleet.troubles.trouble import Trouble
 from fleet.updates import restarts
-from fleet.updates.policy import Policy
+from fleet.updates.policy import DAY_S, Policy
 from fleet.updates.rounds import ROUND, RebootRound
 
 from ...leader.reboots import policy_of, round_of
@@ -29,6 +29,7 @@ class UnpatchedMachines:
         """Read all machines at the next survey."""
         self._changed = dict.fromkeys(self._fleet.items(MACHINES))
         self._systems: dict[str, DistributionState] = {}
+        self._package_dates: dict[str, int] = {}  # of the machines that boot the system image
 
     def changed(self, prefix: bytes, key: bytes) -> None:
         """Note a machine whose record has changed."""
@@ -44,9 +45,17 @@ class UnpatchedMachines:
         )
 
     async def find(self, call: Call) -> list[Trouble]:
-        """Return failing searches, skipped packages, outdated programs, and a round that does not advance."""
+        """Return old images, failing searches, skipped packages, outdated programs, and a round that is stuck."""
         pace = Pace(call.actor)
         await self._catch_up(pace)
+        return self._of_images(call) + await self._of_updates(call, pace)
+
+    def _of_images(self, call: Call) -> list[Trouble]:
+        oldest = call.wall() - unpatched.IMAGE_DAYS_MAX * DAY_S
+        old = [self._fleet.machine_name(machine) for machine, date in self._package_dates.items() if date < oldest]
+        return [unpatched.old_packages(call.host.cluster, old)] if old else []
+
+    async def _of_updates(self, call: Call, pace: Pace) -> list[Trouble]:
         current = round_of(self._fleet.items(ROUND).get(ROUND))
         if not self._systems and current.state != "running":
             return []
@@ -59,8 +68,13 @@ class UnpatchedMachines:
         while self._changed:
             machine = name_in(MACHINES, self._changed.popitem()[0])
             record = self._fleet.find(MachineRecord, MACHINES, machine)
-            if record is not None and record.distribution is not None and _is_notable(record.distribution):
-                self._systems[machine] = record.distribution
+            system = record.distribution if record is not None else None
+            if system is not None and system.packages_date:
+                self._package_dates[machine] = system.packages_date
+            else:
+                self._package_dates.pop(machine, None)
+            if system is not None and _is_notable(system):
+                self._systems[machine] = system
             else:
                 self._systems.pop(machine, None)
             await pace.count()

@@ -68,6 +68,7 @@ class Task(Struct, frozen=True):
     state: Literal["waiting", "running", "done", "failed"]
     reason: str = ""
     since: float = 0.0
+    warnings: list[str] = []  # only in the answer that begins it
 
     @property
     def is_over(self) -> bool:

@@ -15,14 +15,26 @@ class Mount(NamedTuple):
     device: str  # MAJOR:MINOR
     source: str
     options: frozenset[str]  # of the file system
+    kind: str = ""  # the type of the file system
 
 
 def mount_table() -> dict[str, Mount]:
     """The topmost mount at each folder, the oldest first."""
+    return {mount.folder: mount for mount in mounts_by_id().values()}
+
+
+def mounts_by_id() -> dict[int, Mount]:
+    """Return all mounts, also the hidden ones, the oldest first."""
     table = {}
     for line in Path("/proc/thread-self/mountinfo").read_bytes().splitlines():
         fields = [_unescape(field) for field in line.split(b" ")]
-        table[fields[4]] = Mount(fields[4], fields[2], fields[-2], frozenset(fields[-1].split(",")))
+        table[int(fields[0])] = Mount(
+            folder=fields[4],
+            device=fields[2],
+            source=fields[-2],
+            options=frozenset(fields[-1].split(",")),
+            kind=fields[-3],
+        )
     return table
 
 

@@ -176,7 +176,7 @@ VERBS = {
         app.plan-data-rollback app.plan-restore app.plan-takeover app.plan-update app.rehearsal-obstacles
         app.rehearsal-subjects cluster.backups cluster.plan-settings cluster.plan-takeover cluster.settings
         cluster.snapshot file.compare file.written image.resolve image.show image.unused image.volumes
-        machine.plan-retirement
+        machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
         secret.users
         volume.backups volume.open-dump volume.path volume.plan-restore volume.read-dump

@@ -159,6 +159,31 @@ def test_an_old_system_image_is_reported(world: World, tmp_path: Path) -> None:
     assert "updates-overdue/image/stable" in site.problems()
 
 
+@thorough
+def test_old_packages_are_notified_without_any_rollout(world: World) -> None:
+    site = Site(world)
+    now = int(site.ask("host.clock"))
+    site.systems["m1"].packages_date = now - 59 * 86400
+    site.systems["m2"].packages_date = now - 61 * 86400
+    await_notice(site, "the packages in the system image of m2 are more than 60 days old")
+    site.systems["m2"].packages_date = now
+    await_notice(site, "Resolved: the packages")
+
+
+@thorough
+def test_doctor_advises_the_weekly_job_on_the_image(world: World, tmp_path: Path) -> None:
+    site = Site(world)
+    site.systems["m2"].is_image = True
+    (tmp_path / "shop.service").write_text("[Service]\nExecStart=/bin/serve\n")
+    with in_front_of(site.fleet) as shell:
+        shell.ok("app", "deploy", "--name=shop", tmp_path)
+    world.run(65)
+    advice = {finding["id"]: finding for finding in site.ask("doctor")["missing"]}
+    assert advice["no-security-updates"]["summary"].endswith("on m1, m3")
+    assert advice["no-security-updates/image"]["summary"].endswith("to m2")
+    assert "examples/os/update-image.py" in advice["no-security-updates/image"]["remedy"]
+
+
 class ShopWithSlots(Shop):
     def prepare(self) -> None:
         super().prepare()

@@ -35,6 +35,7 @@ class SimDistribution:
         self.returns, self.failing, self.kernel = True, "", "6.1"
         self.name = "debian 13"
         self.is_image = False
+        self.packages_date = 0
         self.skipped: dict[str, str] = {}
         self.replaces: set[str] = set()  # the programs that an installation leaves with old files
         self.survives_reboot: set[str] = set()
@@ -74,6 +75,7 @@ class SimDistribution:
             outdated=tuple(sorted(self.outdated)),
             has_booted_since_update=self.has_booted_since_update,
             is_image=self.is_image,
+            packages_date=self.packages_date,
         )
 
     def rescan(self) -> None:

@@ -24,6 +24,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...hold import is_being_rebuilt
+from ...troubles import volatile_paths
 from ...verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
 from ..admission import cancellation_warnings
 from ..app.app_records import catch_up, remembered_of
@@ -66,7 +67,8 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
         rules = _changed_task(call, args, address, before, _manifests(listed, name)).rules
         refuse_deletions(catalog.takeover(listed, name, rules, call.wall()))
     await check_others(call, address, map(fleet.find_machine, inventory.volumes))
-    return await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
+    begun = await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
+    return replace(begun, warnings=await volatile_paths.warnings(call, texts))
 
 
 def refuse_deletions(outcome: Takeover) -> None:

@@ -24,6 +24,7 @@ from ....secret_keys import Export
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
+from ...troubles import volatile_paths
 from ...verbs.rebuild import BackupArguments, BackupBegun, BackupKey, RepositoryArguments
 from ..security.secrets import KEYS_S, keys_actor
 from . import app_backups, app_tasks
@@ -55,6 +56,7 @@ async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
     warnings = [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]
     if unsaved := _applications_without_schedule(fleet):
         warnings.append(f"a rebuild needs backups of the applications too, and none are scheduled for {some(unsaved)}")
+    warnings += await volatile_paths.warnings(call, files)
     return BackupBegun(task, warnings)
 
 

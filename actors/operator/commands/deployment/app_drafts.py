@@ -25,7 +25,7 @@ from ....pace import Pace
 from ...app_rights import check_release
 from ...call import Call
 from ...fleet_view import view_of
-from ...troubles import shared_data
+from ...troubles import shared_data, volatile_paths
 from ..admission import admit
 from ..app.app_records import contents, remembered_of, unit_states, with_extras
 from ..image.registry_answers import platforms_of
@@ -155,6 +155,8 @@ async def draft_release(
     machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes, {name: platforms})
     room = await call.read(storage_ledger.read, linearizable=False)
     data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
+    texts = {unit: part.content for unit, part in new.parts.items()}
+    data.warnings += await volatile_paths.warnings(call, texts, candidates=machines)
     data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
     return Draft(
         name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms, window

@@ -52,6 +52,7 @@ from ...troubles import (
     shared_data,
     shared_names,
     survival,
+    volatile_paths,
 )
 from ...troubles.crowding import unevenness
 from ...troubles.network import MEMBERS_MAX, Network
@@ -102,6 +103,7 @@ async def check(call: Call, _: Arguments) -> Report:
         await _check_machines(call, findings, call.fleet.machines(), troubles)
         await _check_applications(call, findings, troubles)
         await host_paths.check_originals(call, findings)
+        await volatile_paths.check(call, findings)
         await old_containers.check(call, findings)
         await own_proxies.check(call, findings)
         findings.add(await unevenness(call))

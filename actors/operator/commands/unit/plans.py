@@ -37,6 +37,7 @@ from ....stored_versions import NO_GATE, Begun, Gate, PlannedChange, StoredVersi
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
+from ...troubles import volatile_paths
 from ...verbs.deploy import ApplyArguments, PlanArguments
 from ...verbs.rows import PlanRow
 from ..traffic.route_claims import reserve
@@ -179,6 +180,7 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     origin = replace(origin, application=verdict.application)
     for unit, spec in specs.items():
         warnings += second_writers(spec, files[unit], counts.get(unit, len(seen[unit].instances)), spec.update.order)
+    warnings += await volatile_paths.warnings(call, files)
     made = ApplyPlan(rows, token, files, timed, counts, seen, origin, warnings, gates)
     return await _with_handovers(call, stored, made, verdict, _origin(args))
 

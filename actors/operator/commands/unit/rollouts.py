@@ -22,6 +22,7 @@ from ....stored_versions import Begun, PlannedChange, StoredVersions, begin
 from ...arguments import Arguments, UnitArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
+from ...troubles import volatile_paths
 from ...verbs.deploy import RollbackArguments, RolloutArguments, RolloutRow, UpdateArguments
 from ..admission import admit
 from ..deployment.shipped import require_stored
@@ -84,6 +85,7 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
         Begun(unit, "replaced") if unit in givers else await transact(call, partial(change, unit=unit))
         for unit in sorted(files)
     ]
+    warnings += await volatile_paths.warnings(call, files)
     return Updated(begun, warnings, handovers.restarted(known, givers))
 
 

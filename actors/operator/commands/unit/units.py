@@ -24,6 +24,7 @@ from ....unit.messages import Reload
 from ...arguments import UnitArguments, UnitsArguments
 from ...call import Call
 from ...fleet_mirror import CHECK_S, FleetMirror
+from ...troubles import volatile_paths
 from ...verbs import unit as unit_verbs
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, SubmitArguments, Submitted
@@ -95,6 +96,7 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
 
     revision = await change_units(call, list(files), store)
     await call.fleet.catch_up(UNITS, revision)  # the next command finds the units here, also by their aliases
+    notes += await volatile_paths.warnings(call, files)
     return Submitted(
         [{"unit": unit, "change": change} for unit, change in changes.items()], [*warnings, *kept.values(), *notes]
     )
