@@ -69,7 +69,7 @@ from .read_window import ReadWindow
 from .shared_ranges import is_shared
 from .stream_client import StreamClient, VoterLink
 from .urgency import is_urgent_read
-from .voter_choice import relieving_followers
+from .voter_choice import emptier_follower, is_comparison_due, relieving_followers
 
 logger = logging.getLogger("argosy.agent")
 
@@ -365,6 +365,18 @@ class Agent(Actor):
             if self._voters.asked not in voters:
                 self._choose()
         await self._relieve_leader()
+        if is_comparison_due(status, self._ports.rng.below):
+            await self._even_out(status)
+
+    async def _even_out(self, own: VoterStatus) -> None:
+        """Perhaps move to a follower that serves fewer agents, such as one that has rebooted."""
+        followers = sorted(set(self._voters.addresses) - {own.id, own.leader})
+        others = [await self._status_of(voter, VOTER_S) for voter in followers]
+        watches = len(self._follows) + _SPARE_WATCHES
+        emptier = emptier_follower(own, filter(None, others), watches, self._ports.rng.below)
+        if emptier in self._voters.addresses and self._voters.asked == own.id:
+            self._voters.asked = emptier
+            self._move_watches()
 
     async def _relieve_leader(self) -> None:
         """Move from the leader to a follower, if the lease rests and the followers show that they can serve."""

@@ -154,6 +154,7 @@ class VoterStatus(ReplicaStatus, frozen=True):
     stream: StreamProgress | None = None
     watch_room: int = 0  # the watches that it could accept from a further agent
     takes_batches: bool = False  # whether it serves :class:`AgentReads`
+    agents: int | None = None  # that it serves, with those that have left it in the last minute
 
 
 @dataclass(frozen=True, slots=True)

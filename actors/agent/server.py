@@ -320,9 +320,14 @@ class AgentServer(StoreClient):
         is_large = is_large_fleet(len(self._known.items))
         quiet = await self._follows.quiet(agent)
         self._streams.keep(agent)
-        stream, room = self._streams.progress(agent), self._streams.room()
         return VoterStatus(
-            **asdict(status), quiet=quiet, is_large=is_large, stream=stream, watch_room=room, takes_batches=True
+            **asdict(status),
+            quiet=quiet,
+            is_large=is_large,
+            stream=self._streams.progress(agent),
+            watch_room=self._streams.room(),
+            takes_batches=True,
+            agents=len(self._streams),
         )
 
     def _follow(self, agent: str, message: AgentFollow) -> Promise:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 
-from actors.agent import agent, server, shared_ranges
+from actors.agent import agent, server, shared_ranges, voter_choice
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import RANGES_MAX, AgentReads, AgentStream, WantedWatch
 from actors.replica.messages import Propose, Range, ReplicaError, TransferLeadership
@@ -69,6 +71,37 @@ def test_an_agent_that_loses_its_follower_keeps_its_lease_its_watches_and_its_re
     world.run(agent.VOTERS_S)
     assert not watch.has_ended and not any(answer.error for answer in answers)
     assert site.store.live[key_of(ALIVE, "a1")].lease == lease
+
+
+@pytest.mark.thorough
+def test_agents_return_to_a_rebooted_follower_with_their_leases_and_their_exclusive_units(world, monkeypatch):
+    monkeypatch.setattr(voter_choice, "_STATUSES_PER_COMPARISON", 2)
+    site = Site(world, voters=3, agents=6)
+    agents = site.fleet.agents
+    rebooted, other = (voter for voter in site.voters if voter is not site.fleet.leader())
+
+    def served():
+        return Counter(site.machine(name).host.raft.view.asked for name in agents)
+
+    def leases():
+        return [site.store.live[key_of(ALIVE, name)].lease for name in agents]
+
+    site.wait(lambda: not served()[site.fleet.leader().name], 3 * agent.VOTERS_S)
+    before = leases()
+    rebooted.crash()
+    site.wait(lambda: served()[other.name] == len(agents))
+    site.put(only_="[X-Fleet]\nMachineID=%i\n[X-Argosy]\nOnPartition=stop\n")
+    site.do("unit.start", *(f"only@{name}" for name in agents))
+    ended = []
+    site.fleet.books.on_end = lambda unit, machine: ended.append(unit)
+    watches = [site.watch(NETWORKS[0], name) for name in agents]
+    rebooted.start()
+
+    site.wait(lambda: served()[rebooted.name] >= 2, 300)
+    site.write(KEY)
+    world.run(5)
+    assert all(len(watch.changes) == 1 for watch in watches)
+    assert leases() == before and not ended
 
 
 def test_an_agent_stays_with_the_leader_while_only_one_follower_answers(world):
