@@ -87,6 +87,10 @@ class Net(Protocol):
     def send(self, machine: str, lane: int, frame: bytes) -> bool:
         """Queue a frame; False if it was dropped at once (no link, full queue)."""
 
+    def busy_bulk_links(self) -> int:
+        """The number of agents' bulk links on which frames wait for the network."""
+        return 0
+
     def set_peers(self, addresses: dict[str, str]) -> None:
         """Machines to keep links to, by id, with their transport addresses."""
 

@@ -3,6 +3,8 @@
 The router turns messages into frames for the net port, and frames into messages for local actors.
 They arrive at most once, in order per machine and lane.  An ask has a deadline, and fails at once when
 the control link to its machine is lost.
+
+Large answers and large commands take the bulk lane, whichever lane was chosen, so smaller ones may overtake them.
 """
 
 from __future__ import annotations
@@ -42,6 +44,10 @@ ASKS_MAX = 100_000
 LONG_LIST: Final = 20_000
 #: Seconds that an ask waits by default.
 ASK_S_DEFAULT: Final = 10.0
+#: Bytes above which an answer or a command would hold up the renewals of leases on the control lane.
+LARGE_BYTES: Final = 32 * 1024
+#: The router itself answers an ask for this path, on the bulk lane. A host before 0.8.0 finds no such actor.
+_BULK_LINK: Final = "bulk-link"
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,9 +138,32 @@ class Router:
             seconds, lambda: self._finish(number, None, AskTimeout(f"no answer from {machine}/{path}"))
         )
         self._asks[number] = (future, machine, timer)
-        if not self._net.send(machine, lane, frame):
+        is_large = len(frame) > LARGE_BYTES and path == "control"
+        if not (self._send_large(machine, frame) if is_large else self._net.send(machine, lane, frame)):
             self._finish(number, None, NoLinkError(f"no link to machine {machine}"))
         return future
+
+    def _send_large(self, machine: str, frame: bytes) -> bool:
+        """Send a frame on the bulk lane. Return False if it was dropped at once.
+
+        Only an agent can open its bulk link, so the frame may have to wait while the agent is asked to do that.
+        """
+        if self._net.send(machine, BULK, frame):
+            return True
+        if machine.startswith((GUEST, "client")):
+            return False
+        opening = self.ask(machine, CONTROL, _BULK_LINK, None, None)
+        if opening.error is not None:
+            return False
+        opening.on_done(partial(self._send_after_opening, machine, frame))
+        return True
+
+    def _send_after_opening(self, machine: str, frame: bytes, opening: Future[Any]) -> None:
+        self._net.send(machine, BULK if opening.error is None else CONTROL, frame)
+
+    def _opens_bulk_link(self, sender: str, number: int) -> bool:
+        """Answer on the bulk lane, which opens that link. Return whether the answer is on its way."""
+        return self._net.send(sender, BULK, encode([REPLY, number, True, pack(None)]))
 
     def _finish(self, number: int, value: Any, error: BaseException | None) -> None:
         pending = self._asks.pop(number, None)
@@ -197,6 +226,8 @@ class Router:
             raise FrameError("an ask carries its number and its deadline in ms")
         ref = self._target(sender, path, is_agent)
         if ref is None:
+            if path == _BULK_LINK and self._opens_bulk_link(sender, number):
+                return
             self.dead_letters += 1
             self._reply_error(sender, number, "not_found", f"no actor {path} on {self._system.name}")
             return
@@ -226,7 +257,10 @@ class Router:
                 answer = encode([REPLY, number, True, pack(value)])
                 if len(answer) > FRAME_BYTES_MAX:
                     raise FrameError(f"frame_bytes_max: {FRAME_BYTES_MAX} bytes, this has {len(answer)}")
-                self._net.send(sender, CONTROL, answer)
+                if len(answer) > LARGE_BYTES:
+                    self._send_large(sender, answer)
+                else:
+                    self._net.send(sender, CONTROL, answer)
             except Exception as failure:
                 self._reply_error(sender, number, "unsendable", f"the answer cannot be sent: {failure}")
             return

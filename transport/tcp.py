@@ -44,14 +44,14 @@ from .user_tls import describe
 
 logger = logging.getLogger("argosy.transport")
 
-#: Lanes: separate links, so that snapshots and relayed HTTP requests never delay a heartbeat.
+#: Lanes: separate links, so that snapshots, blobs and other large frames never delay a heartbeat.
 CONTROL, BULK = 0, 1
 LANES = (CONTROL, BULK)
 #: Bytes that may wait on one link; beyond it frames are dropped and counted.
 SEND_QUEUE_BYTES_MAX = 32 * 1024 * 1024
 #: Bytes of frames from all links that may wait for a busy loop; beyond it frames are dropped and counted.
 HELD_BYTES_MAX = 64 * 1024 * 1024
-#: Frames that may wait for an agent's first bulk link to a voter.
+#: Frames that may wait for an agent's new bulk link to a voter.
 EARLY_FRAMES_MAX = 100
 #: Links that others may open to this host, and the share of this process's file descriptors that they may use.
 INBOUND_LINKS_MAX, DESCRIPTORS_PART = 16_384, 0.3
@@ -229,12 +229,16 @@ class _Link:
         """Queue a frame for the write at the end of this turn."""
         if self.closed or self.stream is None:
             return self.net.counters.drop("no_link")
-        queued = self.waiting_bytes + self.stream.unsent_bytes
-        if queued > SEND_QUEUE_BYTES_MAX:
+        if self.waiting_bytes + self.stream.unsent_bytes > SEND_QUEUE_BYTES_MAX:
             return self.net.counters.drop("queue_full")
         self._write(payload)
         self.net.counters.frames_sent += 1
         return True
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether frames wait for the network."""
+        return self.stream is not None and bool(self.waiting or self.stream.unsent_bytes)
 
     def _write(self, payload: bytes) -> None:
         data = frame(payload)
@@ -306,7 +310,6 @@ class _Peer:
         self.failures = 0
         self.wanted = True
         self.last_error = ""
-        self.was_open = False
         self.early: list[bytes] = []  # frames that wait for the first link
         self._seen = asyncio.Event()
         self.task = net.loop.create_task(self._open())
@@ -419,6 +422,8 @@ class TcpNet:
         self._clients: dict[str, _Link] = {}
         self._inbound: set[_Link] = set()
         self._callers: dict[tuple[str, int], _Link] = {}  # machines that opened a link to this host
+        self._bulk_of_agents: dict[_Link, None] = {}  # inbound links, the least recently used first
+        self._sending_bulk: set[_Link] = set()  # those of them that may be busy
         self._next_client = 0
         self._on_frame: Callable[[str, bytes], None] = lambda machine, payload: None
         self._on_link: Callable[[str, bool], None] = lambda machine, up: None
@@ -441,21 +446,31 @@ class TcpNet:
             link = self._callers.get((machine, lane)) or self._clients.get(machine)
         if link is None and lane == BULK and self.role == AGENT and self._send_early(machine, payload):
             return True
+        if link is None and lane == BULK and peer is None and (machine, CONTROL) in self._callers:
+            return False  # This is not counted as a loss, because the router has the link opened.
         if link is None or link.peer is None:
             return self.counters.drop("no_link")
+        if lane == BULK and link in self._bulk_of_agents:
+            self._bulk_of_agents[link] = self._bulk_of_agents.pop(link)
+            self._sending_bulk.add(link)
         return link.send(payload)
+
+    def busy_bulk_links(self) -> int:
+        """The number of agents' bulk links on which frames wait for the network."""
+        self._sending_bulk = {link for link in self._sending_bulk if link.is_busy}
+        return len(self._sending_bulk)
 
     def _send_early(self, machine: str, payload: bytes) -> bool:
         """Open an agent's bulk link to a voter with the first frame for it; whether the frame waits for the link.
 
-        Few agents ever need one, and thousands would cost each voter as many TLS sessions and descriptors.
+        Many agents never need one, and thousands would cost each voter as many TLS sessions and descriptors.
         """
         control, peer = self._peers.get((machine, CONTROL)), self._peers.get((machine, BULK))
         if control is None or control.link is None or control.link.peer is None:
             return False
         if peer is None:
             peer = self._peers[machine, BULK] = _Peer(self, machine, control.address, BULK)
-        if peer.was_open or len(peer.early) >= EARLY_FRAMES_MAX:
+        if len(peer.early) >= EARLY_FRAMES_MAX:
             return False
         peer.early.append(payload)
         return True
@@ -642,7 +657,6 @@ class TcpNet:
                 peer.failures = 0
                 peer.last_error = ""
                 peer.link = link
-                peer.was_open = True
                 early, peer.early = peer.early, []
                 for payload in early:
                     link.send(payload)
@@ -653,11 +667,15 @@ class TcpNet:
         if link.peer.role == GUEST:
             self._receive_guest(link)
         elif len(self._inbound) >= (most := min(INBOUND_LINKS_MAX, self._descriptors)):
-            raise HandshakeError(f"inbound_links_max: {most} links are open already")
+            if not self._bulk_of_agents:
+                raise HandshakeError(f"inbound_links_max: {most} links are open already")
+            self._close_bulk_of_agent(next(iter(self._bulk_of_agents)))
         self._inbound.add(link)
         if link.peer.role in (MACHINE, AGENT):
             link.name = link.peer.machine
             link.lane = link.peer.lane
+            if link.peer.role == AGENT:
+                self._receive_agent(link)
             self._callers[link.name, link.lane] = link
             for lane in LANES:
                 peer = self._peers.get((link.name, lane))
@@ -667,6 +685,19 @@ class TcpNet:
             self._next_client += 1
             link.name = f"{link.peer.role}-{self._next_client}"
             self._clients[link.name] = link
+
+    def _receive_agent(self, link: _Link) -> None:
+        """An agent that opens a link has given up its earlier bulk link, or has lost it in a power cut."""
+        earlier = self._callers.get((link.name, BULK))
+        if earlier is not None:
+            self._close_bulk_of_agent(earlier)
+        if link.lane == BULK:
+            self._bulk_of_agents[link] = None
+
+    def _close_bulk_of_agent(self, link: _Link) -> None:
+        """Free the link's place at once. The agent opens another when one is needed."""
+        link.close()
+        link.connection_lost()
 
     def _watch(self, link: _Link, peer: Hello) -> None:
         """Let the kernel watch a link between machines for silence, and the attendant serve a control link."""
@@ -706,6 +737,8 @@ class TcpNet:
         if link.stream is not None:
             self._attendant.remove(link.stream)
         self._inbound.discard(link)
+        self._bulk_of_agents.pop(link, None)
+        self._sending_bulk.discard(link)
         self._strangers.pop(link, None)
         self._guests.pop(link, None)
         if self._callers.get((link.name, link.lane)) is link:
@@ -720,6 +753,8 @@ class TcpNet:
             peer = self._peers.get((link.outgoing_to, link.lane))
             if peer is not None and peer.link is link:
                 peer.reopen()
+                if self.role == AGENT and (link.outgoing_to, BULK) in self._peers:
+                    self._peers.pop((link.outgoing_to, BULK)).close()  # The next frame for it opens another.
                 if link.lane == CONTROL and link.peer is not None:
                     self._on_link(link.outgoing_to, False)
 

@@ -47,8 +47,8 @@ class Kind:
 RELEASE = Kind("release", CHUNKS_BATCH, CHUNKS_BATCH_MAX, MANIFEST_BYTES_MAX, CHUNKS_TIMEOUT_S, agents_may_read=True)
 #: A volume as a tar stream, named after the volume.  It can be read only once, in order, and with a ticket.
 VOLUME = Kind("volume", batch=1, batch_max=1, piece_bytes_max=4 * 1024 * 1024, timeout_s=VOLUME_TIMEOUT_S)
-#: A layer, configuration or manifest of a pushed image, named by its digest.  Pieces are small, because they share a
-#: link with Raft.  An agent learns only the digests of the images that its units name.
+#: A layer, configuration or manifest of a pushed image, named by its digest.  Pieces are small, because other large
+#: answers wait behind them.  An agent learns only the digests of the images that its units name.
 LAYER = Kind("layer", batch=1, batch_max=1, piece_bytes_max=1024 * 1024, timeout_s=30.0, agents_may_read=True)
 
 KINDS = (RELEASE, VOLUME, LAYER)

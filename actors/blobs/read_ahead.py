@@ -10,7 +10,7 @@ from .pieces import Piece, Position, Source
 #: The most pieces that are requested before they are needed.
 _WINDOW_MAX = 4
 #: The window grows while answers take a time between these. A quicker source is near. A slower one has a full link,
-#: on which more pieces would only delay Raft and the renewal of leases.
+#: on which more pieces would only delay other transfers.
 _NEAR_S = 0.02
 _CONGESTED_S = 0.25
 

@@ -18,6 +18,7 @@ from transport.router import FromAgent, FromClient, Router
 
 from ..agent.errors import UnknownAgent
 from ..agent.server import is_known
+from ..blobs.admission import Admission
 from ..blobs.kinds import find_kind
 from ..ports import Ports
 from ..replica.messages import NO_LEADER, LeaderChanged, ReplicaError
@@ -78,6 +79,7 @@ class Control(StoreClient):
         self.fleet = FleetMirror(self, machine, ports.clock)
         self._commands = commands
         self._audit = AuditLog(self, machine)
+        self._admission = Admission(self, ports.net)
 
     def on_start(self) -> None:
         """Mirror the records that commands read."""
@@ -128,9 +130,15 @@ class Control(StoreClient):
             raise BadRequest(f"an agent asks another machine for {', '.join(AGENTS_VERBS)} only")
         if not self.knows_agent(message.agent):
             raise UnknownAgent(f"machine {message.agent} is not an agent of this cluster")
-        if command.verb == blob.READ_HERE.name:
-            find_kind(command.args.get("kind")).check_agent()
-        return await self._on_command(command)
+        if command.verb != blob.READ_HERE.name:
+            return await self._on_command(command)
+        kind = find_kind(command.args.get("kind"))
+        kind.check_agent()
+        await self._admission.enter(kind.timeout_s)
+        try:
+            return await self._on_command(command)
+        finally:
+            self._admission.leave()
 
     @handles(EtcdRequest)
     def _on_etcd_request(self, message: EtcdRequest) -> None:

@@ -208,6 +208,31 @@ async def test_an_agent_opens_its_bulk_link_with_the_first_frame_for_it(loopback
 
 
 @scenario
+async def test_a_bulk_link_never_keeps_an_agent_out(loopback: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It gives way at the limit, and is opened again only for another frame."""
+    monkeypatch.setattr(tcp, "INBOUND_LINKS_MAX", 2)
+    voter = loopback.net("m1")
+    voters = {"m1": await voter.serve()}
+    first, second = (loopback.net(name, loopback.cluster.identity(name, AGENT)) for name in ("a1", "a2"))
+    first.net.role = second.net.role = AGENT
+    first.net.set_peers(voters)
+    await until(lambda: first.net.links_up() == len(voter.inbound()) == 1, "the control link")
+    assert not voter.net.send("a1", tcp.BULK, b"too early") and not voter.net.counters.dropped
+    assert first.net.send("m1", tcp.BULK, b"open")
+    await until(lambda: voter.net.send("a1", tcp.BULK, b"piece"), "the bulk link")
+    assert voter.net.busy_bulk_links() == 1
+    await until(lambda: not voter.net.busy_bulk_links(), "the piece to leave")
+
+    second.net.set_peers(voters)
+    await until(lambda: ("m1", tcp.BULK) not in first.net._peers, "the end of the bulk link")
+    assert voter.net.send("a1", tcp.CONTROL, b"renewed") and voter.net.send("a2", tcp.CONTROL, b"renewed")
+
+    monkeypatch.setattr(tcp, "INBOUND_LINKS_MAX", 3)
+    assert first.net.send("m1", tcp.BULK, b"again")
+    await until(lambda: len(voter.frames) == 2, "a frame on a new bulk link")
+
+
+@scenario
 async def test_links_follow_the_addresses(loopback: Loopback) -> None:
     """A peer that moves is reached at its new place, a removed one is let go, oneself never called."""
     one = loopback.net("m1")
