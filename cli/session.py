@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from actors.operator.command import Command
 from kernel._aliases import keep_old_names
@@ -106,6 +106,16 @@ def is_transient(error: Exception) -> bool:
     if not isinstance(error, RemoteError):
         return not isinstance(error, ExpiredContext)
     return error.code in ("overloaded", "not_found") or outcome_of(error).http == HTTPStatus.SERVICE_UNAVAILABLE
+
+
+@dataclass(frozen=True, slots=True)
+class Reply(Generic[_Answer]):
+    """An answer with its type, and as the host has sent it."""
+
+    value: _Answer
+    #: This is for ``--json``.  It has the keys that only a newer host knows, and no defaults for those that an older
+    #: host lacks.
+    plain: Any
 
 
 @dataclass(slots=True)
@@ -225,6 +235,11 @@ class ClientSession:
     def fetch(self, query: Query[_Answer], timeout: float | None = None) -> _Answer:
         """Like :meth:`call`, but returns the answer with its type."""
         return query.read(self.call(query.command, timeout))
+
+    def fetch_reply(self, query: Query[_Answer], timeout: float | None = None) -> Reply[_Answer]:
+        """Like :meth:`fetch`, for a command that also prints the answer as JSON."""
+        plain = self.call(query.command, timeout)
+        return Reply(query.read(plain), plain)
 
     def try_fetch(self, query: Query[_Answer], timeout: float | None = None) -> _Answer:
         """Like :meth:`fetch`, but raises the error."""

@@ -104,6 +104,10 @@ class TypedVerb(Verb[P, A], Generic[P, A, R]):
         """The type of the answer."""
         return self._answer.load() if isinstance(self._answer, Deferred) else self._answer
 
+    def read(self, data: object) -> R:
+        """Convert the plain answer to a command that was made elsewhere, such as a step of a plan."""
+        return Query(Command(self.name, {}), self.answer).read(data)
+
     def query(self, *args: P.args, **kwargs: P.kwargs) -> Query[R]:
         """Return the command that calling the verb makes, with the type of its answer."""
         return Query(self(*args, **kwargs), self.answer)

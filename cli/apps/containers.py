@@ -6,10 +6,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-import msgspec
-
 from actors.operator.verbs import app_service as verbs
-from actors.operator.verbs.app_service import OneOff, Replica, RunArguments, Whereabouts
+from actors.operator.verbs.app_service import OneOff, Replica, RunArguments
 from actors.operator.verbs.unit import ExchangeArguments
 
 from ..session import FAILED, TIMED_OUT, ClientSession, die, warn
@@ -18,7 +16,7 @@ from ..units.relay import LOSSES, STOP_S
 
 def running(session: ClientSession, name: str, service: str, index: int) -> list[Replica]:
     """The replicas that run; with an ``index``, that one, which must."""
-    found = msgspec.convert(session.call(verbs.REPLICAS(name, service)), list[Replica])
+    found = session.fetch(verbs.REPLICAS.query(name, service))
     chosen = [replica for replica in found if index in (0, replica.index)]
     if index and not chosen:
         others = ", ".join(str(replica.index) for replica in found) or "none"
@@ -51,7 +49,7 @@ def exchange_with(replica: Replica, opened: str) -> ExchangeArguments:
 @contextmanager
 def one_off(session: ClientSession, arguments: RunArguments) -> Iterator[Replica]:
     """A container that waits to be started.  It is removed afterwards, unless it is detached and all went well."""
-    made = msgspec.convert(session.call(verbs.RUN.of(arguments), session.timeout + 5), OneOff)
+    made = session.fetch(verbs.RUN.query_of(arguments), session.timeout + 5)
     is_kept = False
     try:
         for note in made.notes:
@@ -70,8 +68,7 @@ def one_off(session: ClientSession, arguments: RunArguments) -> Iterator[Replica
 def _await_machine(session: ClientSession, name: str, made: OneOff) -> str:
     deadline, said = time.monotonic() + session.timeout, ""
     while True:
-        answer = session.call(verbs.AWAIT_RUN(name, made.unit, made.revision), session.timeout + 5)
-        found = msgspec.convert(answer, Whereabouts)
+        found = session.fetch(verbs.AWAIT_RUN.query(name, made.unit, made.revision), session.timeout + 5)
         if found.machine:
             return found.machine
         if time.monotonic() > deadline:

@@ -141,7 +141,9 @@ class Copier:
         source: int | None,
         write: Callable[[str, bytes], object],
     ) -> None:
-        opened = self.session.call(verbs.COPY(self.replica.unit, self.replica.machine, action, path, follows_link))
+        opened = self.session.fetch(
+            verbs.COPY.query(self.replica.unit, self.replica.machine, action, path, follows_link)
+        )
         code, error = Relay(self.session, exchange_with(self.replica, opened), source).run(write)
         if code:
             raise OSError(f"{self.replica.unit}: {error}")

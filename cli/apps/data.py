@@ -67,7 +67,7 @@ def copy_volumes(session: ClientSession, files: list[UnitFile], copies: list[Cop
     """Let the cluster copy volumes of Compose and host paths, and wait for that; exits on an error."""
     for copy in copies:
         warn(f"copying {copy.description} into {copy.volume}")
-        command = volume_verbs.IMPORT(files, copy.volume, 0, copy.machine, copy.source, copy.stamp)
-        row = volume_progress.follow(session, volume_progress.read(session.call(command)))
+        query = volume_verbs.IMPORT.query(files, copy.volume, 0, copy.machine, copy.source, copy.stamp)
+        row = volume_progress.follow(session, session.fetch(query))
         if row.phase != "done":
             die(f"{copy.source} was not copied, and nothing was deployed: {row.summary}", FAILED)

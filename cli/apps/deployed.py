@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
@@ -26,28 +24,25 @@ _FAILURES = (RemoteError, ClientTimeout, UnreachableError)
 
 def read_deployed(session: ClientSession, application: str) -> Deployed | None:
     """None if the application has no live release; exits if the cluster cannot tell."""
-    command = app_verbs.DEPLOYED(application, client_version=VERSION)
+    query = app_verbs.DEPLOYED.query(application, client_version=VERSION)
     try:
-        answer = session.try_call(command)
+        return session.try_fetch(query)
     except _FAILURES as error:
         if is_unknown_verb(error):
             return _from_units(session, application)
-        answer = session.call(command)  # it explains the error, if that has not passed
-    deployed: Deployed | None = msgspec.convert(answer, Deployed | None)
-    return deployed
+        return session.fetch(query)  # it explains the error, if that has not passed
 
 
 def read_waiting(session: ClientSession, project: Project, is_named: bool = True) -> Waiting:
     """Return the remembered and suspended choices of a project's application.  Hosts before 0.7.0 know of none."""
     units = [f"{project.name}-{file}" for file in project.files if file.endswith(".container")]
-    command = WAITING(project.name, units, is_named, checkout_of(project))
+    query = WAITING.query(project.name, units, is_named, checkout_of(project))
     try:
-        answer = session.try_call(command)
+        return session.try_fetch(query)
     except _FAILURES as error:
         if is_unknown_verb(error):
             return Waiting()
-        answer = session.call(command)  # it explains the error, if that has not passed
-    return msgspec.convert(answer, Waiting)
+        return session.fetch(query)  # it explains the error, if that has not passed
 
 
 def networks_to_join(session: ClientSession, project: Project) -> list[Choice]:
@@ -80,7 +75,7 @@ def lost_isolation(session: ClientSession, project: Project) -> list[Note]:
 def _texts_of(session: ClientSession, application: str) -> list[str]:
     """The files of another application's live release; none if the caller may not read them."""
     try:
-        deployed = msgspec.convert(session.try_call(app_verbs.DEPLOYED(application)), Deployed | None)
+        deployed = session.try_fetch(app_verbs.DEPLOYED.query(application))
     except _FAILURES as error:
         if isinstance(error, RemoteError) and error.code in (BadRequest.code, "forbidden"):
             return []
@@ -90,13 +85,13 @@ def _texts_of(session: ClientSession, application: str) -> list[str]:
 
 def _from_units(session: ClientSession, application: str) -> Deployed | None:
     """Hosts before 0.5.0 show the files of a release only one by one."""
-    if not any(row["app"] == application and row["release"] for row in session.call(app_verbs.LIST())):
+    if not any(row.app == application and row.release for row in session.fetch(app_verbs.LIST.query())):
         return None
     texts = {}
-    for row in session.call(app_verbs.STATUS(application))["services"]:
+    for row in session.fetch(app_verbs.STATUS.query(application)).services:
         try:
-            texts[row["unit"]] = session.try_call(unit_verbs.CAT(row["unit"]))
+            texts[row.unit] = session.try_fetch(unit_verbs.CAT.query(row.unit))
         except _FAILURES as error:
             if not (isinstance(error, RemoteError) and error.code in (Missing.code, "forbidden")):  # it was destroyed
-                texts[row["unit"]] = session.call(unit_verbs.CAT(row["unit"]))
+                texts[row.unit] = session.fetch(unit_verbs.CAT.query(row.unit))
     return Deployed(texts, has_checkout=not machines_lacking(session, SECOND_TRANSLATION))  # probably

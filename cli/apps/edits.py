@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-import msgspec
-
 from actors.images.pins import named_images
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import file as file_verbs
 from fleet.apps.project import Note
 from fleet.files import layout, sync
-from fleet.files.written import Written
 from fleet.unitfile.files import WRITABLE
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -37,13 +34,15 @@ def notes(session: ClientSession, application: str, folders: Mapping[str, Synced
     for volume, folder in folders.items():
         warnings = folder.warnings()
         try:
-            answer = session.try_call(file_verbs.COMPARE(application, volume, sync.pack(folder.tree.without_data())))
+            reports = session.try_fetch(
+                file_verbs.COMPARE.query(application, volume, sync.pack(folder.tree.without_data()))
+            )
         except (RemoteError, ClientTimeout, UnreachableError) as error:
             if folder.tree.children:
                 then = "what the service has written stays, and its log names conflicts"
                 warnings.append(f"it was not compared with {folder.path}: {error}; {then}")
         else:
-            for report in msgspec.convert(answer, list[sync.Report]):
+            for report in reports:
                 yield from (Note(volume, text) for text in report.changes())
                 warnings += report.warnings()
         yield from (Note(volume, text, is_warning=True) for text in warnings)
@@ -61,11 +60,11 @@ def written_notes(session: ClientSession, application: str, files: list[UnitFile
     digests = {source: sync.digest_of(path.read_bytes()) for source, path in paths.items() if path.is_file()}
     unknown = "a mounted file that a service has written there does not get your edits"
     try:
-        answer = session.try_call(file_verbs.WRITTEN(application, digests)) if digests else {}
+        written = session.try_fetch(file_verbs.WRITTEN.query(application, digests)) if digests else {}
     except (RemoteError, ClientTimeout, UnreachableError) as error:
         yield Note(application, f"the machines were not asked: {error}; {unknown}", is_warning=True)
         return
-    for machine, copies in msgspec.convert(answer, dict[str, list[Written] | None]).items():
+    for machine, copies in written.items():
         if copies is None:
             yield Note(application, f"{machine} does not answer; {unknown}", is_warning=True)
         yield from (Note(copy.source, copy.warning(machine), is_warning=True) for copy in copies or ())

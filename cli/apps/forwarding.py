@@ -47,7 +47,7 @@ def _carry(session: ClientSession, connection: socket.socket, locate: Locate, po
     with closing(session), connection, suppress(SystemExit, ConnectionError):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         replica = locate(session)
-        about = exchange_with(replica, session.call(verbs.FORWARD(replica.unit, replica.machine, port)))
+        about = exchange_with(replica, session.fetch(verbs.FORWARD.query(replica.unit, replica.machine, port)))
         try:
             error = Relay(session, about, connection.fileno()).run(lambda _, data: connection.sendall(data)).error
         except LOSSES as loss:

@@ -189,10 +189,10 @@ def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
     from actors.operator.verbs import ingress as ingress_verbs  # It is slow to import, and few projects get here.
 
     offered = set(project.offered_routes)
-    for row in session.call(ingress_verbs.LIST(endpoints_max=0))["routes"]:
-        if row["route"] in offered and row["service"].partition(".")[2] == project.name:
+    for row in session.fetch(ingress_verbs.LIST.query(endpoints_max=0)).routes:
+        if row.route in offered and row.service.partition(".")[2] == project.name:
             raise ProjectError(
-                f"{project.name} has the route {row['route']}, which only Traefik's labels name: "
+                f"{project.name} has the route {row.route}, which only Traefik's labels name: "
                 "--adopt-routes keeps it, and --no-adopt-routes removes it"
             )
 
@@ -284,7 +284,7 @@ def prepare_release(
     if not dry_run and not secret_values and not imports and not search.project and not search.paths:
         return release(is_plan=False), data_notes
     planned = release(is_plan=True)
-    data = DataPlan() if dry_run else msgspec.convert(session.call(app_verbs.PLAN.of(planned)), DataPlan)
+    data = DataPlan() if dry_run else session.fetch(app_verbs.PLAN.query_of(planned))
     if adopt.project and not dry_run and not data.copies:
         warn("--adopt-project copies nothing: it fills only volumes that do not exist yet")
     copy_volumes(session, planned.files, data.copies)

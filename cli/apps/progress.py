@@ -26,6 +26,7 @@ from transport.errors import RemoteError
 
 from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
+from ..output.show import ColumnsOf
 from ..session import FAILED, UNREACHABLE, ClientSession, die, warn
 
 #: The maximum seconds for which a host holds a status request while waiting for a change.
@@ -49,12 +50,13 @@ _IGNORES_SIGNAL = (
 _HAS_INIT = "If its program stops on another signal, set stop_signal; if it needs the time, raise stop_grace_period"
 #: The number of polls in a row in which a service must be down to fail a deployment that does not change it.
 _DOWN_POLLS = 4
-SERVICE_COLUMNS: show.Columns = [
-    ("SERVICE", "unit"),
-    ("STATE", "state"),
-    ("HEALTHY", lambda row: f"{row['healthy']}/{row['units']}"),
-    ("DETAIL", "detail"),
+SERVICE_TABLE: ColumnsOf[ServiceRow] = [
+    ("SERVICE", lambda row: row.unit),
+    ("STATE", lambda row: row.state),
+    ("HEALTHY", lambda row: f"{row.healthy}/{row.units}"),
+    ("DETAIL", lambda row: row.detail),
 ]
+SERVICE_COLUMNS = show.for_plain_rows(SERVICE_TABLE)
 Status = dict[str, Any]
 
 
@@ -100,6 +102,15 @@ def follow_to_end(
         follower = _ReleaseFollower(session, name, number, display, is_quiet, is_new_clone)
         status = follower.follow()
     return Followed(follower.release_in(status), status)
+
+
+def await_release(
+    session: ClientSession, name: str, number: int, is_quiet: bool, is_new_clone: bool = False
+) -> ReleaseRow:
+    """Follow a release to its end, print its warnings, and return it."""
+    followed = follow_to_end(session, name, number, is_quiet, is_new_clone)
+    followed.print_warnings()
+    return followed.release
 
 
 def follow(
@@ -156,7 +167,7 @@ class _ReleaseFollower(_StatusFollower):
         session: ClientSession,
         name: str,
         number: int,
-        display: Callable[[list[dict[str, Any]]], None],
+        display: Callable[[list[ServiceRow]], None],
         is_quiet: bool,
         is_new_clone: bool,
     ) -> None:
@@ -191,7 +202,7 @@ class _ReleaseFollower(_StatusFollower):
             warn(show.cell(f"release {self._number} of {self.name} has failed: {release.reason}"))
             _show_log(self.session, self.name)
         self._warn_of_kills(status)
-        self._display([msgspec.to_builtins(row) for row in status.services if row.unit in release.changes])
+        self._display([row for row in status.services if row.unit in release.changes])
         is_moving = any(row.state in ("starting", "updating") for row in status.services)
         return bool(release.ended or (_canaries(status) and not is_moving))
 
@@ -246,7 +257,7 @@ def _stop_warning(session: ClientSession, unit: str) -> _StopWarning:
     from fleet.unitfile import parser
 
     try:
-        spec = parser.load_shared(unit, session.try_call(unit_verbs.CAT(unit), LOG_S))
+        spec = parser.load_shared(unit, session.try_fetch(unit_verbs.CAT.query(unit), LOG_S))
     except (RemoteError, ClientTimeout, UnreachableError, ValueError):
         return _StopWarning(STOP_S, _IGNORES_SIGNAL)
     has_init = spec.container is not None and spec.container.run_init
@@ -302,16 +313,16 @@ def _is_image_deleted(reason: str, cause: str | None) -> bool:
 def _show_log(session: ClientSession, name: str) -> None:
     """Print the last log lines of the unit that has made the release fail, or nothing if they are unavailable."""
     try:
-        streams = session.try_call(app_verbs.FAILURE_LOG(name), LOG_S)
+        streams = session.try_fetch(app_verbs.FAILURE_LOG.query(name), LOG_S)
     except (RemoteError, ClientTimeout, UnreachableError):
         return
     for stream in streams:
-        for line in stream["lines"]:
-            click.echo(f"  {stream['unit']}: {show.cell(line[1])}", err=True)
+        for line in stream.lines:
+            click.echo(f"  {stream.unit}: {show.cell(line.text)}", err=True)
 
 
 @contextmanager
-def _display(is_quiet: bool, is_brief: bool = False) -> Iterator[Callable[[list[dict[str, Any]]], None]]:
+def _display(is_quiet: bool, is_brief: bool = False) -> Iterator[Callable[[list[ServiceRow]], None]]:
     """Provide a function that shows the current rows of services: as a live table, as lines, or not at all."""
     if is_quiet:
         yield lambda rows: None
@@ -321,32 +332,37 @@ def _display(is_quiet: bool, is_brief: bool = False) -> Iterator[Callable[[list[
         from ..output import screen
 
         with Live(console=screen.console, auto_refresh=False, transient=is_brief) as live:
-            yield lambda rows: live.update(screen.table(show.lines(rows, SERVICE_COLUMNS)), refresh=True)
+
+            def redraw(rows: list[ServiceRow]) -> None:
+                table = show.Table.of(rows, SERVICE_TABLE)
+                live.update(screen.table(show.lines(table.rows, table.columns)), refresh=True)
+
+            yield redraw
     else:
         # For each unit, its last state and the lines that were printed since it entered that state.
         printed: dict[str, tuple[str, set[str]]] = {}
 
-        def print_news(rows: list[dict[str, Any]]) -> None:
+        def print_news(rows: list[ServiceRow]) -> None:
             for row in rows:
-                detail = f": {row['detail']}" if row["detail"] else ""
-                line = show.cell(f"{row['unit']}: {row['state']}{detail}")
-                state, lines = printed.get(row["unit"], ("", set[str]()))
-                if state != row["state"]:
+                detail = f": {row.detail}" if row.detail else ""
+                line = show.cell(f"{row.unit}: {row.state}{detail}")
+                state, lines = printed.get(row.unit, ("", set[str]()))
+                if state != row.state:
                     lines = set()
-                if not lines or (row["detail"] and line not in lines):
+                if not lines or (row.detail and line not in lines):
                     click.echo(line)
-                    printed[row["unit"]] = row["state"], lines | {line}
+                    printed[row.unit] = row.state, lines | {line}
 
         # For each unit and state, when it was first seen.
         entered: dict[tuple[str, str], float] = {}
 
-        def print_slow(rows: list[dict[str, Any]]) -> None:
+        def print_slow(rows: list[ServiceRow]) -> None:
             now = time.monotonic()
-            busy = [row for row in rows if row["state"] not in _SETTLED]
-            slow = [row for row in busy if now - entered.setdefault((row["unit"], row["state"]), now) >= SLOW_S]
+            busy = [row for row in rows if row.state not in _SETTLED]
+            slow = [row for row in busy if now - entered.setdefault((row.unit, row.state), now) >= SLOW_S]
             # One service stands for all, and those that wait for it add nothing.
-            is_at_work = any(row["state"] != "waiting" for row in busy)
-            news = [row for row in slow if row["state"] != "waiting" or not is_at_work]
-            print_news(sorted(news, key=lambda row: not row["detail"])[:1])
+            is_at_work = any(row.state != "waiting" for row in busy)
+            news = [row for row in slow if row.state != "waiting" or not is_at_work]
+            print_news(sorted(news, key=lambda row: not row.detail)[:1])
 
         yield print_slow if is_brief else print_news

@@ -122,7 +122,7 @@ def plan_of(session: ClientSession, release: app_verbs.DeployArguments, backs_up
 
 def request(session: ClientSession, command: Command) -> Rehearsals:
     """Send a command that answers with an application's rehearsals."""
-    return msgspec.convert(session.call(command), Rehearsals)
+    return session.fetch(Query(command, Rehearsals))
 
 
 def follow(session: ClientSession, name: str, run: Run, until_release: bool = False, is_brief: bool = False) -> Run:

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import click
-import msgspec
-from msgspec import Struct
 
 from actors.operator.verbs import app_backup
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import volume as volume_verbs
-from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.project import scoped
 from fleet.troubles.report import some
 from kernel.errors import Missing
@@ -27,25 +24,13 @@ __all__ = ["COUNTDOWN_S", "count_down"]
 _REPOSITORY_S = 15.0
 
 
-class _Volume(Struct):
-    volume: str
-
-
-class _Member(Struct):
-    name: str
-
-
-class _Cluster(Struct):
-    members: list[_Member]
-
-
 def count_down(session: ClientSession, name: str) -> None:
     """Name the cluster, the volumes and their last backup, and exit if the user presses Ctrl-C in time."""
-    rows = msgspec.convert(session.call(volume_verbs.LIST()), list[_Volume])
+    rows = session.fetch(volume_verbs.LIST.query())
     volumes = sorted({row.volume for row in rows if row.volume.startswith(scoped(name, ""))})
     if not volumes:
         return
-    members = msgspec.convert(session.call(cluster_verbs.STATUS()), _Cluster).members
+    members = session.fetch(cluster_verbs.STATUS.query()).members
     where = f" at {session.endpoints[0]}" if session.endpoints else ""
     try:
         warn(show.cell(f"this deletes the data of {name} in the cluster of {some(m.name for m in members)}{where}:"))
@@ -60,7 +45,7 @@ def count_down(session: ClientSession, name: str) -> None:
 def _last_backups(session: ClientSession, name: str, volumes: list[str]) -> dict[str, str]:
     """Describe the last backup that this cluster has made of each volume with its application."""
     try:
-        backups = msgspec.convert(session.try_call(app_backup.BACKUPS(name), _REPOSITORY_S), list[AppBackup])
+        backups = session.try_fetch(app_backup.BACKUPS.query(name), _REPOSITORY_S)
     except (RemoteError, ClientTimeout, UnreachableError) as error:
         if isinstance(error, RemoteError) and error.code == Missing.code:
             return dict.fromkeys(volumes, f"no backups of {name} are set up")

@@ -9,9 +9,8 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from actors.operator.commands.deployment.app_rollbacks import DataRollback
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs.app import DataRollbackArguments
+from actors.operator.verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from fleet.storage.snapshots import KEPT_S
 
 from ..output import show
@@ -21,9 +20,11 @@ from ..session import FAILED, ClientSession, die, warn
 ANSWER_S = 300.0
 
 
-def begin_with_data(session: ClientSession, request: DataRollbackArguments, yes: bool) -> dict[str, Any]:
-    """Say what a rollback with data undoes, and begin exactly that one; returns the plan of its release."""
-    found = msgspec.convert(session.call(app_verbs.PLAN_DATA_ROLLBACK.of(request), ANSWER_S), DataRollback)
+def begin_data_rollback(
+    session: ClientSession, request: DataRollbackArguments, yes: bool
+) -> tuple[AppPlan, DataRollback]:
+    """Say what a rollback with data undoes, and begin exactly that one.  Return its release and its data."""
+    found = session.fetch(app_verbs.PLAN_DATA_ROLLBACK.query_of(request), ANSWER_S)
     name, source = request.name, f"backup {found.backup[:8]}" if found.backup else f"before release {found.undoes}"
     warn(f"this will stop {name}, and return it to release {found.release} with the data from {source}")
     fate = "lost" if request.no_keep else "undone, and the present data set aside"
@@ -32,10 +33,14 @@ def begin_with_data(session: ClientSession, request: DataRollbackArguments, yes:
         warn(show.cell(line))
     if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
         die("nothing was rolled back", FAILED)
-    plan: dict[str, Any] = session.call(
-        app_verbs.DATA_ROLLBACK.of(replace(request, to=0, before=found.undoes)), ANSWER_S
-    )
+    plan = session.fetch(app_verbs.DATA_ROLLBACK.query_of(replace(request, to=0, before=found.undoes)), ANSWER_S)
     if not request.no_keep:
-        how = f"'argosy app rollback {name} --data --before {plan['release']}' brings it back"
+        how = f"'argosy app rollback {name} --data --before {plan.release}' brings it back"
         warn(f"the present data is kept for {KEPT_S / 86400:g} days: {how}")
-    return plan | {"data": msgspec.to_builtins(found)}
+    return plan, found
+
+
+def begin_with_data(session: ClientSession, request: DataRollbackArguments, yes: bool) -> dict[str, Any]:
+    """Like :func:`begin_data_rollback`, but returns a plain plan, which has the rollback as ``data``."""
+    plan, rollback = begin_data_rollback(session, request, yes)
+    return {**msgspec.to_builtins(plan), "data": msgspec.to_builtins(rollback)}

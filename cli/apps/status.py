@@ -7,59 +7,56 @@ from collections.abc import Iterator, Sequence
 from msgspec import to_builtins
 
 from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.rows import ScheduleRow
 from fleet.troubles.report import Problem, by_fix
 from fleet.troubles.survival import Survival
 
 from ..doctor.destinations import with_destinations
 from ..output import show
-from ..output.show import Answer, Table
+from ..output.show import Answer, ColumnsOf, Table
 from ..session import ClientSession
 from . import sites
-from .progress import SERVICE_COLUMNS
+from .progress import SERVICE_TABLE
 
-APP_COLUMNS: show.Columns = [
-    ("APP", "app"),
-    ("RELEASE", lambda row: row["release"] or None),
-    ("STATE", "state"),
-    ("HEALTHY", lambda row: f"{row['healthy']}/{row['units']}"),
-    ("DETAIL", "detail"),
+APP_TABLE: ColumnsOf[app_verbs.AppRow] = [
+    ("APP", lambda row: row.app),
+    ("RELEASE", lambda row: row.release or None),
+    ("STATE", lambda row: row.state),
+    ("HEALTHY", lambda row: f"{row.healthy}/{row.units}"),
+    ("DETAIL", lambda row: row.detail),
 ]
-_SCHEDULE_COLUMNS: show.Columns = [
-    ("JOB", "unit"),
-    ("SCHEDULE", "schedule"),
-    ("LAST RUN", lambda row: row["last"] and show.stamp(row["last"])),
-    ("RESULT", "result"),
-    ("NEXT RUN", lambda row: row["next"] and show.stamp(row["next"])),
+APP_COLUMNS = show.for_plain_rows(APP_TABLE)
+_SCHEDULE_COLUMNS: ColumnsOf[ScheduleRow] = [
+    ("JOB", lambda row: row.unit),
+    ("SCHEDULE", lambda row: row.schedule),
+    ("LAST RUN", lambda row: row.last and show.stamp(row.last)),
+    ("RESULT", lambda row: row.result),
+    ("NEXT RUN", lambda row: row.next and show.stamp(row.next)),
 ]
 
 
 def read_status(session: ClientSession, name: str) -> Answer:
     """Return an application with its services, sites and units."""
-    query = app_verbs.STATUS.query(name, sites=True, findings=True)
-    reply = session.call(query.command)  # ``--json`` also has the keys that only a newer host knows.
-    status = query.read(reply)
+    reply = session.fetch_reply(app_verbs.STATUS.query(name, sites=True, findings=True))
+    status = reply.value
+    data = dict(reply.plain)
     site_list = sites.checked(session, status.sites)
     sites.note_visitors(session, site_list)
-    parts: list[Table | str] = [
-        Table([reply], APP_COLUMNS),
-        "",
-        Table(to_builtins(status.services), SERVICE_COLUMNS),
-        "",
-    ]
+    parts: list[Table | str] = [Table.of([status], APP_TABLE), "", Table.of(status.services, SERVICE_TABLE), ""]
     if site_list:
         parts += [*sites.lines(site_list), ""]
     if status.maintenance_advice:
         parts += [show.cell(status.maintenance_advice), ""]
     if status.schedules:
-        parts += [Table(to_builtins(status.schedules), _SCHEDULE_COLUMNS), ""]
+        parts += [Table.of(status.schedules, _SCHEDULE_COLUMNS), ""]
     parts += [Table(to_builtins(status.instances), show.UNIT_USAGE_COLUMNS), ""]
     if status.findings is not None:
         findings = with_destinations(session, status.findings)
-        reply |= {"findings": to_builtins(findings)}
+        data |= {"findings": to_builtins(findings)}
         parts += _finding_lines(findings)
         parts += (show.cell(f"not checked: {reason}") for reason in status.unchecked)
     parts += survival_lines(status.survival, omits_findings=status.findings is not None)
-    return Answer(reply | {"sites": to_builtins(site_list)}, *parts)
+    return Answer(data | {"sites": to_builtins(site_list)}, *parts)
 
 
 def _finding_lines(findings: Sequence[Problem]) -> Iterator[str]:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
-import msgspec
-
-from actors.operator.verbs.steering import APPROACHES, Approaches
+from actors.operator.verbs.steering import APPROACHES
 from fleet.troubles.visitors import Entrances, note_on
 from kernel.host_port import host_of, is_loopback
 from transport.client import ClientTimeout, UnreachableError
@@ -25,7 +23,7 @@ def notes(
 ) -> dict[str, str]:
     """The notes on these names, or on those of all routes.  There are none if the cluster does not tell."""
     try:
-        known = msgspec.convert(session.try_call(APPROACHES(), _ANSWER_S), Approaches)
+        known = session.try_fetch(APPROACHES.query(), _ANSWER_S)
     except (RemoteError, ClientTimeout, UnreachableError):
         return {}
     hosts = known.hosts if hosts is None else hosts

@@ -53,13 +53,15 @@ def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -
     plan = report.plan
     as_json = report.detail is Detail.JSON
     followed = None
-    outcome = {"state": "deploying" if plan.changes else "current", "reason": "", "relapse": ""}
+    state = "deploying" if plan.changes else "current"
+    outcome = {"reason": "", "relapse": ""}
     try:
         if plan.changes and not no_block:
             followed = follow_to_end(session, plan.app, plan.release, as_json, is_brief=report.detail is Detail.BRIEF)
             release = followed.release
-            outcome = {"state": release.state, "reason": release.reason, "relapse": release.relapse}
-        site_list = sites.of_application(session, plan.app) if outcome["state"] == "current" else []
+            state = release.state
+            outcome = {"reason": release.reason, "relapse": release.relapse}
+        site_list = sites.of_application(session, plan.app) if state == "current" else []
         for line in _site_lines(report, site_list):
             click.echo(line)
     finally:  # The release goes on after Ctrl-C or a timeout, so its warnings still matter.
@@ -67,7 +69,7 @@ def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -
     if followed is not None:
         followed.print_warnings()
     if as_json:
-        print_json(report.as_json() | {"sites": to_builtins(site_list)} | outcome)
+        print_json(report.as_json() | {"sites": to_builtins(site_list), "state": state} | outcome)
     if followed is not None and followed.release.state == "failed":
         advice = about_pull(followed.release.reason, followed.release.cause)
         die(show.cell(_describe_failure(plan.app, followed) + advice), FAILED)

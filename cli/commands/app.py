@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
-from msgspec import convert, to_builtins
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs.app import AppPlan, DataRollbackArguments
-from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT, Commit
+from actors.operator.verbs.app import DataRollbackArguments, ReleaseRow
+from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT
 
 from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
 from ..apps.options import ConvertOptions, DeployOptions, PlanOptions
 from ..apps.progress import follow_to_end, left_down
-from ..apps.status import APP_COLUMNS, read_status
+from ..apps.status import APP_TABLE, read_status
 from ..output import show
-from ..output.show import Answer, Table
+from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from ._app_options import adopt_options, as_struct, clone_option, project_options, pull_option
@@ -36,50 +36,53 @@ from .options import (
     tests_option,
 )
 
-_ROUTE_COLUMNS: show.Columns = [
-    ("ROUTE", "route"),
-    ("SERVICE", "service"),
-    ("PORT", "port"),
-    ("FROM", lambda row: "--route" if row["is_stored"] else "file"),
-    ("OPTIONS", lambda row: ",".join(row["options"])),
+if TYPE_CHECKING:
+    from fleet.apps.stored_routes import ListedRoute
+
+_ROUTE_COLUMNS: ColumnsOf[ListedRoute] = [
+    ("ROUTE", lambda row: row.route),
+    ("SERVICE", lambda row: row.service),
+    ("PORT", lambda row: row.port),
+    ("FROM", lambda row: "--route" if row.is_stored else "file"),
+    ("OPTIONS", lambda row: ",".join(row.options)),
 ]
 
 
-def _changes(row: dict[str, Any]) -> str:
+def _changes(row: ReleaseRow) -> str:
     """Describe what a release has changed. One from before 0.8.0 has no summary."""
-    return "; ".join(row.get("summary", ())) or ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())
+    return "; ".join(row.summary) or ", ".join(f"{change} {unit}" for unit, change in row.changes.items())
 
 
-_RELEASE_COLUMNS: show.Columns = [
-    ("RELEASE", "release"),
-    ("TIME", lambda row: show.stamp(row["began"])),
-    ("BY", "who"),
-    ("STATE", "state"),
+_RELEASE_COLUMNS: ColumnsOf[ReleaseRow] = [
+    ("RELEASE", lambda row: row.release),
+    ("TIME", lambda row: show.stamp(row.began)),
+    ("BY", lambda row: row.who),
+    ("STATE", lambda row: row.state),
     ("CHANGES", _changes),
-    ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning") or _rehearsed(row)),
+    ("DETAIL", lambda row: row.reason or _origin(row) or row.warning or _rehearsed(row)),
 ]
 _verbose_option = click.option(
     "--verbose", "-v", is_flag=True, help="Show all notes, the diffs of the unit files, and every step."
 )
 
 
-def _origin(release: dict[str, Any]) -> str:
+def _origin(release: ReleaseRow) -> str:
     """Describe where a release came from if it is not an ordinary deployment, such as a backup or a rollback."""
-    if release.get("backup"):  # Hosts before 0.4.0 do not send this key.
-        return f"from backup {release['backup'][:8]}"
-    if release.get("converts"):
-        return f"moves {release['converts']} into a volume"
-    if release.get("undoes"):
-        return f"rollback to {release['restores']}, with the data from before {release['undoes']}"
-    return f"rollback to {release['restores']}" if release["restores"] else ""
+    if release.backup:
+        return f"from backup {release.backup[:8]}"
+    if release.converts:
+        return f"moves {release.converts} into a volume"
+    if release.undoes:
+        return f"rollback to {release.restores}, with the data from before {release.undoes}"
+    return f"rollback to {release.restores}" if release.restores else ""
 
 
-def _commit(release: dict[str, Any]) -> str:
-    return convert(release["commit"], Commit).label if release.get("commit") else ""
+def _commit(release: ReleaseRow) -> str:
+    return release.commit.label if release.commit else ""
 
 
-def _rehearsed(release: dict[str, Any]) -> str:
-    return f"passed rehearsal {release['rehearsal']}" if release.get("rehearsal") else ""
+def _rehearsed(release: ReleaseRow) -> str:
+    return f"passed rehearsal {release.rehearsal}" if release.rehearsal else ""
 
 
 def _lazy_commands() -> Iterator[click.Command]:
@@ -280,13 +283,13 @@ def app_rollback(
     from ._app_output import describe_relapse, follow_release
 
     if data:
-        from ..apps.rollbacks import begin_with_data
+        from ..apps.rollbacks import begin_data_rollback
 
-        begun = begin_with_data(
+        plan, rollback = begin_data_rollback(
             session, DataRollbackArguments(name, to, before, leave, no_keep, old_routes=old_routes), yes
         )
-        report = PlanReport(convert(begun, AppPlan), Detail.of_options(as_json, verbose))
-        report.extra["data"] = begun["data"]
+        report = PlanReport(plan, Detail.of_options(as_json, verbose))
+        report.extra["data"] = to_builtins(rollback)
     elif before or leave or no_keep:
         die("--before, --leave and --no-keep need --data", USAGE)
     else:
@@ -315,8 +318,9 @@ def app_rollback(
 @pass_session
 def app_list(session: ClientSession) -> Answer:
     """List the applications."""
-    rows = session.call(app_verbs.LIST())
-    return Answer(rows, Table(rows, APP_COLUMNS))
+    reply = session.fetch_reply(app_verbs.LIST.query())
+    rows = reply.value
+    return Answer(reply.plain, Table.of(rows, APP_TABLE))
 
 
 @app.command("status")
@@ -344,8 +348,8 @@ def app_routes(session: ClientSession, name: str) -> Answer:
     deployed = read_deployed(session, name)
     if deployed is None:
         die(f"{show.cell(name)} has no live release; 'argosy app list' shows the applications", FAILED)
-    rows = to_builtins(stored_routes.listed(name, deployed.texts))
-    return Answer(rows, Table(rows, _ROUTE_COLUMNS))
+    rows = stored_routes.listed(name, deployed.texts)
+    return Answer(to_builtins(rows), Table.of(rows, _ROUTE_COLUMNS))
 
 
 @app.command("releases")
@@ -362,9 +366,10 @@ def app_releases(session: ClientSession, name: str, keep: int | None = None) -> 
     """List the releases of an application: who changed what, and when."""
     if keep is not None:
         session.call(app_verbs.KEEP(name, keep))
-    rows = session.call(app_verbs.RELEASES(name))
+    reply = session.fetch_reply(app_verbs.RELEASES.query(name))
+    rows = reply.value
     commits = [("COMMIT", _commit)] if any(map(_commit, rows)) else []
-    return Answer(rows, Table(rows, [*_RELEASE_COLUMNS, *commits]))
+    return Answer(reply.plain, Table.of(rows, [*_RELEASE_COLUMNS, *commits]))
 
 
 @app.command("restart")
@@ -378,12 +383,12 @@ def app_restart(session: ClientSession, name: str, no_block: bool, services: tup
 
     Jobs are not run again.
     """
-    command = app_verbs.RESTART(name, within=session.timeout, no_block=no_block)
+    query = app_verbs.RESTART.query(name, within=session.timeout, no_block=no_block)
     if services:
         from actors.operator.verbs.app_service import RESTART
 
-        command = RESTART(name, within=session.timeout, no_block=no_block, services=services)
-    rows = session.call(command, session.timeout + 5)
+        query = RESTART.query(name, within=session.timeout, no_block=no_block, services=services)
+    rows = session.fetch_reply(query, session.timeout + 5).plain
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
 
 
@@ -412,22 +417,25 @@ def app_remove(
         from ..apps.removal import count_down
 
         count_down(session, name)
-    command = app_verbs.REMOVE(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
-    answer = session.call(command, session.timeout + 5)
-    lines = []
-    for key in ("kept_volumes", "deleted_volumes", "deleted_secrets"):
-        if answer[key]:
-            lines.append(f"{key.replace('_', ' ')}: {', '.join(answer[key])}")
-    for unit, repository in answer.get("ended_backups", {}).items():
+    query = app_verbs.REMOVE.query(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
+    reply = session.fetch_reply(query, session.timeout + 5)
+    removed = reply.value
+    fates = {
+        "kept volumes": removed.kept_volumes,
+        "deleted volumes": removed.deleted_volumes,
+        "deleted secrets": removed.deleted_secrets,
+    }
+    lines = [f"{fate}: {', '.join(names)}" for fate, names in fates.items() if names]
+    for unit, repository in removed.ended_backups.items():
         lines.append(f"{unit} makes no more backups; those in {repository} are kept")
-    if answer.get("remembered"):  # Hosts before 0.7.0 do not send these keys.
-        lines.append(show.cell(f"remembered for its next deployment: {', '.join(answer['remembered'])}"))
-    if answer.get("forgotten"):
+    if removed.remembered:
+        lines.append(show.cell(f"remembered for its next deployment: {', '.join(removed.remembered)}"))
+    if removed.forgotten:
         why = "the cluster is being upgraded, so its next deployment needs the options for these again"
-        warn(show.cell(f"warning: {why}: {', '.join(answer['forgotten'])}"))
-    if answer.get("kept_secrets"):
+        warn(show.cell(f"warning: {why}: {', '.join(removed.forgotten)}"))
+    if removed.kept_secrets:
         remedy = f"an administrator deletes them with 'argosy app remove {name} --secrets'"
-        warn(show.cell(f"kept secrets: {', '.join(answer['kept_secrets'])}; {remedy}"))
+        warn(show.cell(f"kept secrets: {', '.join(removed.kept_secrets)}; {remedy}"))
     is_in_progress = no_block and not volumes and not secrets
     outcome = "being removed" if is_in_progress else "removed"
-    return Answer(answer, f"{name} is {outcome}", *lines)
+    return Answer(reply.plain, f"{name} is {outcome}", *lines)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator
 from typing import NoReturn
 
 import click
@@ -15,7 +15,6 @@ from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import RestoreArguments, Task
 from actors.operator.verbs.app_rehearsal import NOW, ScheduleArguments
-from actors.operator.verbs.logs import Logs
 from fleet.apps import way_back
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.parts import oldest_data
@@ -29,41 +28,67 @@ from transport.errors import RemoteError
 from ..apps import rehearsals
 from ..following import Advice, Follower, Pulse
 from ..output import show
-from ..output.show import Answer, Table
+from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
 from . import complete
-from .backup_options import cluster_cell, confirm_takeover, keep_option, policy_options
+from .backup_options import cluster_label, confirm_takeover, keep_option, policy_options
 from .options import answers, lists, no_block_option, no_keep_option, old_routes_option, pass_session, tests_option
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
 REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
 #: The lines of a service's log that one poll reads.
 _LOG_LINES = 1000
-_DETAILS = {
-    "partial": "data is left out, such as paths of a machine",
-    "apart": "its replicated volumes are not of one moment",
-    "failed_migration": "made after a failed migration, so restoring it opens the maintenance window",
-}
-_COLUMNS: show.Columns = [
-    ("SNAPSHOT", "snapshot"),
-    ("TIME", lambda row: show.stamp(row["data_time"])),
-    ("RELEASE", "release"),
-    ("VOLUMES", lambda row: len(row["volumes"])),
-    ("CLUSTER", cluster_cell),
-    ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else _flag(row)),
-    ("DETAIL", lambda row: "; ".join(text for key, text in _DETAILS.items() if row[key])),
-    (
-        "VERIFIED",
-        lambda row: "failed" if row["failed_verification"] else row["verified"] and show.stamp(row["verified"]),
-    ),
+_APART = "its replicated volumes are not of one moment"
+
+
+class _BackupRow(msgspec.Struct):
+    """A row of ``app backups``, with the keys of ``--json``."""
+
+    snapshot: str
+    id: str
+    app: str
+    time: float
+    data_time: float
+    release: int
+    volumes: dict[str, str]
+    safe: bool
+    unsafe: str
+    partial: bool
+    apart: bool
+    failed_migration: int | None
+    cluster: str
+    own: bool
+    damaged: bool
+    verified: float | None
+    failed_verification: bool
+
+
+_COLUMNS: ColumnsOf[_BackupRow] = [
+    ("SNAPSHOT", lambda row: row.snapshot),
+    ("TIME", lambda row: show.stamp(row.data_time)),
+    ("RELEASE", lambda row: row.release),
+    ("VOLUMES", lambda row: len(row.volumes)),
+    ("CLUSTER", lambda row: cluster_label(row.cluster, row.own)),
+    ("STATE", lambda row: f"unsafe: {row.unsafe}" if row.unsafe else _flag(row)),
+    ("DETAIL", lambda row: "; ".join(_details(row))),
+    ("VERIFIED", lambda row: "failed" if row.failed_verification else row.verified and show.stamp(row.verified)),
 ]
 _app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
 _repository_argument = click.argument("repository", default="", required=False)
 
 
-def _flag(row: Mapping[str, object]) -> str:
-    return "marked" if row["failed_migration"] else "partial" if row["partial"] else "safe"
+def _details(row: _BackupRow) -> Iterator[str]:
+    if row.partial:
+        yield "data is left out, such as paths of a machine"
+    if row.apart:
+        yield _APART
+    if row.failed_migration:
+        yield "made after a failed migration, so restoring it opens the maintenance window"
+
+
+def _flag(row: _BackupRow) -> str:
+    return "marked" if row.failed_migration else "partial" if row.partial else "safe"
 
 
 @click.command("backup")
@@ -142,28 +167,28 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
     """
     verified, summary = rehearsals.drills(session, name)
     rows = [
-        {
-            "snapshot": one.id[:8],
-            "id": one.id,
-            "app": name,
-            "time": one.time,
-            "data_time": oldest_data(one),
-            "release": one.release,
-            "volumes": {volume: snapshot.id for volume, snapshot in one.volumes.items()},
-            "safe": not one.unsafe,
-            "unsafe": one.unsafe,
-            "partial": one.omits_data,
-            "apart": one.is_apart,
-            "failed_migration": one.failed_migration or None,
-            "cluster": one.cluster,
-            "own": one.is_own,
-            "damaged": one.is_damaged,
-            "verified": verified.get(one.id),
-            "failed_verification": one.id in verified and verified[one.id] is None,
-        }
+        _BackupRow(
+            snapshot=one.id[:8],
+            id=one.id,
+            app=name,
+            time=one.time,
+            data_time=oldest_data(one),
+            release=one.release,
+            volumes={volume: snapshot.id for volume, snapshot in one.volumes.items()},
+            safe=not one.unsafe,
+            unsafe=one.unsafe,
+            partial=one.omits_data,
+            apart=one.is_apart,
+            failed_migration=one.failed_migration or None,
+            cluster=one.cluster,
+            own=one.is_own,
+            damaged=one.is_damaged,
+            verified=verified.get(one.id),
+            failed_verification=one.id in verified and verified[one.id] is None,
+        )
         for one in session.fetch(verbs.BACKUPS.query(name, repository), REPOSITORY_S)
     ]
-    return Answer(rows, Table(rows, _COLUMNS), hint=summary)
+    return Answer(msgspec.to_builtins(rows), Table.of(rows, _COLUMNS), hint=summary)
 
 
 @click.command("restore")
@@ -213,7 +238,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     if backup.omits_data:
         warn("it is partial: the data that it leaves out, such as paths of a machine, is not restored")
     if backup.is_apart:
-        warn(f"{_DETAILS['apart']}, so a database may not match the files that it refers to")
+        warn(f"{_APART}, so a database may not match the files that it refers to")
     for warning in plan.warnings:
         warn(warning)
     if replaces := (dict.fromkeys(backup.volumes, "its new machine") if args.overwrite else {}) | plan.replaces:
@@ -308,10 +333,10 @@ class _TaskFollower(Follower[Task]):
 
 def _print_news(session: ClientSession, task: Task, shown: set[tuple[float, str]]) -> None:
     try:
-        logs = session.try_call(unit_verbs.LOGS([task.unit], lines=_LOG_LINES, since=task.since), ANSWER_S)
+        logs = session.try_fetch(unit_verbs.LOGS.query([task.unit], lines=_LOG_LINES, since=task.since), ANSWER_S)
     except RemoteError:  # it is between two machines
         return
-    for line in (line for stream in msgspec.convert(logs, Logs).streams for line in stream.lines):
+    for line in (line for stream in logs.streams for line in stream.lines):
         if (line.time, line.text) not in shown:
             shown.add((line.time, line.text))
             click.echo(show.cell(line.text), err=True)

@@ -70,7 +70,8 @@ def await_clone(session: ClientSession, made: Clone, is_quiet: bool) -> Clone:
     _show_notes(made, shown)
     if not made.record.is_live:
         die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
-    if reason := progress.follow(session, clone, 1, is_quiet=is_quiet, is_new_clone=True)["reason"]:
+    reason = progress.await_release(session, clone, 1, is_quiet=is_quiet, is_new_clone=True).reason
+    if reason:
         how = f"it keeps its data until it expires, so 'argosy app deploy PATH --clone {clone}' can try other files"
         die(show.cell(f"{name} does not start inside the seal of {clone}: {reason}; {how}"), FAILED)
     return made

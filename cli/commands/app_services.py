@@ -125,7 +125,7 @@ def app_exec(
     size, has_input = _size(given.pop("tty"), given["is_detached"]), given.pop("interactive")
     options, replica = Execute(**given), first_running(session, name, service, index)
     with ending_cleanly():
-        opened = session.call(verbs.EXEC(replica.unit, replica.machine, size, command or ("/bin/sh",), options))
+        opened = session.fetch(verbs.EXEC.query(replica.unit, replica.machine, size, command or ("/bin/sh",), options))
         about = exchange_with(replica, opened)
         raise SystemExit(attend(session, about, size is not None, has_input and not options.is_detached))
 
@@ -173,7 +173,7 @@ def app_run(
     options = RunOptions(command, has_terminal=size is not None, **given)
     arguments = verbs.RunArguments(name, service, options, no_deps, session.timeout)
     with ending_cleanly(), one_off(session, arguments) as replica:
-        about = exchange_with(replica, session.call(verbs.ATTACH(replica.unit, replica.machine, size)))
+        about = exchange_with(replica, session.fetch(verbs.ATTACH.query(replica.unit, replica.machine, size)))
         if code := attend(session, about, size is not None, has_input and not options.is_detached):
             raise SystemExit(code)
     if options.is_detached:
@@ -200,7 +200,7 @@ def app_stop(session: ClientSession, name: str, services: tuple[str, ...], no_bl
     """
     warn_of_outages(session, app=name, services=services)
     within = session.timeout + (grace or 0)
-    rows = session.call(verbs.STOP(name, within, no_block, services, grace), within + 5)
+    rows = session.fetch_reply(verbs.STOP.query(name, within, no_block, services, grace), within + 5).plain
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
 
 
@@ -215,7 +215,7 @@ def app_start(session: ClientSession, name: str, services: tuple[str, ...], no_b
 
     Completed jobs are not run again.
     """
-    rows = session.call(verbs.START(name, session.timeout, no_block, services), session.timeout + 5)
+    rows = session.fetch_reply(verbs.START.query(name, session.timeout, no_block, services), session.timeout + 5).plain
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
 
 
@@ -235,10 +235,10 @@ def app_scale(session: ClientSession, name: str, counts: tuple[str, ...], no_blo
     stopping = [service for service, wanted in replicas.items() if not wanted]
     if stopping:
         warn_of_outages(session, app=name, services=stopping)
-    answer = session.call(verbs.SCALE(name, session.timeout, no_block, replicas), session.timeout + 5)
-    for warning in answer["warnings"]:
+    reply = session.fetch_reply(verbs.SCALE.query(name, session.timeout, no_block, replicas), session.timeout + 5)
+    for warning in reply.value.warnings:
         warn(warning)
-    return Answer(answer, Table(answer["instances"], show.UNIT_COLUMNS))
+    return Answer(reply.plain, Table(reply.plain["instances"], show.UNIT_COLUMNS))
 
 
 @click.command("cp")
@@ -304,7 +304,7 @@ def app_forward(session: ClientSession, name: str, service: str, ports: str, ind
     locate = partial(first_running, name=name, service=service, index=index)
     replica = locate(session)
     wish = verbs.FORWARD(replica.unit, replica.machine, port)
-    if refusal := session.call(access_verbs.CHECK([access_verbs.Intent(wish.verb, wish.args)]))[0]:
+    if refusal := session.fetch(access_verbs.CHECK.query([access_verbs.Intent(wish.verb, wish.args)]))[0]:
         die(refusal, FAILED)
     try:
         listener = socket.create_server(("127.0.0.1", local))

@@ -6,35 +6,49 @@ import click
 import msgspec
 
 from actors.operator.verbs import app_rehearsal as verbs
-from fleet.apps.rehearsals.records import Purpose
-from fleet.apps.rehearsals.updates import Tag, problem_of, remedy
+from fleet.apps.rehearsals.records import Purpose, Run
+from fleet.apps.rehearsals.updates import problem_of, remedy
 from fleet.images.names import shortened
 from fleet.unitfile import syntax
 
 from ..apps import rehearsals
 from ..output import show
-from ..output.show import Answer, Table
+from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die
 from . import complete
 from .options import answers, lists, no_block_option, pass_session, tests_option
 
 #: Seconds in which the registries must answer for all images.
 REGISTRIES_S = 300.0
-_TAG_COLUMNS: show.Columns = [
-    ("IMAGE", lambda row: shortened(row["image"])),
-    ("LIVE", lambda row: row["live"][7:19]),
-    ("NEWEST", lambda row: row["newest"][7:19]),
-    ("STATE", "state"),
-    ("DETAIL", lambda row: f"until {show.stamp(row['waits_until'])}" if row["waits_until"] else row["detail"]),
+
+
+class _TagRow(msgspec.Struct):
+    """A row of ``app update --check``, with the keys of ``--json``."""
+
+    image: str
+    units: list[str]
+    live: str
+    newest: str
+    state: str
+    detail: str
+    waits_until: float | None
+
+
+_TAG_COLUMNS: ColumnsOf[_TagRow] = [
+    ("IMAGE", lambda row: shortened(row.image)),
+    ("LIVE", lambda row: row.live[7:19]),
+    ("NEWEST", lambda row: row.newest[7:19]),
+    ("STATE", lambda row: row.state),
+    ("DETAIL", lambda row: f"until {show.stamp(row.waits_until)}" if row.waits_until else row.detail),
 ]
-_RUN_COLUMNS: show.Columns = [
-    ("NUMBER", "number"),
-    ("TIME", lambda row: show.stamp(row["began"])),
-    ("FOR", "purpose"),
-    ("BY", "sponsor"),
-    ("OUTCOME", lambda row: row["outcome"] or "running"),
-    ("RELEASE", lambda row: row["release"] or None),
-    ("DETAIL", lambda row: row["reason"] if row["outcome"] else row["step"]),
+_RUN_COLUMNS: ColumnsOf[Run] = [
+    ("NUMBER", lambda row: row.number),
+    ("TIME", lambda row: show.stamp(row.began)),
+    ("FOR", lambda row: row.purpose),
+    ("BY", lambda row: row.sponsor.name),
+    ("OUTCOME", lambda row: row.outcome or "running"),
+    ("RELEASE", lambda row: row.release or None),
+    ("DETAIL", lambda row: row.reason if row.outcome else row.step),
 ]
 _app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
 
@@ -88,23 +102,29 @@ def app_update(
     args = verbs.ScheduleArguments(name, when, rehearsals.probes(tests) or None, min_age, compares, maintenance)
     if not check:
         return rehearsals.run_or_schedule(session, Purpose.UPDATE, args, no_block)
-    tags = msgspec.convert(session.call(verbs.CHECK.of(args), REGISTRIES_S), list[Tag])
+    tags = session.fetch(verbs.CHECK.query_of(args), REGISTRIES_S)
     rehearsals.warn_of_obstacles(session, Purpose.UPDATE, args)
     rows = [
-        {
-            "image": tag.image.tag,
-            "units": list(tag.image.units),
-            "live": tag.image.old.partition("@")[2],
-            "newest": "" if tag.state in ("fixed", "unknown") else tag.image.new.partition("@")[2],
-            "state": tag.state,
-            "detail": tag.detail,
-            "waits_until": tag.ripe or None,
-        }
+        _TagRow(
+            image=tag.image.tag,
+            units=list(tag.image.units),
+            live=tag.image.old.partition("@")[2],
+            newest="" if tag.state in ("fixed", "unknown") else tag.image.new.partition("@")[2],
+            state=tag.state,
+            detail=tag.detail,
+            waits_until=tag.ripe or None,
+        )
         for tag in tags
     ]
     problem = show.cell(problem) if (problem := problem_of(tags)) else ""
     hint = "\n".join(dict.fromkeys(remedy(tag.hold) for tag in tags if tag.state == "rejected"))
-    return Answer(rows, Table(rows, _TAG_COLUMNS), hint=hint, error=problem, status=FAILED if problem else 0)
+    return Answer(
+        msgspec.to_builtins(rows),
+        Table.of(rows, _TAG_COLUMNS),
+        hint=hint,
+        error=problem,
+        status=FAILED if problem else 0,
+    )
 
 
 @click.command("rehearsals")
@@ -125,4 +145,4 @@ def app_rehearsals(session: ClientSession, name: str, number: int | None, cancel
     schedules = (rehearsals.about_schedule(name, *pair) for pair in record.schedules.items())
     outages = (rehearsals.conclusion(name, run) for run in record.runs if run.way_back)
     whole = msgspec.to_builtins({"runs": rows, "schedules": record.schedules, "verified": record.proof})
-    return Answer(whole, Table(rows, _RUN_COLUMNS), *schedules, *outages)
+    return Answer(whole, Table.of(record.runs, _RUN_COLUMNS), *schedules, *outages)

@@ -120,6 +120,11 @@ def print_warnings(warnings: list[str]) -> None:
         warn(cell(f"warning: {warning}"))
 
 
+def cluster_label(cluster: str, is_own: bool) -> str:
+    """Name the cluster that has made a backup, for a table."""
+    return "this" if is_own else cluster[:8] or "unknown"
+
+
 def cluster_cell(row: dict[str, Any]) -> str:
-    """Who made a backup, in a table."""
-    return "this" if row["own"] else row["cluster"][:8] or "unknown"
+    """Like :func:`cluster_label`, for a row as ``--json`` prints it."""
+    return cluster_label(row.get("cluster", ""), row["own"])

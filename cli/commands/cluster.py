@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from msgspec import to_builtins
@@ -13,7 +13,7 @@ from fleet.monitoring.listener import DISCOVERY_PATH, METRICS_PORT
 from fleet.unitfile import syntax
 
 from ..output import show
-from ..output.show import Answer, Table
+from ..output.show import Answer, ColumnsOf, Table
 from ..session import USAGE, ClientSession, die
 from ..usage.durations import Duration
 from . import complete
@@ -21,23 +21,39 @@ from .lazy import LazyGroup
 from .machine import machine_remove
 from .options import answers, lists, pass_session
 
+if TYPE_CHECKING:
+    from actors.operator.verbs.cluster_status import MemberRow
+    from fleet.operation_row import Operation
+
 #: The most machines with a different system that the status names.
 DRIFT_SHOWN = 10
-_MEMBER_COLUMNS: show.Columns = [
-    ("MEMBER", "name"),
-    ("ID", show.short("id")),
-    ("ADDRESS", "address"),
-    ("ROLE", "role"),
-    ("STATE", lambda row: "cannot-write" if _only_answers(row) else row["state"]),
-    ("CERTIFICATE ENDS", lambda row: show.day(row["certificate_end"])),
+_MEMBER_COLUMNS: ColumnsOf[MemberRow] = [
+    ("MEMBER", lambda row: row.name),
+    ("ID", lambda row: row.id[:8]),
+    ("ADDRESS", lambda row: row.address),
+    ("ROLE", lambda row: row.role),
+    ("STATE", lambda row: "cannot-write" if _only_answers(row) else row.state),
+    ("CERTIFICATE ENDS", lambda row: show.day(row.certificate_end)),
 ]
-_TARGET_COLUMNS: show.Columns = [("MACHINE", "machine"), ("PRIVATE", "private"), ("EXTERNAL", "external")]
-_OPERATION_COLUMNS: show.Columns = [
-    *((key.upper(), key) for key in ("kind", "subject", "phase", "progress", "reason")),
-    ("DEADLINE", lambda row: show.stamp(row["deadline"]) if row["deadline"] else ""),
-    ("TO CANCEL", "cancel"),
+_TARGET_COLUMNS: ColumnsOf[metrics_verbs.Target] = [
+    ("MACHINE", lambda row: row.machine),
+    ("PRIVATE", lambda row: row.private),
+    ("EXTERNAL", lambda row: row.external),
 ]
-_MOVE_COLUMNS = [("UNIT", "unit"), ("FROM", "from"), ("TO", "to")]
+_OPERATION_COLUMNS: ColumnsOf[Operation] = [
+    ("KIND", lambda row: row.kind),
+    ("SUBJECT", lambda row: row.subject),
+    ("PHASE", lambda row: row.phase),
+    ("PROGRESS", lambda row: row.progress),
+    ("REASON", lambda row: row.reason),
+    ("DEADLINE", lambda row: show.stamp(row.deadline) if row.deadline else ""),
+    ("TO CANCEL", lambda row: row.cancel),
+]
+_MOVE_COLUMNS: ColumnsOf[cluster_verbs.MoveRow] = [
+    ("UNIT", lambda row: row.unit),
+    ("FROM", lambda row: row.source),
+    ("TO", lambda row: row.target),
+]
 
 
 def _more_commands() -> list[click.Command]:
@@ -57,17 +73,22 @@ def cluster() -> None:
     """Inspect, extend, upgrade and back up the cluster."""
 
 
-def _only_answers(member: dict[str, Any]) -> bool:
+def _only_answers(member: MemberRow) -> bool:
     """Whether a member cannot write, though it is not known to be unreachable."""
-    return bool(member.get("cannot_write")) and member["state"] != "unreachable"
+    return member.cannot_write and member.state != "unreachable"
+
+
+def _tolerance(margin: int, has_read_only_member: bool) -> str:
+    """Say how many more voters may be lost."""
+    if margin >= 0:
+        return f"tolerates {margin} more"
+    return "NO QUORUM THAT CAN WRITE" if has_read_only_member else "NO QUORUM"
 
 
 def quorum(status: dict[str, Any]) -> str:
-    """How many more voters may be lost."""
-    margin = status["quorum_margin"]
-    if margin >= 0:
-        return f"tolerates {margin} more"
-    return "NO QUORUM THAT CAN WRITE" if any(map(_only_answers, status.get("members", ()))) else "NO QUORUM"
+    """Say how many more voters may be lost, given a plain status."""
+    states = [member["state"] for member in status.get("members", ()) if member.get("cannot_write")]
+    return _tolerance(status["quorum_margin"], any(state != "unreachable" for state in states))
 
 
 @cluster.command("status")
@@ -75,20 +96,22 @@ def quorum(status: dict[str, Any]) -> str:
 @pass_session
 def cluster_status(session: ClientSession) -> Answer:
     """Show the members, the leader, failure tolerance and problems."""
-    status = session.call(cluster_verbs.STATUS())
+    reply = session.fetch_reply(cluster_verbs.STATUS.query())
+    status = reply.value
+    tolerance = _tolerance(status.quorum_margin, any(map(_only_answers, status.members)))
     head = (
-        f"cluster {status['name'][:8]}  leader {status['leader'] or '-'}  term {status['term']}  "
-        f"commit {status['commit_index']}  revision {status['revision']}  {quorum(status)}"
+        f"cluster {status.name[:8]}  leader {status.leader or '-'}  term {status.term}  "
+        f"commit {status.commit_index}  revision {status.revision}  {tolerance}"
     )
-    parts: list[str | Table] = [head, Table(status["members"], _MEMBER_COLUMNS)]
-    if status.get("authority_end"):  # an older host may leave it out
-        parts.append(f"the cluster's authority ends {show.day(status['authority_end'])}; its successor is ready before")
-    parts += show.problems([(row["machine"], row["text"]) for row in status.get("problems", ())])
-    differing = status.get("drift", [])
-    parts += [show.cell(f"machine {row['machine']} {row['reason']}") for row in differing[:DRIFT_SHOWN]]
+    parts: list[str | Table] = [head, Table.of(status.members, _MEMBER_COLUMNS)]
+    if status.authority_end:  # an older host may leave it out
+        parts.append(f"the cluster's authority ends {show.day(status.authority_end)}; its successor is ready before")
+    parts += show.problems([(row.machine, row.text) for row in status.problems])
+    differing = status.drift
+    parts += [show.cell(f"machine {row.machine} {row.reason}") for row in differing[:DRIFT_SHOWN]]
     if len(differing) > DRIFT_SHOWN:
         parts.append(f"{len(differing) - DRIFT_SHOWN} more machines differ; --json lists all")
-    return Answer(status, *parts)
+    return Answer(reply.plain, *parts)
 
 
 @cluster.command("authority")
@@ -97,7 +120,7 @@ def cluster_authority(session: ClientSession) -> None:
     """Print the cluster's CA certificate, for TLS clients."""
     from actors.operator.verbs import identity as identity_verbs
 
-    click.echo(session.call(identity_verbs.AUTHORITY())["certificate"].decode(), nl=False)
+    click.echo(session.fetch(identity_verbs.AUTHORITY.query()).certificate.decode(), nl=False)
 
 
 @cluster.command("remove")
@@ -118,11 +141,12 @@ def cluster_voters(session: ClientSession, size: int | None) -> Answer:
 
     SIZE is 1, 3, 5, 7 or 9. Additional members are standbys, which replace lost voters.
     """
-    answer = session.call(cluster_verbs.VOTERS(size=size))
+    reply = session.fetch_reply(cluster_verbs.VOTERS.query(size=size))
+    members = reply.value
     return Answer(
-        answer,
-        f"at most {answer['size']} vote: {', '.join(answer['voters'])}",
-        f"stand by: {', '.join(answer['standby']) or 'none'}",
+        reply.plain,
+        f"at most {members.size} vote: {', '.join(members.voters)}",
+        f"stand by: {', '.join(members.standby) or 'none'}",
     )
 
 
@@ -154,8 +178,9 @@ def cluster_stall_grace(session: ClientSession, duration: str | None) -> Answer:
         seconds = syntax.duration(duration) if duration is not None else None
     except ValueError as error:
         die(f"DURATION: {error}", USAGE)
-    answer = session.call(cluster_verbs.STALL_GRACE(grace_s=seconds))
-    return Answer(answer, f"a stalled machine keeps its units for at most {answer['seconds']:g} s")
+    reply = session.fetch_reply(cluster_verbs.STALL_GRACE.query(grace_s=seconds))
+    grace = reply.value
+    return Answer(reply.plain, f"a stalled machine keeps its units for at most {grace.seconds:g} s")
 
 
 @cluster.command("metrics")
@@ -184,7 +209,7 @@ def cluster_metrics(session: ClientSession, choice: str | None, port: int | None
     return Answer(
         data,
         f"the metrics listener is on for {', '.join(['the private network', *listener.allow])}",
-        Table(data["targets"], _TARGET_COLUMNS),
+        Table.of(listener.targets, _TARGET_COLUMNS),
         warnings=[f"{name} cannot be scraped, because it is not in the private network" for name in unreachable],
         hint=f"Prometheus finds all machines at {DISCOVERY_PATH} of any of them; 'argosy examples' has a setup",
     )
@@ -199,8 +224,9 @@ def cluster_move_store(session: ClientSession, store: str) -> Answer:
 
     Units keep running. First configure the etcd on every host (argosy start --store).
     """
-    answer = session.call(cluster_verbs.MOVE_STORE(to=store), 90.0)
-    return Answer(answer, f"the log is kept by {'etcd' if store == 'etcd' else 'the hosts themselves'}")
+    reply = session.fetch_reply(cluster_verbs.MOVE_STORE.query(to=store), 90.0)
+    moved = reply.value
+    return Answer(reply.plain, f"the log is kept by {'etcd' if moved.store == 'etcd' else 'the hosts themselves'}")
 
 
 @cluster.command("operations")
@@ -213,11 +239,13 @@ def cluster_operations(session: ClientSession) -> Answer:
     operations on volumes, drains, reboots, a rebalance, certificate orders and system updates.  At most 1,000 are
     listed.
     """
-    answer = session.call(cluster_verbs.OPERATIONS())
-    if not (rows := answer["operations"]):
-        return Answer(answer, "no operation is in progress")
-    more = answer["total"] - len(rows)
-    return Answer(answer, Table(rows, _OPERATION_COLUMNS), *([f"and {more:,} more"] if more else []))
+    reply = session.fetch_reply(cluster_verbs.OPERATIONS.query())
+    listing = reply.value
+    rows = listing.operations
+    if not rows:
+        return Answer(reply.plain, "no operation is in progress")
+    more = listing.total - len(rows)
+    return Answer(reply.plain, Table.of(rows, _OPERATION_COLUMNS), *([f"and {more:,} more"] if more else []))
 
 
 @cluster.command("rebalance")
@@ -240,26 +268,28 @@ def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int, sit
     """Plan or apply moves that spread units evenly across machines."""
     if sites:
         return _rebalance_sites(session, apply_, per_minute)
-    answer = session.call(cluster_verbs.REBALANCE(apply=apply_, per_minute=per_minute))
-    if not answer["moves"]:
+    reply = session.fetch_reply(cluster_verbs.REBALANCE.query(apply=apply_, per_minute=per_minute))
+    plan = reply.value
+    if not plan.moves:
         return Answer([], "the machines are even: nothing would move")
-    result = f"moving, {per_minute} a minute" if answer["applied"] else "nothing was moved; --apply does it"
-    return Answer(answer["moves"], Table(answer["moves"], _MOVE_COLUMNS), result)
+    result = f"moving, {per_minute} a minute" if plan.applied else "nothing was moved; --apply does it"
+    return Answer(reply.plain["moves"], Table.of(plan.moves, _MOVE_COLUMNS), result)
 
 
 def _rebalance_sites(session: ClientSession, apply_: bool, per_minute: int) -> Answer:
-    answer = session.call(cluster_verbs.REBALANCE(apply=apply_, per_minute=per_minute, sites=True))
-    moves = answer["moves"]
-    if not moves and not answer["services"]:
-        return Answer(answer, "no unit can move to a better site, and no traffic would change")
-    parts: list[Table | str] = [Table(moves, _MOVE_COLUMNS)] if moves else []
-    tense = "is now" if answer["applied"] else "would be"
-    parts += [f"the traffic of {service} {tense} balanced by the present sites" for service in answer["services"]]
-    if not answer["applied"]:
+    reply = session.fetch_reply(cluster_verbs.REBALANCE.query(apply=apply_, per_minute=per_minute, sites=True))
+    plan = reply.value
+    moves = plan.moves
+    if not moves and not plan.services:
+        return Answer(reply.plain, "no unit can move to a better site, and no traffic would change")
+    parts: list[Table | str] = [Table.of(moves, _MOVE_COLUMNS)] if moves else []
+    tense = "is now" if plan.applied else "would be"
+    parts += [f"the traffic of {service} {tense} balanced by the present sites" for service in plan.services]
+    if not plan.applied:
         parts.append("nothing was changed; --apply does it")
     elif moves:
         parts.append(f"moving, {per_minute} a minute")
-    return Answer(answer, *parts)
+    return Answer(reply.plain, *parts)
 
 
 @cluster.command("format")
@@ -272,14 +302,15 @@ def cluster_format(session: ClientSession, choice: str | None) -> Answer:
     With auto, the default, the store of a large fleet gets the compact format, which version 0.2.0 cannot read. Before
     a downgrade, choose plain, and repeat the command until every member has rewritten its files.
     """
-    answer = session.call(cluster_verbs.FORMAT(to=choice or ""))
-    sizes = f"the keys take {show.amount(answer['bytes'])}, and {show.amount(answer['plain_bytes'])} in full"
-    lines = [f"{answer['format']} ({answer['choice']}): {sizes}"]
-    lines += [show.cell(f"not compact: {reason}") for reason in answer["obstacles"]]
-    if answer["choice"] == "plain":
-        left = ", ".join(answer["rewriting"])
+    reply = session.fetch_reply(cluster_verbs.FORMAT.query(to=choice or ""))
+    store = reply.value
+    sizes = f"the keys take {show.amount(store.bytes)}, and {show.amount(store.plain_bytes)} in full"
+    lines = [f"{store.format} ({store.choice}): {sizes}"]
+    lines += [show.cell(f"not compact: {reason}") for reason in store.obstacles]
+    if store.choice == "plain":
+        left = ", ".join(store.rewriting)
         lines.append(show.cell(f"still to rewrite their files: {left}") if left else "all members have plain files")
-    return Answer(answer, *lines)
+    return Answer(reply.plain, *lines)
 
 
 @cluster.command("history")
@@ -294,10 +325,11 @@ def cluster_history(session: ClientSession, revisions: int | None, age: int | No
     that 10,000 revisions that are up to an hour old. To restore the default, pass --revisions 10000 --age 3600. History
     is also limited to 256 MiB.
     """
-    answer = session.call(cluster_verbs.HISTORY(revisions=revisions or 0, age_s=age or 0))
-    recent = f", and all of the last {answer['least_age_s']} s" if answer.get("least_age_s") else ""
+    reply = session.fetch_reply(cluster_verbs.HISTORY.query(revisions=revisions or 0, age_s=age or 0))
+    history = reply.value
+    recent = f", and all of the last {history.least_age_s} s" if history.least_age_s else ""
     return Answer(
-        answer,
-        f"{answer['kept']} revisions kept, of at most {answer['revisions']} and none older than "
-        f"{answer['age_s']} s{recent}; compacted up to {answer['compacted']}",
+        reply.plain,
+        f"{history.kept} revisions kept, of at most {history.revisions} and none older than "
+        f"{history.age_s} s{recent}; compacted up to {history.compacted}",
     )

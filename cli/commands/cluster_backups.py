@@ -7,20 +7,21 @@ import click
 from actors.operator.verbs import rebuild as verbs
 from fleet.rebuild.catalog import key_of_backup
 from fleet.volumes.backup_policy import KEEP, PolicyChange
+from kernel.backups import Snapshot
 
 from ..output import show
-from ..output.show import Answer, Table
+from ..output.show import Answer, ColumnsOf, Table
 from ..session import ClientSession
 from .app_backups import REPOSITORY_S, task_outcome, warn_of_password
-from .backup_options import cluster_cell, confirm_takeover, keep_option, print_warnings, repository_options
+from .backup_options import cluster_label, confirm_takeover, keep_option, print_warnings, repository_options
 from .options import answers, lists, no_block_option, pass_session
 
-_COLUMNS: show.Columns = [
-    ("SNAPSHOT", "snapshot"),
-    ("TIME", lambda row: show.stamp(row["time"])),
-    ("CLUSTER", cluster_cell),
-    ("KEY", "key"),
-    ("STATE", lambda row: "damaged" if row["damaged"] else "safe"),
+_COLUMNS: ColumnsOf[Snapshot] = [
+    ("SNAPSHOT", lambda row: row.id[:8]),
+    ("TIME", lambda row: show.stamp(row.time)),
+    ("CLUSTER", lambda row: cluster_label(row.cluster, row.is_own)),
+    ("KEY", key_of_backup),
+    ("STATE", lambda row: "damaged" if row.is_damaged else "safe"),
 ]
 
 
@@ -58,6 +59,7 @@ def cluster_backups(session: ClientSession, repository: str) -> Answer:
 
     KEY is the ID of the line in the recovery key that opens a backup.
     """
+    backups = session.fetch(verbs.BACKUPS.query(repository), REPOSITORY_S)
     rows = [
         {
             "snapshot": backup.id[:8],
@@ -68,6 +70,6 @@ def cluster_backups(session: ClientSession, repository: str) -> Answer:
             "key": key_of_backup(backup),
             "damaged": backup.is_damaged,
         }
-        for backup in session.fetch(verbs.BACKUPS.query(repository), REPOSITORY_S)
+        for backup in backups
     ]
-    return Answer(rows, Table(rows, _COLUMNS))
+    return Answer(rows, Table.of(backups, _COLUMNS))

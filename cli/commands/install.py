@@ -93,13 +93,15 @@ def machine_add(
         names = addition.add_machines(session, destinations, wanted)
     except (ssh_install.AddError, deb.PackageError) as error:
         die(str(error), FAILED)
-    rows = [row for row in session.call(machine_verbs.LIST()) if row["name"] in names]
-    enable = ingress_verbs.ENABLE(within=session.timeout, acme=acme, acme_email=acme_email, acme_authority=authority)
-    proxies = session.call(enable, session.timeout + 5) if ingress else []
-    problems = [
-        f"the ingress does not start on {row['machine']}: {row['problem']}" for row in proxies if row["problem"]
-    ]
-    table = Table(rows, show.MACHINE_COLUMNS)
+    machines = session.fetch_reply(machine_verbs.LIST.query())
+    rows = [row for row in machines.value if row.name in names]
+    data = [plain for row, plain in zip(machines.value, machines.plain, strict=True) if row.name in names]
+    enable = ingress_verbs.ENABLE.query(
+        within=session.timeout, acme=acme, acme_email=acme_email, acme_authority=authority
+    )
+    proxies = session.fetch(enable, session.timeout + 5) if ingress else []
+    problems = [f"the ingress does not start on {row.machine}: {row.problem}" for row in proxies if row.problem]
+    table = Table.of(rows, show.MACHINE_TABLE)
     hint = "'argosy storage enable' makes machines keep copies; 'argosy storage status' lists them" if storage else ""
     warnings = problems + (entrances.warnings(session) if ingress else [])
-    return Answer(rows, table, warnings=warnings[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)
+    return Answer(data, table, warnings=warnings[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)

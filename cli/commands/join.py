@@ -52,8 +52,8 @@ def cluster_add(session: ClientSession, role: str, ttl: int) -> Answer:
 @pass_session
 def cluster_token(session: ClientSession, role: str, ttl: int) -> Answer:
     """Print a single-use join token."""
-    answer = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))
-    return Answer(answer, answer["token"])
+    reply = session.fetch_reply(identity_verbs.TOKEN.query(role=role, ttl_s=ttl))
+    return Answer(reply.plain, reply.value.token)
 
 
 @click.command("user-data")

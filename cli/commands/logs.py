@@ -94,9 +94,9 @@ def _units_of(session: ClientSession, app: str, services: tuple[str, ...]) -> li
     """The units of an application's services, also of those that it had in earlier releases."""
     from fleet.unitfile import names
 
-    status = session.call(app_verbs.STATUS(app))
-    files = [unit for release in status["releases"] for unit in release["changes"]]
-    files += [row["unit"] for row in status["services"]]
+    status = session.fetch(app_verbs.STATUS.query(app))
+    files = [unit for release in status.releases for unit in release.changes]
+    files += [row.unit for row in status.services]
     known = {names.parse(unit).prefix.removeprefix(f"{app}-"): unit for unit in files if not unit.endswith(".timer")}
     if unknown := [service for service in services if service not in known]:
         die(f"{app} has no service {unknown[0]}; it has {', '.join(sorted(known))}", USAGE)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import click
 
 from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs.machine import MachineDetails
+from fleet.figures.values import Disk
 from fleet.unitfile import syntax
 from fleet.version import UNNAMED, is_older
 
@@ -39,9 +39,11 @@ def machine() -> None:
 @pass_session
 def machine_list(session: ClientSession) -> Answer:
     """List machines with their state, resource usage and problems."""
-    rows = session.call(machine_verbs.LIST())
-    warnings = show.outdated(rows) + show.machine_problems(rows)
-    return Answer(rows, Table(rows, show.MACHINE_USAGE_COLUMNS), warnings=warnings)
+    reply = session.fetch_reply(machine_verbs.LIST.query())
+    rows = reply.value
+    warnings = show.outdated_by(row.last_seen_s for row in rows)
+    warnings += show.problems([(row.name, text) for row in rows for text in row.problems or ()])
+    return Answer(reply.plain, Table.of(rows, show.MACHINE_USAGE_TABLE), warnings=warnings)
 
 
 @machine.command("show")
@@ -50,17 +52,18 @@ def machine_list(session: ClientSession) -> Answer:
 @pass_session
 def machine_show(session: ClientSession, name: str) -> Answer:
     """Show a machine, given its name, its ID or a prefix of its ID."""
-    found = session.call(machine_verbs.SHOW(machine=name))
-    width = max(map(len, found))
-    fields = [(key, value) for key, value in found.items() if key not in ("problems", "disks") or not value]
-    fields += [("disks", _about_disk(disk)) for disk in found.get("disks", ())]
-    fields += [("problems", text) for text in found.get("problems", ())]
-    return Answer(found, *[f"{key.rjust(width)}: {show.cell(value)}" for key, value in fields])
+    reply = session.fetch_reply(machine_verbs.SHOW.query(machine=name))
+    details = reply.value
+    width = max(map(len, reply.plain))
+    fields = [(key, value) for key, value in reply.plain.items() if key not in ("problems", "disks") or not value]
+    fields += [("disks", _about_disk(disk)) for disk in details.disks]
+    fields += [("problems", text) for text in details.problems or ()]
+    return Answer(reply.plain, *[f"{key.rjust(width)}: {show.cell(value)}" for key, value in fields])
 
 
-def _about_disk(disk: dict[str, Any]) -> str:
-    space = f"{show.amount(disk['free_bytes'])} of {show.amount(disk['size_bytes'])} free"
-    return f"{disk['path']} ({', '.join(disk['uses'])}): {show.percent(disk['used'])} used, {space}"
+def _about_disk(disk: Disk) -> str:
+    space = f"{show.amount(disk.free_bytes)} of {show.amount(disk.size_bytes)} free"
+    return f"{disk.path} ({', '.join(disk.uses)}): {show.percent(disk.used)} used, {space}"
 
 
 @machine.command("retire")
@@ -137,16 +140,16 @@ def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = F
 
     A drained machine that is running hands over its vote first. If it still has volumes, use `machine retire`.
     """
-    found = session.call(machine_verbs.SHOW(machine=name))  # the name may be a prefix of an id
-    removed = f"{found['name']} ({found['id']}): removed"
-    if found["state"] == "drained" and not force:
+    found = session.fetch(machine_verbs.SHOW.query(machine=name))  # the name may be a prefix of an id
+    removed = f"{found.name} ({found.id}): removed"
+    if found.state == "drained" and not force:
         from .. import retirement
 
-        retirement.remove_drained(session, found["id"])
+        retirement.remove_drained(session, found.id)
         click.echo(removed)
         return
-    _warn_of_lost_volumes(session, found["name"], force, yes)
-    session.call(machine_verbs.REMOVE(machine=found["id"], force=force))
+    _warn_of_lost_volumes(session, found.name, force, yes)
+    session.call(machine_verbs.REMOVE(machine=found.id, force=force))
     click.echo(removed)
     warn(_what_may_run(found))
 
@@ -157,10 +160,8 @@ def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: b
 
     from ..output.countdown import wait_for_cancel
 
-    rows = [row for row in session.call(volume_verbs.LIST()) if row["machine"] == name]
-    volumes = [
-        row["volume"] for row in rows if row.get("kind", "local") == "local" and (force or row["state"] == "lost")
-    ]
+    rows = [row for row in session.fetch(volume_verbs.LIST.query()) if row.machine == name]
+    volumes = [row.volume for row in rows if row.kind == "local" and (force or row.state == "lost")]
     if not volumes:
         return
     warn(
@@ -171,19 +172,20 @@ def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: b
         wait_for_cancel("removing", "nothing was changed")
 
 
-def _what_may_run(details: dict[str, Any]) -> str:
+def _what_may_run(details: MachineDetails) -> str:
     """Say what a removed machine may still run.  The cluster no longer sees it, so nothing is confirmed."""
-    name, units = details["name"], details["running"]
+    name = details.name
+    units = details.running
     listed = ", ".join(units[:_UNITS_NAMED_MAX]) + (" and more" if len(units) > _UNITS_NAMED_MAX else "")
     remedy = "power it off, or run 'apt remove argosy' there"
-    if details["state"] in ("lost", "unknown", "rebooting"):
+    if details.state in ("lost", "unknown", "rebooting"):
         placed = f"{listed}, and " if units else ""
         return (
             f"{name} could not be told. Unless it is off, it may still run {placed}the units that have failed over "
             f"from it, until its host reaches a voter. To stop them now, {remedy}"
         )
     running = f" ({listed})" if units else ""
-    if is_older(details.get("argosy") or UNNAMED, "0.6.0"):
+    if is_older(details.argosy or UNNAMED, "0.6.0"):
         return f"{name} has an earlier version of Argosy, and keeps running its units{running}. To stop them, {remedy}"
     return f"{name} will stop its units{running}, except storage servers. If it is compromised or cut off, {remedy}"
 
@@ -214,13 +216,16 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
     except ValueError as error:
         die(f"--deadline: {error}", USAGE)
     warn_of_outages(session, f"the deadline in {deadline}", machine=name)
-    answer = session.call(
-        machine_verbs.DRAIN(machine=name, deadline_s=seconds, reason=reason, no_block=no_block, within=session.timeout),
+    reply = session.fetch_reply(
+        machine_verbs.DRAIN.query(
+            machine=name, deadline_s=seconds, reason=reason, no_block=no_block, within=session.timeout
+        ),
         session.timeout + 5,
     )
-    state = f"draining; {len(answer['left'])} units are about to leave" if answer["left"] else "drained"
+    drained = reply.value
+    state = f"draining; {len(drained.left)} units are about to leave" if drained.left else "drained"
     hint = f"'argosy machine undrain {name}' uses it again"
-    return Answer(answer, f"{answer['machine']}: {state}", warnings=answer.get("warnings", []), hint=hint)
+    return Answer(reply.plain, f"{drained.machine}: {state}", warnings=drained.warnings, hint=hint)
 
 
 @machine.command("undrain")
@@ -232,8 +237,9 @@ def machine_undrain(session: ClientSession, name: str) -> Answer:
 
     Existing units do not move back automatically; use `cluster rebalance` to move them.
     """
-    answer = session.call(machine_verbs.UNDRAIN(machine=name))
-    return Answer(answer, f"{answer['machine']}: ready", warnings=answer.get("warnings", []))
+    reply = session.fetch_reply(machine_verbs.UNDRAIN.query(machine=name))
+    drained = reply.value
+    return Answer(reply.plain, f"{drained.machine}: ready", warnings=drained.warnings)
 
 
 @machine.command("end-grace")
@@ -246,8 +252,11 @@ def machine_end_grace(session: ClientSession, name: str) -> Answer:
     The machine counts as lost as soon as its lease has run out, which the command waits for. LostAfter= and the brake
     still apply.
     """
-    answer = session.call(machine_verbs.END_GRACE(machine=name, within=session.timeout), session.timeout + 5)
-    return Answer(answer, f"{answer['machine']}: lost")
+    reply = session.fetch_reply(
+        machine_verbs.END_GRACE.query(machine=name, within=session.timeout), session.timeout + 5
+    )
+    ended = reply.value
+    return Answer(reply.plain, f"{ended.machine}: lost")
 
 
 @machine.command("metadata")
@@ -264,7 +273,7 @@ def machine_metadata(session: ClientSession, name: str, changes: tuple[str, ...]
     for change in changes:
         if "=" not in change:
             die(f"metadata {change!r}: KEY=VALUE sets a key, KEY= removes it", USAGE)
-    found = session.call(
-        machine_verbs.METADATA(machine=name, metadata=dict(change.split("=", 1) for change in changes))
+    found = session.fetch(
+        machine_verbs.METADATA.query(machine=name, metadata=dict(change.split("=", 1) for change in changes))
     )
     return Answer(found, *[f"{key}={value}" for key, value in sorted(found.items())])

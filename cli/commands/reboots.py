@@ -10,30 +10,41 @@ import msgspec
 from actors.operator.verb import Query
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import release as release_verbs
-from actors.operator.verbs.machine import RoundStatus, Updates
+from actors.operator.verbs.machine import RoundStatus, SystemRow, Updates
+from fleet.records import DistributionState
 from fleet.troubles.report import some
 from fleet.unitfile import syntax
 from fleet.updates.rounds import CANCEL, RETURN_S
 
 from ..following import Advice, Follower, Pulse
 from ..output import show
-from ..output.show import Answer, Table
+from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from .options import answers, no_block_option, pass_session
 
 #: Seconds between two looks at a round, and for each answer.
 POLL_S, ANSWER_S = 1.0, 10.0
-_COLUMNS: show.Columns = [
-    ("MACHINE", "machine"),
-    ("DISTRIBUTION", lambda row: row.get("name")),
-    ("KERNEL", lambda row: row.get("kernel")),
-    ("ENGINE", "engine"),
-    ("UPDATED BY", lambda row: "timer" if row.get("has_timer") else "Argosy" if row.get("is_managed") else ""),
-    ("PENDING", lambda row: row.get("updates")),
-    ("REBOOT", lambda row: "required" if row.get("needs_reboot") else ""),
-    ("PACKAGES", lambda row: row.get("digest")),
+_COLUMNS: ColumnsOf[SystemRow] = [
+    ("MACHINE", lambda row: row.machine),
+    ("DISTRIBUTION", lambda row: _system(row).name),
+    ("KERNEL", lambda row: _system(row).kernel),
+    ("ENGINE", lambda row: row.engine),
+    ("UPDATED BY", lambda row: _updater(_system(row))),
+    ("PENDING", lambda row: _system(row).updates),
+    ("REBOOT", lambda row: "required" if _system(row).needs_reboot else ""),
+    ("PACKAGES", lambda row: _system(row).digest),
 ]
+
+
+def _system(row: SystemRow) -> DistributionState:
+    return row.distribution or DistributionState()
+
+
+def _updater(system: DistributionState) -> str:
+    if system.has_timer:
+        return "timer"
+    return "Argosy" if system.is_managed else ""
 
 
 @click.command("reboot")
@@ -59,7 +70,7 @@ def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, c
             msgspec.to_builtins(session.fetch(machine_verbs.CANCEL_REBOOTS.query())),
             "no further machine reboots in this round",
         )
-    for text in session.call(machine_verbs.OUTAGES(machines=list(names), all=all_)):
+    for text in session.fetch(machine_verbs.OUTAGES.query(machines=list(names), all=all_)):
         warn(text)
     begun = session.fetch(machine_verbs.REBOOT.query(machines=list(names), all=all_))
     if no_block:
@@ -127,16 +138,14 @@ def machine_updates(session: ClientSession, choice: str | None, soak: str | None
         changes |= {"soak": syntax.duration(soak)} if soak else {}
     except ValueError as error:
         die(f"--soak: {error}", USAGE)
-    warnings = session.call(machine_verbs.OUTAGES(all=True, is_automatic=True)) if choice == "enable" else []
-    if changes and not session.call(release_verbs.POLICY(policy=changes))["windows"] and choice == "enable":
+    warnings = session.fetch(machine_verbs.OUTAGES.query(all=True, is_automatic=True)) if choice == "enable" else []
+    if changes and not session.fetch(release_verbs.POLICY.query(policy=changes)).windows and choice == "enable":
         warnings.append("machines may reboot at any time; 'argosy release policy --window' limits that")
     updates = session.fetch(machine_verbs.UPDATES.query())
-    found = msgspec.to_builtins(updates)
-    rows = [row | (row["distribution"] or {}) for row in found["machines"]]
     warnings.extend(map(show.cell, list(_unpatched(updates))[: show.PROBLEMS_SHOWN]))
     lines = [*_likeness(updates), f"security updates are {'enabled' if updates.enabled else 'disabled'}"]
     lines += [_describe(updates.round)] if updates.round.number else []
-    return Answer(found, Table(rows, _COLUMNS), *lines, warnings=warnings)
+    return Answer(msgspec.to_builtins(updates), Table.of(updates.machines, _COLUMNS), *lines, warnings=warnings)
 
 
 def _unpatched(updates: Updates) -> Iterator[str]:

@@ -44,10 +44,10 @@ def save_snapshot(session: ClientSession, file: Path) -> int:
 
 def snapshot_pieces(session: ClientSession) -> Iterator[bytes]:
     """Yield a new snapshot of the store, and show the progress in a terminal."""
-    made = session.call(cluster_verbs.SNAPSHOT())
-    with show.progress("snapshot", made["bytes"]) as advance:
-        for number in range(made["chunks"]):
-            piece = session.call(cluster_verbs.SNAPSHOT(token=made["token"], chunk=number))["data"]
+    made = session.fetch(cluster_verbs.SNAPSHOT.query())
+    with show.progress("snapshot", made.bytes) as advance:
+        for number in range(made.chunks):
+            piece = session.fetch(cluster_verbs.snapshot_chunk(made.token, number)).data
             yield piece
             advance(len(piece))
 

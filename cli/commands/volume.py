@@ -17,7 +17,7 @@ from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
-from actors.operator.verbs.volume import RestoreArguments
+from actors.operator.verbs.volume import RestoreArguments, SnapshotRow, VolumeRow
 from actors.storage.messages import REPAIR_S
 from fleet.sizes import format_size
 from fleet.storage.snapshots import KEPT_S, is_name
@@ -32,12 +32,12 @@ from transport.errors import RemoteError
 
 from ..apps.loading import older_machines
 from ..output import volume_progress
-from ..output.show import Answer, Columns, Table
+from ..output.show import Answer, ColumnsOf, Table, amount
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
 from ..usage.help import Group
 from . import complete
-from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options, print_warnings
+from .backup_options import check_change, cluster_label, confirm_takeover, keep_option, policy_options, print_warnings
 from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 if TYPE_CHECKING:
@@ -45,12 +45,17 @@ if TYPE_CHECKING:
 
 #: Seconds in which a machine opens a repository.
 REPOSITORY_S = 190.0
-_COLUMNS = [
-    ("VOLUME", "volume"),
-    ("MACHINE", "machine"),
-    ("STATE", "state"),
-    ("MOVING TO", "moving_to"),
-    ("UNITS", "units"),
+_COLUMNS: ColumnsOf[VolumeRow] = [
+    ("VOLUME", lambda row: row.volume),
+    ("MACHINE", lambda row: row.machine),
+    ("STATE", lambda row: row.state),
+    ("MOVING TO", lambda row: row.moving_to),
+    ("UNITS", lambda row: row.units),
+]
+_ROOM_COLUMNS: ColumnsOf[VolumeRow] = [
+    ("KIND", lambda row: row.kind),
+    ("USED", lambda row: amount(row.used)),
+    ("SIZE", lambda row: amount(row.size)),
 ]
 _reader_option = click.option(
     "--machine",
@@ -82,11 +87,14 @@ def volume() -> None:
 @pass_session
 def volume_list(session: ClientSession) -> Answer:
     """List volumes, their machines, and the units that use them."""
-    rows = session.call(volume_verbs.LIST())
-    operations = [("OPERATION", "operation")] if any(row.get("operation") for row in rows) else []
-    room = [("KIND", "kind"), ("USED", "used"), ("SIZE", "size")] if any(row.get("size") for row in rows) else []
-    shown = [row | {key: format_size(row[key]) for key in ("used", "size") if row.get(key) is not None} for row in rows]
-    return Answer(rows, Table(shown, _COLUMNS + room + operations))
+    reply = session.fetch_reply(volume_verbs.LIST.query())
+    rows = reply.value
+    columns = list(_COLUMNS)
+    if any(row.size for row in rows):
+        columns += _ROOM_COLUMNS
+    if any(row.operation for row in rows):
+        columns.append(("OPERATION", lambda row: row.operation))
+    return Answer(reply.plain, Table.of(rows, columns))
 
 
 @volume.command("show")
@@ -95,14 +103,19 @@ def volume_list(session: ClientSession) -> Answer:
 @pass_session
 def volume_show(session: ClientSession, name: str) -> Answer:
     """Show where a volume is, and how it affects the placement of units."""
-    rows = [row for row in session.call(volume_verbs.LIST()) if row["volume"] == name]
+    reply = session.fetch_reply(volume_verbs.LIST.query())
+    rows = [row for row in reply.value if row.volume == name]
     if not rows:
         die(f"no machine has a volume {name}; 'argosy volume list' shows them all", FAILED)
-    for row in rows:
-        row["why"] = {unit: session.call(unit_verbs.WHY(unit=unit))["reason"] for unit in row["units"]}
-    reasons = [f"{unit}: {reason}" for row in rows for unit, reason in row["why"].items()]
-    operations = [row["operation"] for row in rows if row.get("operation")]
-    return Answer(rows, Table(rows, _COLUMNS[:-1]), *operations, *reasons)
+    why = {unit: session.fetch(unit_verbs.WHY.query(unit=unit)).reason for row in rows for unit in row.units}
+    data = [
+        plain | {"why": {unit: why[unit] for unit in row.units}}
+        for row, plain in zip(reply.value, reply.plain, strict=True)
+        if row.volume == name
+    ]
+    reasons = [f"{unit}: {why[unit]}" for row in rows for unit in row.units]
+    operations = [row.operation for row in rows if row.operation]
+    return Answer(data, Table.of(rows, _COLUMNS[:-1]), *operations, *reasons)
 
 
 @volume.command("forget")
@@ -124,8 +137,9 @@ def volume_forget(session: ClientSession, name: str, machine: str | None, delete
     if delete:
         session.call(volume_verbs.DELETE(volume=name))
         return Answer({"volume": name, "machine": "", "units": []}, f"{name} is deleted")
-    answer = session.call(volume_verbs.FORGET(volume=name, machine=machine or ""))
-    return Answer(answer, f"{name} on {answer['machine']} is forgotten")
+    reply = session.fetch_reply(volume_verbs.FORGET.query(volume=name, machine=machine or ""))
+    forgotten = reply.value
+    return Answer(reply.plain, f"{name} on {forgotten.machine} is forgotten")
 
 
 @volume.command("move")
@@ -181,18 +195,18 @@ def volume_replicate(session: ClientSession, name: str, shared: bool, size: str,
 
 def _follow_path(session: ClientSession, row: OperationRow) -> Answer:
     """Wait for the copy of a host path, and for the release that starts the application again."""
-    from ..apps.progress import follow
+    from ..apps.progress import await_release
 
     row, application = volume_progress.follow(session, row), row.volume.partition(".")[0]
-    release = follow(session, application, row.release, is_quiet=True)
+    release = await_release(session, application, row.release, is_quiet=True)
     if row.phase == "failed":
-        return _ended(replace(row, summary=release["reason"] if row.canceled else row.summary), [])
+        return _ended(replace(row, summary=release.reason if row.canceled else row.summary), [])
     lines = [
         f"{application} now mounts the {'replicated' if row.is_replicated else 'local'} volume {row.volume}",
         f"{row.path} on {row.machine} is kept, but no longer used; delete it when you have a backup of the volume",
     ]
-    if release["state"] == "failed":
-        error = f"{application} has failed with the volume: {release['reason']}; see 'argosy app status {application}'"
+    if release.state == "failed":
+        error = f"{application} has failed with the volume: {release.reason}; see 'argosy app status {application}'"
         return Answer(msgspec.to_builtins(row), *lines, error=error, status=FAILED)
     return _ended(row, lines)
 
@@ -222,9 +236,10 @@ def volume_localize(session: ClientSession, name: str, machine: str, no_block: b
 @pass_session
 def volume_resize(session: ClientSession, name: str, size: str) -> Answer:
     """Grow a replicated volume to SIZE, such as 20G, while its units run."""
-    answer = session.call(volume_verbs.RESIZE(name, _bytes(size)))
-    text = f"{name} grows to {format_size(answer['size'])}; the storage has {format_size(answer['free'])} left"
-    return Answer(answer, text)
+    reply = session.fetch_reply(volume_verbs.RESIZE.query(name, _bytes(size)))
+    resized = reply.value
+    text = f"{name} grows to {format_size(resized.size)}; the storage has {format_size(resized.free)} left"
+    return Answer(reply.plain, text)
 
 
 @volume.command("repair")
@@ -236,9 +251,10 @@ def volume_repair(session: ClientSession, name: str) -> Answer:
 
     This runs 'e2fsck -fy', which may discard damaged files, after taking a snapshot. The volume's units then start.
     """
-    answer = session.call(volume_verbs.REPAIR(name), max(session.timeout, REPAIR_S))
-    done = f"{name} is repaired on {answer['machine']}; the snapshot {answer['snapshot']} has its former state"
-    return Answer(answer, *answer["report"].splitlines(), done)
+    reply = session.fetch_reply(volume_verbs.REPAIR.query(name), max(session.timeout, REPAIR_S))
+    repaired = reply.value
+    done = f"{name} is repaired on {repaired.machine}; the snapshot {repaired.snapshot} has its former state"
+    return Answer(reply.plain, *repaired.report.splitlines(), done)
 
 
 @volume.command("snapshots")
@@ -254,14 +270,15 @@ def volume_snapshots(session: ClientSession, name: str, delete: str) -> Answer:
     """
     if delete:
         session.call(volume_verbs.DELETE_SNAPSHOT(name, delete), REPOSITORY_S)
-    rows = session.call(volume_verbs.SNAPSHOTS(name))
-    columns: Columns = [
-        ("SNAPSHOT", "snapshot"),
-        ("TIME", lambda row: _utc(row["time"])),
-        ("EXPIRES", lambda row: "not during maintenance" if row.get("is_held") else _utc(row["expires"])),
-        ("SIZE", lambda row: format_size(row["size"])),
+    reply = session.fetch_reply(volume_verbs.SNAPSHOTS.query(name))
+    rows = reply.value
+    columns: ColumnsOf[SnapshotRow] = [
+        ("SNAPSHOT", lambda row: row.snapshot),
+        ("TIME", lambda row: _utc(row.time)),
+        ("EXPIRES", lambda row: "not during maintenance" if row.is_held else _utc(row.expires)),
+        ("SIZE", lambda row: format_size(row.size)),
     ]
-    return Answer(rows, Table(rows, columns))
+    return Answer(reply.plain, Table.of(rows, columns))
 
 
 def _bytes(size: str) -> int:
@@ -316,7 +333,7 @@ def volume_backup(
     """
     check_change(session, change)
     try:
-        backup = backups.Backup(name, session.call(volume_verbs.PATH(volume=name)), repository)
+        backup = backups.Backup(name, session.fetch(volume_verbs.PATH.query(volume=name)), repository)
         _initialize(session, name, repository)
         older = older_machines(session)
         policy = _stored_policy(session, backup, change, can_list=not older).changed(change, time.time())
@@ -356,28 +373,33 @@ def volume_backups(session: ClientSession, name: str, repository: str | None, ma
 
     REPOSITORY defaults to the repository of the last `argosy volume backup`.
     """
+    snapshots = _backups(session, name, repository or "", machine or "")
     rows = [
         {
-            "snapshot": one.id[:8],
-            "complete": one.is_complete,
-            "safe": one.is_safe,
-            "cluster": one.cluster,
-            "own": one.is_own,
-            "damaged": one.is_damaged,
-            **{key: getattr(one, key) for key in ("id", "volume", "time", "unsafe", "dump")},
+            "snapshot": snapshot.id[:8],
+            "complete": snapshot.is_complete,
+            "safe": snapshot.is_safe,
+            "cluster": snapshot.cluster,
+            "own": snapshot.is_own,
+            "damaged": snapshot.is_damaged,
+            "id": snapshot.id,
+            "volume": snapshot.volume,
+            "time": snapshot.time,
+            "unsafe": snapshot.unsafe,
+            "dump": snapshot.dump,
         }
-        for one in _backups(session, name, repository or "", machine or "")
+        for snapshot in snapshots
     ]
-    columns: Columns = [
-        ("SNAPSHOT", "snapshot"),
-        ("VOLUME", "volume"),
-        ("TIME", lambda row: _utc(row["time"])),
-        ("CLUSTER", cluster_cell),
-        ("COMPLETE", "complete"),
-        ("CONTENT", lambda row: f"dump of {row['dump']}" if row["dump"] else "files"),
-        ("SAFETY", lambda row: "safe" if row["safe"] else f"unsafe: {row['unsafe'] or 'it is incomplete'}"),
+    columns: ColumnsOf[Snapshot] = [
+        ("SNAPSHOT", lambda row: row.id[:8]),
+        ("VOLUME", lambda row: row.volume),
+        ("TIME", lambda row: _utc(row.time)),
+        ("CLUSTER", lambda row: cluster_label(row.cluster, row.is_own)),
+        ("COMPLETE", lambda row: row.is_complete),
+        ("CONTENT", lambda row: f"dump of {row.dump}" if row.dump else "files"),
+        ("SAFETY", lambda row: "safe" if row.is_safe else f"unsafe: {row.unsafe or 'it is incomplete'}"),
     ]
-    return Answer(rows, Table(rows, columns))
+    return Answer(rows, Table.of(snapshots, columns))
 
 
 @volume.command("dump")
@@ -391,9 +413,12 @@ def volume_dump(session: ClientSession, name: str, repository: str | None, snaps
 
     REPOSITORY defaults to the repository of the last `argosy volume backup`.
     """
-    command = backup_verbs.OPEN_DUMP(volume=name, repository=repository or "", snapshot=snapshot, machine=machine or "")
-    opened, offset = session.call(command, REPOSITORY_S), 0
-    while piece := session.call(backup_verbs.READ_DUMP(opened["machine"], opened["session"], offset), REPOSITORY_S):
+    query = backup_verbs.OPEN_DUMP.query(
+        volume=name, repository=repository or "", snapshot=snapshot, machine=machine or ""
+    )
+    opened = session.fetch(query, REPOSITORY_S)
+    offset = 0
+    while piece := session.fetch(backup_verbs.READ_DUMP.query(opened.machine, opened.session, offset), REPOSITORY_S):
         click.echo(piece, nl=False)
         offset += len(piece)
 
@@ -457,23 +482,23 @@ def volume_restore(
 def _announced(session: ClientSession, request: RestoreArguments, yes: bool) -> tuple[RestoreArguments, list[str]]:
     """Say whose data a restore brings, and of when; returns the request for exactly that data, and the warnings."""
     try:
-        found = session.try_call(volume_verbs.PLAN_RESTORE.of(request), REPOSITORY_S)
+        found = session.try_fetch(volume_verbs.PLAN_RESTORE.query_of(request), REPOSITORY_S)
     except RemoteError as error:
         if not is_unknown_verb(error):
             die(f"{error}; the data is unchanged", outcome_of(error).exit)
         return request, []
     except (ClientTimeout, UnreachableError) as error:
         die(f"the backup could not be looked up: {error}", UNREACHABLE)
-    what = request.snapshot if is_name(request.snapshot) else f"backup {found['snapshot'][:8]}"
-    warn(f"{what} has the data of {found['volume']} as of {_utc(found['time'])}")
-    warnings = list(found["warnings"])
-    if found["volume"] != request.volume:
+    what = request.snapshot if is_name(request.snapshot) else f"backup {found.snapshot[:8]}"
+    warn(f"{what} has the data of {found.volume} as of {_utc(found.time)}")
+    warnings = list(found.warnings)
+    if found.volume != request.volume:
         warnings.insert(0, f"that is another volume's data, and it will replace that of {request.volume}")
     for warning in warnings:
         warn(f"warning: {warning}")
     if warnings and not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
         die("nothing was restored", FAILED)
-    return request if request.snapshot == "latest" else replace(request, snapshot=found["snapshot"]), warnings
+    return request if request.snapshot == "latest" else replace(request, snapshot=found.snapshot), warnings
 
 
 def _warn_of(row: OperationRow) -> None:
@@ -482,13 +507,12 @@ def _warn_of(row: OperationRow) -> None:
 
 
 def _backups(session: ClientSession, name: str, repository: str, machine: str) -> list[Snapshot]:
-    rows = session.call(volume_verbs.BACKUPS(volume=name, repository=repository, machine=machine), REPOSITORY_S)
-    return msgspec.convert(rows, list[Snapshot])
+    return session.fetch(volume_verbs.BACKUPS.query(volume=name, repository=repository, machine=machine), REPOSITORY_S)
 
 
 def _stored_file(session: ClientSession, unit: str) -> str:
-    rows = session.call(unit_verbs.RECORDS(units=[unit]))
-    return str(rows[0]["content"]) if rows else ""
+    rows = session.fetch(unit_verbs.RECORDS.query(units=[unit]))
+    return rows[0].content if rows else ""
 
 
 def _stored_policy(session: ClientSession, backup: backups.Backup, change: PolicyChange, can_list: bool) -> Policy:
@@ -506,7 +530,8 @@ def _stored_policy(session: ClientSession, backup: backups.Backup, change: Polic
 
 
 def _warn_of_flaw(session: ClientSession, unit: str) -> None:
-    ends = [one["detail"] for one in session.call(unit_verbs.STATUS(unit))["history"] if one["event"] == "ended"]
+    history = session.fetch(unit_verbs.STATUS.query(unit)).history
+    ends = [entry.detail for entry in history if entry.event == "ended"]
     for last in ends[-1:]:
         if flaw := Flaw.of_exit(last.rpartition(", ")[2]):
             warn(f"the repository {flaw.state}. {flaw.remedy}")

@@ -22,16 +22,16 @@ def with_destinations(session: ClientSession, findings: Sequence[Problem]) -> li
     if not tunnels:
         return list(findings)
     try:
-        rows = session.try_call(machine_verbs.LIST())
+        rows = session.try_fetch(machine_verbs.LIST.query())
     except (RemoteError, ClientTimeout, UnreachableError):
         return list(findings)
     words = {}
     for row in rows:
-        tunnel = tunnels.get(row["address"])
+        tunnel = tunnels.get(row.address)
         if tunnel is None:
             continue
-        words[MEMBER + row["name"]] = shlex.quote(tunnel.destination)
-        if tunnel.address != row["address"]:  # It advertises the address of its NAT.
+        words[MEMBER + row.name] = shlex.quote(tunnel.destination)
+        if tunnel.address != row.address:  # It advertises the address of its NAT.
             words |= {first: f"--public {first}" for first in (NEW_MACHINE, f"{NEW_MACHINE}1")}
     return [
         replace(finding, fix=" ".join(words.get(word, word) for word in finding.fix.split(" "))) for finding in findings

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import msgspec
-
-from actors.operator.verbs.ingress import ENTRANCES, Entrance
+from actors.operator.verbs.ingress import ENTRANCES
 from fleet.troubles.firewalls import closed_ingress
 from fleet.troubles.report import Problem
 from kernel.host_port import host_of, is_loopback, join_host_port
@@ -17,7 +15,7 @@ from ..session import ClientSession
 
 def probe(session: ClientSession) -> tuple[list[Problem], list[str]]:
     """The problems, and the machines that this computer does not reach at all; raises the errors of a command."""
-    entrances = msgspec.convert(session.try_call(ENTRANCES()), list[Entrance])
+    entrances = session.try_fetch(ENTRANCES.query())
     reached_at = session.reached_at() if entrances else {}
     outer = [(one, reached_at.get(one.transport, one.transport)) for one in entrances]
     remote = [(one, address, host_of(address)) for one, address in outer if not is_loopback(host_of(address))]

@@ -77,14 +77,14 @@ def fill_volumes(
     ``homes``: the machines of those that belong beside existing data.  ``synced``: those that get later edits.
     """
     known = (
-        {row["volume"]: row for row in session.call(volume_verbs.LIST()) if row["state"] != "importing"}
+        {row.volume: row for row in session.fetch(volume_verbs.LIST.query()) if row.state != "importing"}
         if imports
         else {}
     )
     notes, sizes, synced = [], {}, synced or {}
     for volume, folder in imports.items():
         if volume in known:
-            place = known[volume]["machine"] or "the replicated storage"
+            place = known[volume].machine or "the replicated storage"
             edits = ", and gets only your edits" if volume in synced else ""
             text = f"{folder} is not imported: the volume {volume} exists on {place}{edits}"
             notes.append(Note("", text, topic=volume))
@@ -136,8 +136,8 @@ def _import(
 ) -> None:
     failure = f"{folder} was not imported into the volume {volume}"
     try:
-        command = volume_verbs.IMPORT(files, volume, size, machine, stamp=stamp_of(str(folder)))
-        row = volume_progress.read(session.try_call(command))
+        query = volume_verbs.IMPORT.query(files, volume, size, machine, stamp=stamp_of(str(folder)))
+        row = session.try_fetch(query)
         row = volume_progress.follow(session, _fill(session, row, folder, size, marks))
     except RemoteError as error:
         cause = "its machine has restarted; repeat the command" if error.code == "not_now" else error
@@ -168,7 +168,7 @@ def _fill(session: ClientSession, row: OperationRow, folder: Path, size: int, ma
 @contextmanager
 def _nearest(session: ClientSession, machine: str) -> Iterator[ClientSession]:
     """A session that prefers a machine, if that is among the endpoints: then no other host has to relay the data."""
-    addresses = [row["address"] for row in session.try_call(machine_verbs.LIST()) if row["name"] == machine]
+    addresses = [row.address for row in session.try_fetch(machine_verbs.LIST.query()) if row.name == machine]
     if set(addresses).isdisjoint(session.endpoints):
         yield session
         return
@@ -182,7 +182,7 @@ def _wait(session: ClientSession, row: OperationRow, is_reached: Callable[[Opera
     deadline = time.monotonic() + session.timeout
     while not is_reached(row) and time.monotonic() < deadline:
         time.sleep(POLL_S)
-        row = volume_progress.read(session.try_call(volume_verbs.OPERATION(row.id)))
+        row = session.try_fetch(volume_verbs.OPERATION.query(row.id))
     return row
 
 
@@ -213,10 +213,10 @@ def _send(
             ahead = reader.submit(tar.stdout.read, VOLUME.piece_bytes_max)
             while data := ahead.result():
                 ahead = reader.submit(tar.stdout.read, VOLUME.piece_bytes_max)
-                ticket = session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, data), seconds)
+                ticket = session.try_fetch(volume_verbs.IMPORT_PIECE.query(operation, ticket, offset, data), seconds)
                 show(offset := offset + len(data))
         if tar.returncode or stamp_of(str(folder), None) != before:
             errors.seek(0)
             said = errors.read(500).decode(errors="replace").strip() or "it has changed meanwhile"
             die(f"{folder} was not imported: {said}; stop what writes to it, and try again", FAILED)
-    session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, b""), seconds)
+    session.try_fetch(volume_verbs.IMPORT_PIECE.query(operation, ticket, offset, b""), seconds)

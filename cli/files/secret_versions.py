@@ -49,7 +49,7 @@ def pin_secrets(
         with_lines(file, "secrets", partial(note, file.name))
     verb = file_verbs.PLAN_SECRET if dry_run else file_verbs.PIN_SECRET
     for name in sorted(wanted, key=lambda name: name in given):  # one that is missing is found before any is set
-        versions[name] = session.call(verb(application, name, given.get(name)))
+        versions[name] = session.fetch(verb.query(application, name, given.get(name)))
     return [with_lines(file, "secrets", partial(lines, file.name)) for file in files]
 
 

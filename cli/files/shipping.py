@@ -138,7 +138,7 @@ def send_archive(
 ) -> None:
     """Store the pieces of an archive that the cluster lacks.  One of unknown origin, as from a backup, is private."""
     pieces = archive.split(data)
-    for number in session.call(file_verbs.OFFER(owner, len(data), _hashes(data), is_private, list(public))):
+    for number in session.fetch(file_verbs.OFFER.query(owner, len(data), _hashes(data), is_private, list(public))):
         session.call(file_verbs.PUT(owner, digest, number, pieces[number], is_private))
 
 

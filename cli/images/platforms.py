@@ -6,8 +6,6 @@ import os
 from dataclasses import replace
 from functools import cached_property
 
-import msgspec
-
 from actors.operator.verbs import image as image_verbs
 from fleet.container.build_file import BuildFile
 from fleet.images import manifest
@@ -36,10 +34,9 @@ class DefaultPlatform:
         if not (native := docker.native_platform()):
             return ""
         try:
-            answer = self._session.try_call(image_verbs.RESOLVE(self._application, []))
+            cluster = self._session.try_fetch(image_verbs.RESOLVE.query(self._application, []))
         except (RemoteError, ClientTimeout, UnreachableError):  # the push reports it, and refuses an unfit image
             return ""
-        cluster = msgspec.convert(answer, image_verbs.Resolution)
         platform = manifest.cross_platform(native, cluster.architectures, cluster.deployed_platforms)
         if platform:
             warn(f"building for the machines' {platform}; your engine is {native}, and must emulate it for RUN")

@@ -10,8 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import msgspec
-
 from actors.images.pins import Named, named_images, with_pins
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import image as image_verbs
@@ -119,7 +117,7 @@ def _resolve(
 
 def _ask_cluster(session: ClientSession, application: str, wanted: list[Wanted]) -> Resolution:
     seconds = max(session.timeout, RESOLVE_S * len({wish.image for wish in wanted}))
-    return msgspec.convert(session.call(image_verbs.RESOLVE(application, wanted), seconds), Resolution)
+    return session.fetch(image_verbs.RESOLVE.query(application, wanted), seconds)
 
 
 def _ask_again(session: ClientSession, application: str, answers: Mapping[Wanted, Resolved]) -> dict[Wanted, Resolved]:

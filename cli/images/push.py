@@ -8,13 +8,12 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import Protocol
 
-import msgspec
 from msgspec import Struct
 
 from actors.blobs.kinds import LAYER
 from actors.images.layers import packed
 from actors.operator.verbs import image as image_verbs
-from actors.operator.verbs.image import Begun, PushArguments, Pushed
+from actors.operator.verbs.image import Begun, PushArguments
 from fleet.images import names
 
 from ..output import show
@@ -54,7 +53,7 @@ class Outcome(Struct, frozen=True):
 
 def push_from_engine(session: ClientSession, source: str, name: str, dry_run: bool, shows_progress: bool) -> Outcome:
     """Push the image with the id ``source`` as ``name``; raises ``ImageError``.  A dry run only finds its digest."""
-    known = msgspec.convert(session.call(image_verbs.SHOW(name)), Pushed | None)
+    known = session.fetch(image_verbs.SHOW.query(name))
     if known is not None and known.source == source and known.machines and not known.lacks_copies:
         return Outcome(known.name, known.digest, known.size, 0, known.machines)
     with tempfile.TemporaryDirectory(prefix="argosy-image-") as folder:
@@ -68,8 +67,9 @@ def push_from_engine(session: ClientSession, source: str, name: str, dry_run: bo
 
 def push(session: ClientSession, archive: Source, name: str, source: str, shows_progress: bool) -> Outcome:
     """Push the image of an archive as ``name``."""
-    answer = session.call(image_verbs.BEGIN(name, archive.manifest, archive.platform), max(session.timeout, BEGIN_S))
-    begun = msgspec.convert(answer, Begun)
+    begun = session.fetch(
+        image_verbs.BEGIN.query(name, archive.manifest, archive.platform), max(session.timeout, BEGIN_S)
+    )
     for warning in begun.warnings:
         warn(warning)
     missing = [digest for digest in archive.blobs if digest in begun.missing]
@@ -77,9 +77,9 @@ def push(session: ClientSession, archive: Source, name: str, source: str, shows_
     with show.progress(name, total) if shows_progress and total else nullcontext(lambda size: None) as advance:
         sent = sum(_send(session, archive, name, begun, digest, advance) for digest in missing)
     arguments = PushArguments(name, archive.manifest, archive.platform, begun.ticket, begun.machines, source)
-    while not session.call(image_verbs.COPY.of(arguments)):  # each call waits for some seconds
+    while not session.fetch(image_verbs.COPY.query_of(arguments)):  # each call waits for some seconds
         pass
-    pushed = msgspec.convert(session.call(image_verbs.PUSH.of(arguments)), Pushed)
+    pushed = session.fetch(image_verbs.PUSH.query_of(arguments))
     return Outcome(pushed.name, pushed.digest, pushed.size, sent, pushed.machines)
 
 

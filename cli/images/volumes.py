@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 
-import msgspec
 from msgspec.structs import replace
 
 from actors.images.pins import Named, named_images
@@ -71,11 +70,11 @@ def _ask(session: ClientSession, application: str, units: list[Named]) -> Declar
     if not image:
         return Declared(reason="its name differs between instances or machines")
     has_source = names.is_reserved(image) or (container.pull != "never" and secrets.registry_of(image) != "localhost")
-    command = image_verbs.VOLUMES(
+    query = image_verbs.VOLUMES.query(
         application, image=image, units=[one.unit for one in units], may_pull=has_source, platform=container.platform
     )
     deadline, puller = time.monotonic() + PULL_S, ""
-    while (found := msgspec.convert(session.call(command, max(session.timeout, ANSWER_S)), Declared)).pulled_by:
+    while (found := session.fetch(query, max(session.timeout, ANSWER_S))).pulled_by:
         if found.is_advancing:
             deadline = time.monotonic() + PULL_S
         elif time.monotonic() > deadline:

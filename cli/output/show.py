@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 import click
 
@@ -16,10 +16,16 @@ from fleet.sizes import format_size
 from ..session import print_json, warn
 from .terminal import visible, visible_line
 
+if TYPE_CHECKING:
+    from actors.operator.verbs.machine import MachineRow
+
+_Row = TypeVar("_Row")
 #: The most problems of machines that a command prints in full.
 PROBLEMS_SHOWN = 10
 #: Titles of a table, and for each the key of its value in a row, or a function of the row.
 Columns: TypeAlias = Sequence[tuple[str, str | Callable[[Any], Any]]]
+#: The same for rows with a type, against which the functions are checked.
+ColumnsOf: TypeAlias = Sequence[tuple[str, Callable[[_Row], object]]]
 
 
 # -- answers ------------------------------------------------------------------------------------
@@ -31,6 +37,31 @@ class Table:
 
     rows: Iterable[Mapping[str, Any]]
     columns: Columns
+
+    @classmethod
+    def of(cls, rows: Iterable[_Row], columns: ColumnsOf[_Row]) -> Table:
+        """Return the table of typed rows.  The titles must differ."""
+        values = [{title: value_of(row) for title, value_of in columns} for row in rows]
+        return cls(values, [(title, title) for title, _ in columns])
+
+
+class _Attributes:
+    """Presents the keys of a plain row as attributes.  A missing one is None."""
+
+    def __init__(self, row: Mapping[str, object]) -> None:
+        self._row = row
+
+    def __getattr__(self, name: str) -> object:
+        return self._row.get(name)
+
+
+def for_plain_rows(columns: ColumnsOf[_Row]) -> Columns:
+    """Return the same columns for rows that are dictionaries."""
+
+    def adapted(value_of: Callable[[_Row], object]) -> Callable[[Mapping[str, object]], object]:
+        return lambda row: value_of(cast("_Row", _Attributes(row)))
+
+    return [(title, adapted(value_of)) for title, value_of in columns]
 
 
 class Answer:
@@ -195,31 +226,38 @@ USAGE_COLUMNS: Columns = [
     ("MEMORY", lambda row: amount(row.get("memory_bytes"))),
 ]
 UNIT_USAGE_COLUMNS: Columns = [*UNIT_COLUMNS, *USAGE_COLUMNS]
-MACHINE_COLUMNS: Columns = [
-    ("MACHINE", "name"),
-    ("ID", short("id")),
-    ("ADDRESS", "address"),
-    ("STATE", "state"),
-    ("VOTER", "voter"),
-    ("UNITS", "units"),
-    ("VERSION", "version"),
-    ("SLOT", "slot"),
-    ("SYSTEM", short("system")),
-    ("METADATA", "metadata"),
-    ("PROBLEMS", lambda row: sorted({text.partition(":")[0] for text in row.get("problems", ["unknown"])})),
+MACHINE_TABLE: ColumnsOf[MachineRow] = [
+    ("MACHINE", lambda row: row.name),
+    ("ID", lambda row: row.id and row.id[:8]),
+    ("ADDRESS", lambda row: row.address),
+    ("STATE", lambda row: row.state),
+    ("VOTER", lambda row: row.voter if isinstance(row.voter, bool) else None),
+    ("UNITS", lambda row: row.units),
+    ("VERSION", lambda row: row.version),
+    ("SLOT", lambda row: row.slot),
+    ("SYSTEM", lambda row: row.system and row.system[:8]),
+    ("METADATA", lambda row: row.metadata),
+    ("PROBLEMS", lambda row: _kinds_of(row.problems)),
 ]
-MACHINE_USAGE_COLUMNS: Columns = [
-    *MACHINE_COLUMNS[:-1],
-    *USAGE_COLUMNS,
-    ("DISK", lambda row: percent(row.get("disk_used"))),
-    MACHINE_COLUMNS[-1],
+MACHINE_USAGE_TABLE: ColumnsOf[MachineRow] = [
+    *MACHINE_TABLE[:-1],
+    ("CPU", lambda row: processors(row.cpu)),
+    ("MEMORY", lambda row: amount(row.memory_bytes)),
+    ("DISK", lambda row: percent(row.disk_used)),
+    MACHINE_TABLE[-1],
 ]
+MACHINE_COLUMNS = for_plain_rows(MACHINE_TABLE)
+MACHINE_USAGE_COLUMNS = for_plain_rows(MACHINE_USAGE_TABLE)
 ROLLOUT_COLUMNS: Columns = [
     ("UNIT", "unit"),
     ("PHASE", lambda row: row.get("phase", row.get("change"))),
     ("CHANGED", lambda row: f"{row['changed']}/{row['targets']}" if "phase" in row else None),
     ("DETAIL", "reason"),
 ]
+
+
+def _kinds_of(texts: list[str] | None) -> list[str]:
+    return ["unknown"] if texts is None else sorted({text.partition(":")[0] for text in texts})
 
 
 def problems(found: Sequence[tuple[str, str]]) -> list[str]:
@@ -237,7 +275,12 @@ def machine_problems(rows: Iterable[Mapping[str, Any]]) -> list[str]:
 
 def outdated(rows: Iterable[Mapping[str, Any]]) -> list[str]:
     """A warning if a listing was made without a leader: how old it is."""
-    seconds = max((row.get("last_seen_s") or 0.0 for row in rows), default=0.0)
+    return outdated_by(row.get("last_seen_s") for row in rows)
+
+
+def outdated_by(ages: Iterable[float | None]) -> list[str]:
+    """Like :func:`outdated`, given the seconds since each row was last seen."""
+    seconds = max(filter(None, ages), default=0.0)
     if seconds < 1:
         return []
     return [

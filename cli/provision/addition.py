@@ -114,7 +114,7 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
                 _start_founder(session, founder, wanted, context)
             elif not session.context and not session.endpoint and not context.exists():
                 _require_own_host(session)
-            versions = {row["name"]: row.get("argosy", row["version"]) for row in session.call(machine_verbs.LIST())}
+            versions = {row.name: row.argosy or row.version for row in session.fetch(machine_verbs.LIST.query())}
             _refuse([*joining_problems(targets, wanted, versions)])
             if not wanted.settings.wireguard:  # That tunnel does not exist yet.
                 _check_paths(session, targets)
@@ -234,8 +234,8 @@ def joining_problems(targets: list[Target], wanted: Wanted, versions: dict[str, 
 
 def _check_paths(session: ClientSession, targets: list[Target]) -> None:
     """Refuse new machines that reach no voter, and warn of those that reach only some."""
-    members = session.call(cluster_verbs.STATUS())["members"]
-    voters = [member["address"] for member in members if member["role"] != "learner"]
+    members = session.fetch(cluster_verbs.STATUS.query()).members
+    voters = [member.address for member in members if member.role != "learner"]
     new = [target for target in targets if not target.is_member]
     with ThreadPoolExecutor(_PARALLEL) as threads:
         results = list(threads.map(lambda target: target.remote.unreachable(voters), new))
@@ -323,8 +323,8 @@ def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, cont
 def _remember_addresses(session: ClientSession, targets: list[Target], wanted: Wanted, path: Path) -> None:
     if not path.exists():  # on a machine of the cluster
         return
-    by_name, rows = {target.facts.name: target for target in targets}, session.call(machine_verbs.LIST())
-    logins = [by_name[row["name"]].login(row["address"]) for row in rows if row["name"] in by_name]
+    by_name, rows = {target.facts.name: target for target in targets}, session.fetch(machine_verbs.LIST.query())
+    logins = [by_name[row.name].login(row.address) for row in rows if row.name in by_name]
     before = Context.load(path)
     _save(before, addresses.with_logins(before, logins, wanted.settings.role == "voter"))
 
@@ -343,13 +343,13 @@ def _await_ready(session: ClientSession, target: Target) -> None:
     def is_ready() -> bool:
         nonlocal silence
         try:
-            rows, silence = session.try_call(machine_verbs.LIST()), ""
+            rows, silence = session.try_fetch(machine_verbs.LIST.query()), ""
         except (UnreachableError, ClientTimeout, RemoteError) as error:  # a host listens before it answers
             rows, silence = (
                 [],
                 f"the cluster is unreachable from here ({error}); open TCP port 7001, or let sshd forward to it\n",
             )
-        return any(row["name"] == target.facts.name and row["state"] in _RUNNING for row in rows)
+        return any(row.name == target.facts.name and row.state in _RUNNING for row in rows)
 
     try:
         ssh_install.await_ready(target.remote, is_ready, session.timeout)

@@ -63,9 +63,9 @@ def labels_of(pairs: tuple[str, ...]) -> dict[str, str]:
 
 def invite(session: ClientSession, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
     """Ask the cluster for a token, and for the voters that can admit its bearer."""
-    token = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))["token"]
-    members = session.call(cluster_verbs.STATUS())["members"]
-    voters = tuple(member["address"] for member in members if member["role"] != "learner")
+    token = session.fetch(identity_verbs.TOKEN.query(role=role, ttl_s=ttl)).token
+    members = session.fetch(cluster_verbs.STATUS.query()).members
+    voters = tuple(member.address for member in members if member.role != "learner")
     return Invitation(voters, token, role, metadata)
 
 

@@ -118,8 +118,8 @@ class LostCluster:
     def _download(self) -> bytes:
         dump = self._session.fetch(verbs.OPEN.query(self.repository, self._credentials, self.backup.id), REPOSITORY_S)
         content = bytearray()
-        while piece := self._session.call(
-            backup_verbs.READ_DUMP(dump.machine, dump.session, len(content)), REPOSITORY_S
+        while piece := self._session.fetch(
+            backup_verbs.READ_DUMP.query(dump.machine, dump.session, len(content)), REPOSITORY_S
         ):
             content += piece
             if len(content) > envelope.BYTES_MAX:

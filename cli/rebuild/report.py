@@ -22,16 +22,18 @@ from fleet.volumes.backups import without_password
 
 from ..apps.deployed import read_deployed
 from ..output import show
+from ..output.show import ColumnsOf
 from ..session import ClientSession
 from .lost_cluster import LostCluster, SavedApplication
 
-COLUMNS: show.Columns = [
-    ("PART", "part"),
-    ("BACKUP", lambda row: row["backup"][:8]),
-    ("TIME", lambda row: show.stamp(row["time"]) if row["time"] else ""),
-    ("AGE", lambda row: show.age(time.time() - row["time"]) if row["time"] else ""),
-    ("DETAIL", "detail"),
+FOUND_TABLE: ColumnsOf[FoundPart] = [
+    ("PART", lambda row: row.part),
+    ("BACKUP", lambda row: row.backup[:8]),
+    ("TIME", lambda row: show.stamp(row.time) if row.time else ""),
+    ("AGE", lambda row: show.age(time.time() - row.time) if row.time else ""),
+    ("DETAIL", lambda row: row.detail),
 ]
+COLUMNS = show.for_plain_rows(FOUND_TABLE)
 
 
 class FoundPart(Struct, frozen=True):

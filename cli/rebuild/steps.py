@@ -192,9 +192,9 @@ class Rebuilder:
 
     def _remove_earlier_clones(self) -> None:
         """Remove the clones that a failed or interrupted rehearsal has left.  They would take the space."""
-        for row in self._session.call(app_verbs.LIST()):
-            if row.get("clone_of") and _CLONE_NAME.fullmatch(row["app"]):
-                self._remove_clone(row["app"])
+        for row in self._session.fetch(app_verbs.LIST.query()):
+            if row.clone_of and _CLONE_NAME.fullmatch(row.app):
+                self._remove_clone(row.app)
 
     def _note_unchosen(self, present: Collection[str]) -> None:
         """Count it as a failure that an administrator must still choose the backup of an application."""
@@ -298,7 +298,7 @@ class Rebuilder:
         supplied = supplied_secrets(settings)
         present: set[str] = set()
         if supplied and self._has_own_settings:
-            present = {row["name"] for row in self._session.call(secret_verbs.LIST())}
+            present = {row.name for row in self._session.fetch(secret_verbs.LIST.query())}
         names: dict[str, str] = {}
         try:
             for stored, name in supplied.items():

@@ -98,19 +98,22 @@ def _take(session: ClientSession, step: SettingsStep) -> None:
     answer = session.call(step.command, max(session.timeout, _STEP_S) + step.command.args.get("within", 0))
     problems: list[str] = []
     if verb == network_verbs.ENABLE.name:
-        problems = [f"{row['machine']}: {row['detail']}" for row in answer if row["state"] == "failed"]
+        rows = network_verbs.ENABLE.read(answer)
+        problems = [f"{row.machine}: {row.detail}" for row in rows if row.state == "failed"]
     elif verb == ingress_verbs.ENABLE_WITH_PROVIDER.name:
-        problems = [f"{row['machine']}: {row['problem']}" for row in answer if row["problem"]]
+        proxies = ingress_verbs.ENABLE_WITH_PROVIDER.read(answer)
+        problems = [f"{row.machine}: {row.problem}" for row in proxies if row.problem]
     elif verb in (volume_verbs.REPLICATE.name, volume_verbs.LOCALIZE.name):
         problems = _follow_conversion(session, volume_progress.read(answer))
     elif verb == app_verbs.DEPLOY.name:
-        problems = _follow_release(session, step.command.args["name"], answer["release"])
+        plan = app_verbs.DEPLOY.read(answer)
+        problems = _follow_release(session, plan.app, plan.release)
     elif verb == backup_verbs.BACKUP.name:
-        task = msgspec.convert(answer, backup_verbs.Task)
+        task = backup_verbs.BACKUP.read(answer)
         for text in (f"a backup has started; 'argosy unit logs {task.unit}' shows it", *task.warnings):
             warn(cell(text))
     elif verb == rebuild_verbs.BACKUP.name:
-        begun = msgspec.convert(answer, rebuild_verbs.BackupBegun)
+        begun = rebuild_verbs.BACKUP.read(answer)
         for text in (f"a backup has started; 'argosy unit logs {begun.task.unit}' shows it", *begun.warnings):
             warn(cell(text))
     elif verb in _PURPOSES:
@@ -123,10 +126,10 @@ def _take(session: ClientSession, step: SettingsStep) -> None:
 
 def _follow_release(session: ClientSession, name: str, number: int) -> list[str]:
     """Wait until a release is live; return what went wrong."""
-    release = progress.follow(session, name, number, is_quiet=True)
-    if release["state"] == "failed":
-        return [f"release {number} of {name} has failed, and was rolled back: {release['reason']}"]
-    if not release["ended"]:
+    release = progress.await_release(session, name, number, is_quiet=True)
+    if release.state == "failed":
+        return [f"release {number} of {name} has failed, and was rolled back: {release.reason}"]
+    if not release.ended:
         return [f"release {number} of {name} waits for the promotion of its canaries; see 'argosy app status {name}'"]
     return []
 
@@ -135,9 +138,9 @@ def _follow_conversion(session: ClientSession, row: volume_verbs.OperationRow) -
     """Wait until a volume is converted and its services run; return what went wrong."""
     row = volume_progress.follow(session, row)
     if row.path:
-        release = progress.follow(session, row.volume.partition(".")[0], row.release, is_quiet=True)
-        if release["state"] == "failed":
-            return [f"{row.path}: {release['reason']}"]
+        release = progress.await_release(session, row.volume.partition(".")[0], row.release, is_quiet=True)
+        if release.state == "failed":
+            return [f"{row.path}: {release.reason}"]
     if row.phase == "failed":
         return [f"{row.volume}: {row.summary}; the data is unchanged"]
     return [f"not running: {unit}" for unit in row.failing or row.starting]

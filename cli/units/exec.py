@@ -24,8 +24,8 @@ __all__ = ["AGAIN_S", "STOP_S", "WAIT_S", "attend", "ending_cleanly", "run", "te
 def run(session: ClientSession, unit: str, machine: str, argv: list[str], with_terminal: bool) -> int:
     """Run a command in a unit until it exits; returns its exit status."""
     size = terminal_size() if with_terminal else None
-    opened = session.call(unit_verbs.ENTER(unit=unit, machine=machine, argv=argv, size=size))
-    about = ExchangeArguments(opened["unit"], opened["session"], machine=opened["machine"])
+    opened = session.fetch(unit_verbs.ENTER.query(unit=unit, machine=machine, argv=argv, size=size))
+    about = ExchangeArguments(opened.unit, opened.session, machine=opened.machine)
     with ending_cleanly():
         return attend(session, about, with_terminal)
 

@@ -16,6 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from actors.operator.command import Command
+from actors.operator.verb import Query
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.unit import LogsArguments
 from fleet.workloads import LogFilter
@@ -141,11 +142,11 @@ class LogReader:
         return unit_verbs.LOGS.of(replace(self._sources, lines=lines))
 
     def _ask(self, command: Command) -> _Answer:
-        return msgspec.convert(self._session.call(command), _Answer)
+        return self._session.fetch(Query(command, _Answer))
 
     def _try(self, command: Command) -> _Answer | None:
         try:
-            return msgspec.convert(self._session.try_call(command), _Answer)
+            return self._session.try_fetch(Query(command, _Answer))
         except (RemoteError, ClientTimeout, UnreachableError):
             return None
 

@@ -90,12 +90,12 @@ class Relay:
         request = replace(self._about, wait=WAIT_S, is_over=self._source is None)
         while True:
             failure = self._failure
-            news = self._session.try_call(unit_verbs.EXCHANGE.of(request), WAIT_S + 10.0)
+            news = self._session.try_fetch(unit_verbs.EXCHANGE.query_of(request), WAIT_S + 10.0)
             request = replace(request, is_over=False)
-            for stream, data in news["output"]:
+            for stream, data in news.output:
                 write(stream, data)
-            if news["code"] is not None:
-                return Outcome(int(news["code"]), news["error"])
+            if news.code is not None:
+                return Outcome(news.code, news.error)
             if failure is not None:  # the command would wait for the lost input for ever
                 raise failure
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 CLIENT = """
 import threading
-from unittest.mock import Mock
+from tests.mock_session import mock_session
 from cli.units import exec
-session = Mock()
+session = mock_session()
 session.call.return_value = {"unit": "a.service", "session": "s", "machine": "m1"}
 session.try_call.return_value = {"output": [], "code": 3, "error": ""}
 print(exec.run(session, "a", "", ["true"], False), threading.active_count(), flush=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from unittest.mock import Mock, patch
+from unittest.mock import patch
 
 import pytest
 import zstandard
@@ -20,6 +20,7 @@ from fleet.images import manifest
 from fleet.unitfile import parser, syntax
 
 from ..image_archives import tar_of, write_archive
+from ..mock_session import mock_session
 
 LAYERS = [b"base" * 100, b"top", b"base" * 100]
 
@@ -126,7 +127,7 @@ def test_layers_may_be_compressed_with_zstd_in_several_frames(tmp_path: Path) ->
     ],
 )
 def test_a_build_is_for_the_machines(engine: str, machines: list[str], line: str, options: list[str]) -> None:
-    session = Mock(try_call=lambda _: {"images": [], "architectures": machines})
+    session = mock_session(try_call=lambda _: {"images": [], "architectures": machines})
     with (
         patch("cli.images.docker.native_platform", lambda: engine),
         patch.dict("os.environ", DOCKER_DEFAULT_PLATFORM=""),
@@ -141,4 +142,6 @@ def test_a_build_keeps_the_deployed_platform_while_a_machine_has_it(machines: li
         patch("cli.images.docker.native_platform", lambda: "linux/arm64"),
         patch.dict("os.environ", DOCKER_DEFAULT_PLATFORM=""),
     ):
-        assert DefaultPlatform(Mock(try_call=lambda _: answer), "shop").applied(read("File=f")).options == options
+        assert (
+            DefaultPlatform(mock_session(try_call=lambda _: answer), "shop").applied(read("File=f")).options == options
+        )

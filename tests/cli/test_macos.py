@@ -5,12 +5,12 @@ from __future__ import annotations
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
 from cli.files import imports
 
+from ..mock_session import mock_session
 from ..test_tidy import ROOT
 
 pytestmark = pytest.mark.thorough
@@ -56,6 +56,6 @@ def test_tar_is_told_to_add_no_apple_double_files(tmp_path: Path, monkeypatch: p
     (tar := tmp_path / "tar").write_text('#!/bin/sh\necho "disabled=$COPYFILE_DISABLE"\n')
     tar.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    session = Mock(timeout=1.0, **{"try_call.return_value": "ticket"})
+    session = mock_session(timeout=1.0, **{"try_call.return_value": "ticket"})
     imports._send(session, "import", tmp_path)
     assert "disabled=1" in str(session.try_call.call_args_list)

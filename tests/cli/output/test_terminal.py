@@ -41,7 +41,7 @@ MACHINE = {
     "units": 1,
     "problems": [HOSTILE],
 }
-MEMBER = {**MACHINE, "role": "voter", "certificate_end": 0}
+MEMBER = {**MACHINE, "role": "voter", "seen": True, "certificate_end": 0}
 EVENT = {"revision": 1, "time": 0, "kind": "failed", "unit": HOSTILE, "machine": HOSTILE, "text": HOSTILE}
 KEY = {"key": HOSTILE, "value": HOSTILE, "mod_revision": 1}
 HISTORY = {"time": 0, "machine": HOSTILE, "event": HOSTILE, "detail": HOSTILE}

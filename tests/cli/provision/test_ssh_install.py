@@ -21,8 +21,13 @@ from transport.client import UnreachableError
 from transport.context import Context
 from transport.ssh_tunnel import Tunnel
 
+from ...mock_session import mock_session
+
 ALL = frozenset({"root", "apt", "systemd"})
 FIT = RemoteFacts("m", ALL, "10.0.0.1", "arm64", 35, 9000, frozenset({22}))
+MACHINE = {"id": "1", "name": "m", "address": "10.0.0.1:7001", "metadata": {}, "state": "ready"}
+VOTER = {"id": "2", "name": "v", "role": "voter", "state": "active", "seen": True, "certificate_end": 0}
+STATUS = {"name": "cluster", "leader": "v", "term": 1, "commit_index": 1, "revision": 1}
 WANTED = addition.Wanted(Invitation((), "", "voter"), ingress=True)
 
 
@@ -98,7 +103,7 @@ def test_an_installation_that_a_power_cut_has_interrupted_is_completed() -> None
 
 def test_a_slow_first_host_is_awaited_and_a_closed_port_is_named() -> None:
     silent = UnreachableError("no answer in time")
-    session = Mock(timeout=600, try_call=Mock(side_effect=[silent, [{"name": "m", "state": "ready"}], silent]))
+    session = mock_session(timeout=600, try_call=Mock(side_effect=[silent, [MACHINE], silent]))
     addition._await_ready(session, target())
     session.timeout = -1
     with pytest.raises(AddError, match="no answer in time.*port 7001"):
@@ -108,7 +113,7 @@ def test_a_slow_first_host_is_awaited_and_a_closed_port_is_named() -> None:
 def test_the_first_machine_is_told_to_bootstrap(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(addition, "_probe", lambda *_: [target()])
-    session = Mock(context="", endpoint="", try_call=Mock(side_effect=UnreachableError("connection refused")))
+    session = mock_session(context="", endpoint="", try_call=Mock(side_effect=UnreachableError("connection refused")))
     with pytest.raises(AddError, match="no cluster to join.*add --bootstrap"):
         addition.add_machines(session, [], WANTED)
 
@@ -122,8 +127,10 @@ def test_voters_that_a_new_machine_cannot_reach_are_named_before_anything_is_ins
     monkeypatch.setattr(addition, "_package_of", Mock(side_effect=AddError("the installation begins")))
 
     def add(*voters: socket.socket) -> None:
-        members = [{"address": f"127.0.0.1:{voter.getsockname()[1]}", "role": "voter"} for voter in voters]
-        addition.add_machines(Mock(context="any", call=Mock(side_effect=[[], {"members": members}])), [], WANTED)
+        members = [VOTER | {"address": f"127.0.0.1:{voter.getsockname()[1]}"} for voter in voters]
+        addition.add_machines(
+            mock_session(context="any", call=Mock(side_effect=[[], STATUS | {"members": members}])), [], WANTED
+        )
 
     with socket.create_server(("127.0.0.1", 0)) as listening, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -136,7 +143,7 @@ def test_voters_that_a_new_machine_cannot_reach_are_named_before_anything_is_ins
 
 def test_hosts_of_0_3_0_tell_their_version_under_another_key(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(addition, "_probe", lambda *_: [target()])
-    session = Mock(context="any", call=Mock(return_value=[{"name": "a", "version": "0.3.0"}]))
+    session = mock_session(context="any", call=Mock(return_value=[MACHINE | {"name": "a", "version": "0.3.0"}]))
     with pytest.raises(AddError, match="the cluster runs 0.3.0"):
         addition.add_machines(session, [], WANTED)
 
@@ -153,7 +160,7 @@ def test_the_context_is_saved_with_the_address_that_answers(tmp_path: Path, monk
     monkeypatch.setattr("cli.reach.is_reachable", lambda address: address == "public:7001")
     monkeypatch.setattr(addresses, "public_address", lambda *_: "203.0.113.1")
     Context(path := tmp_path / "context.toml", ("first:7001",), None).save()
-    session = Mock(call=lambda _: [{"name": "m", "address": "10.0.0.1:7001"}])
+    session = mock_session(call=lambda _: [MACHINE])
     addition._remember_addresses(session, [addition.Target(remote_at("public"), FIT)], WANTED, path)
     assert Context.load(path).endpoints == ("first:7001", "public:7001")
 

@@ -19,6 +19,7 @@ from runners.network.engine_rules import LOST, UNSUPPORTED, EngineRules
 from runners.network.programs import run_program
 
 from ...cli.provision.test_ssh_install import WANTED, Here
+from ...mock_session import mock_session
 from ..namespaces import Apart, Network, missing
 
 _MISSING = missing()
@@ -57,7 +58,7 @@ def test_a_flush_is_a_problem_until_the_engine_restarts(tmp_path: Path) -> None:
 
 def test_a_dropped_port_of_the_ingress_is_named(address: str) -> None:
     rows = [{"machine": "alpha", "transport": f"{address}:7001", "ports": [80, 443]}]
-    session = Mock(try_call=lambda _: rows, reached_at=dict)
+    session = mock_session(try_call=lambda _: rows, reached_at=dict)
     with socket.create_server((address, 80)), socket.create_server((address, 443)):
         assert entrances.warnings(session) == []
         run_program(["iptables", "-A", "INPUT", "-p", "tcp", "--dport", "443", "-j", "DROP"])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
@@ -20,6 +19,7 @@ from fleet.troubles.report import Check, Report
 from kernel.errors import BadRequest, Failed
 from kernel.sim import Faults, World
 
+from ...mock_session import mock_session
 from .edge import Edge, file
 
 
@@ -221,7 +221,7 @@ def test_the_doctor_tries_the_ingress_from_the_client(edge: Edge, monkeypatch: p
 
     monkeypatch.setattr(edge.proxies["a1"], "open_ports", lambda: [80, 443])
     (entrance,) = edge.ask("ingress.entrances")
-    session = Mock(identity=lambda: None, ssh=dict, reached_at=lambda: {entrance["transport"]: "public:7001"})
+    session = mock_session(identity=lambda: None, ssh=dict, reached_at=lambda: {entrance["transport"]: "public:7001"})
     session.try_call = lambda command, seconds=0: edge.ask(command.verb, **command.args)
     assert examine(80, 443).checks == {Check.NETWORK: "ok"}
     assert examine().checks == {Check.NETWORK: "unchecked"}

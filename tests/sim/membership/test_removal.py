@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -17,6 +16,7 @@ from cli.session import ClientSession
 from fleet.records import AGENTS, MACHINES, REMOVED, key_of
 from kernel.sim import Faults, World
 
+from ...mock_session import mock_session
 from ..fleet import FleetMachine
 from ..stage import Stage
 
@@ -109,7 +109,9 @@ def test_a_machine_that_is_cut_off_stops_its_units_only_when_it_hears_of_its_rem
 )
 def test_the_command_says_what_may_still_run(details: dict[str, str], warning: str) -> None:
     shown = {"id": "2", "name": "m2", "state": "ready", "argosy": "0.6.0", "running": ["web.service"]} | details
-    session = Mock(ClientSession, call=lambda command: [] if command.verb == "volume.list" else shown)
+    shown |= dict.fromkeys(("address", "architecture", "systemd", "supervisor", "engine"), "")
+    shown |= {"metadata": {}, "memory": 0, "reserved_cpus": 0, "reserved_memory": 0}
+    session = mock_session(ClientSession, call=lambda command: [] if command.verb == "volume.list" else shown)
     result = CliRunner().invoke(machine_remove, ["m2"], obj=session)
     assert result.stdout == "m2 (2): removed\n"
     assert warning in result.stderr and "apt remove argosy" in result.stderr

@@ -131,15 +131,15 @@ def test_an_interrupted_change_is_followed_again_and_a_canceled_one_fails(shop, 
         shop.yard.ask("app.rollback", {"name": "shop"})
         return follow(*arguments, **options)
 
-    follow = applying.progress.follow
+    follow = applying.progress.await_release
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
     shop.run(0, "deploy")
-    monkeypatch.setattr(applying.progress, "follow", cancel)
+    monkeypatch.setattr(applying.progress, "await_release", cancel)
     assert "release 2 of shop has failed, and was rolled back" in apply(shop, ["web=shop.test"], *CONSENT, status=1)
     assert shop.published() == []
-    monkeypatch.setattr(applying.progress, "follow", interrupt)
+    monkeypatch.setattr(applying.progress, "await_release", interrupt)
     assert "repeating the command continues" in apply(shop, ["web=shop.test"], *CONSENT, status=1)
-    monkeypatch.setattr(applying.progress, "follow", follow)
+    monkeypatch.setattr(applying.progress, "await_release", follow)
     assert "1 applied" in apply(shop, ["web=shop.test"], *CONSENT)
     assert shop.published() == ["shop.test"] and shop.yard.ask("app.status", {"name": "shop"})["release"] == 3

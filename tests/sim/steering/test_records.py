@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from unittest.mock import Mock
-
 import pytest
 
 from actors.operator.verbs.app import Site
@@ -14,6 +12,7 @@ from fleet.troubles.report import Check
 from kernel.errors import BadRequest, Failed
 from kernel.sim import Faults, World
 
+from ...mock_session import mock_session
 from ..ingress.edge import file
 from .cloud import ADDRESS, TOKEN, Rented
 
@@ -83,7 +82,7 @@ def test_status_and_the_doctor_say_whether_visitors_follow(pair, monkeypatch):
     monkeypatch.setattr(sites, "look_up", lambda names: {name: zone[name] for name in names if name in zone})
     monkeypatch.setattr("cli.apps.visitors.is_loopback", lambda host: False)
     monkeypatch.setattr("actors.operator.commands.traffic.ingress_visitors.peer_host", lambda record: record.name)
-    session = Mock(identity=lambda: None, reached_at=dict)
+    session = mock_session(identity=lambda: None, reached_at=dict)
     session.try_call = lambda command, seconds=0: pair.ask(command.verb, **command.args)
     pair.ask("unit.submit", files=[file("web", f"Route={NAME},tls=none")])
     pair.do("unit.start", "web")

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from unittest.mock import Mock
-
 import pytest
 
 from cli.files.imports import fill_volumes
 from cli.session import ClientSession
 from fleet.apps.notes import digest_of
 
+from ....mock_session import mock_session
 from .desk import open_desk
 
 RESTARTS = "each restart loses what a container has written"
@@ -82,9 +81,11 @@ def test_a_job_is_not_said_to_run_in_a_rollback(desk):
 
 def test_a_folder_that_is_imported_again_is_news(tmp_path):
     (tmp_path / "row").write_text("1")
-    session = Mock(**{"call.return_value": []})
+    session = mock_session(**{"call.return_value": []})
     (imported,) = fill_volumes(session, [], {"shop.rows": tmp_path}, dry_run=True)
-    session.call.return_value = [{"volume": "shop.rows", "state": "used", "machine": "m1"}]
+    session.call.return_value = [
+        {"volume": "shop.rows", "state": "used", "machine": "m1", "moving_to": "", "units": []}
+    ]
     (skipped,) = fill_volumes(session, [], {"shop.rows": tmp_path}, dry_run=True)
     assert digest_of(imported) != digest_of(skipped)
 
