@@ -1,4 +1,9 @@
-"""The steps that the service of a restore takes, in this order; each can be repeated."""
+"""The handlers of the commands with which the service of ``app restore`` takes its steps.
+
+``cli/apps/backups/restore.py`` numbers the steps, and says what a crash after each leaves behind. Every handler can be
+repeated, because the service sends a command again if its answer is lost. All that outlasts the service is in the
+store: the *request* (a :class:`RestoreRecord`), the operations on the volumes, and the release.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +35,7 @@ from fleet.troubles import architectures
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
+from fleet.volumes.usage import Volumes
 from kernel.errors import ArgosyError, Failed, Missing
 
 from ....leader import inventory
@@ -75,25 +81,31 @@ _ABSENT = (Missing.code, "missing_key", "damaged_secret")
 
 
 async def _request(call: Call, name: str) -> tuple[RestoreRecord, commands.Compare]:
-    """The request for an application's restore, and the condition that it has not changed."""
+    """Return the request for an application's restore, and a guard that holds while the request is unchanged."""
     await catch_up(call, name)
     key = key_of(RESTORES, name)
-    if (item := await call.read(lambda store: store.live.get(key))) is None:
+    item = await call.read(lambda store: store.live.get(key))
+    if item is None:
         raise Missing(f"the restore of {name} is over; 'argosy app restore {name}' begins another")
     return RestoreRecord.load(item.value), commands.modified_at(key, item.mod)
 
 
-async def _commit(call: Call, name: str, guards: list[commands.Compare], steps: list[commands.Operation]) -> None:
-    if not await call.transaction(guards, steps):
+async def _commit(call: Call, name: str, guards: list[commands.Compare], writes: list[commands.Operation]) -> None:
+    """Commit a transaction. If a guard fails, raise an error on which the service repeats its command."""
+    if not await call.transaction(guards, writes):
         raise ReplicaError(OVERLOADED, f"the restore of {name} is being changed right now; try again")
 
 
 def _put(name: str, request: RestoreRecord) -> commands.Operation:
+    """Return the write that stores a changed request."""
     return commands.put(key_of(RESTORES, name), request.dump())
 
 
 async def renew(call: Call, args: AppArguments) -> tuple[RestoreRecord, int]:
-    """Note a sign of life; returns the request, and the number of its release once that has begun."""
+    """Record a sign of life. Return the request and the number of its release, which is 0 until that has begun.
+
+    A restore that has been silent for too long is refused, since it would replace data that was written meanwhile.
+    """
     name = args.name
     request, guard = await _request(call, name)
     release = _own_release(call.fleet, name, request)
@@ -104,8 +116,12 @@ async def renew(call: Call, args: AppArguments) -> tuple[RestoreRecord, int]:
 
 
 def _own_release(fleet: FleetMirror, name: str, request: RestoreRecord) -> int:
+    """Return the release that this restore has begun, or 0. Raise :class:`Failed` if somebody else has begun one."""
     record = fleet.find(AppRecord, APPS, name)
-    if record is None or (newest := record.releases[-1]).number <= request.after_release:
+    if record is None:
+        return 0
+    newest = record.releases[-1]
+    if newest.number <= request.after_release:
         return 0
     if newest.backup != request.backup:
         raise Failed(f"{newest.who} has deployed release {newest.number} since the restore began")
@@ -113,129 +129,198 @@ def _own_release(fleet: FleetMirror, name: str, request: RestoreRecord) -> int:
 
 
 async def put_secret(call: Call, args: StoredSecretArguments) -> bool:
-    """Store a secret unless the cluster has one of that name; returns whether it has this value now."""
-    name, key = args.name, key_of(SECRETS, args.name)
+    """Store a secret unless the cluster has a usable one of that name. Return whether it now has this value."""
+    name = args.name
+    key = key_of(SECRETS, name)
     item = await call.read(lambda store: store.live.get(key))
-    offer = [commands.put(key_of(SECRET_VERSIONS, name), Offer(round(call.wall(), 3)).dump())]
-    steps, present = offer if secrets.is_version(name) else [], None
+    writes = []
+    if secrets.is_version(name):  # A recent offer keeps a version that no release uses yet from being removed.
+        writes.append(commands.put(key_of(SECRET_VERSIONS, name), Offer(round(call.wall(), 3)).dump()))
+    present_value = await _usable_secret(call, args)
+    if present_value is None:
+        await check_value(call, secrets.secret_of(name), args.value)
+        encrypted = await call.ask(keys_actor(call), Encrypt(name, args.value), KEYS_S)
+        writes.append(commands.put(key, encrypted))
+    if not await call.transaction([commands.modified_at(key, item.mod if item is not None else 0)], writes):
+        raise Failed(f"the secret {name} is being changed right now")
+    return present_value is None or hmac.compare_digest(present_value, args.value)
+
+
+async def _usable_secret(call: Call, args: StoredSecretArguments) -> bytes | None:
+    """Return a secret's value, or None if it is missing, cannot be decrypted, or only stands in for a lost one."""
+    value = None
     try:
-        present = await read_secret(call, args)
+        value = await read_secret(call, args)
     except ArgosyError as error:
         if error.code not in _ABSENT:
             raise
-    if is_substitute(await call.read(lambda store: store.live.get(key_of(SECRET_VERSIONS, name)))):
-        present = None
-    if present is None:
-        await check_value(call, secrets.secret_of(name), args.value)
-        steps.append(commands.put(key, await call.ask(keys_actor(call), Encrypt(name, args.value), KEYS_S)))
-    if not await call.transaction([commands.modified_at(key, item.mod if item is not None else 0)], steps):
-        raise Failed(f"the secret {name} is being changed right now")
-    return present is None or hmac.compare_digest(present, args.value)
+    offer = await call.read(lambda store: store.live.get(key_of(SECRET_VERSIONS, args.name)))
+    return None if is_substitute(offer) else value
 
 
 async def image_tag(call: Call, args: ImageArguments) -> str:
-    """The tag with which to push an image, so that no other image loses its own."""
-    found = await call.read(lambda store: find_pushed(store, args.tag))
-    if found is None or found[0] == args.digest:
+    """Return the tag for a backup's image: its former tag, unless another image has that now."""
+    tagged = await call.read(lambda store: find_pushed(store, args.tag))
+    if tagged is None or tagged[0] == args.digest:
         return args.tag
     return f"{image_names.split(args.tag)[0]}:restored-{args.digest.removeprefix('sha256:')[:12]}"
 
 
 async def check(call: Call, args: CheckArguments) -> Checked:
-    """Choose the machines for a backup's volumes; raises whatever would prevent its release."""
-    fleet, name, saved = call.fleet, args.name, args.inventory
+    """Choose the machines for a backup's volumes, and raise any error that would prevent its release.
+
+    This changes nothing. The service calls it in step 2, and again in step 5 before it stops the application.
+    """
+    fleet = call.fleet
+    name = args.name
+    saved = args.inventory
     request, _ = await _request(call, name)
-    volumes = {volume for group in saved.volumes.values() for volume in group}
-    present = await stored_specs(call, name) if key_of(APPS, name) in fleet.items(APPS) else []
-    new = Contents() if request.data_only else await app_contents.read_restored(call, name, saved.contents)
-    specs = await specs_of(call, new)
+    present_specs = await stored_specs(call, name) if key_of(APPS, name) in fleet.items(APPS) else []
+    contents = Contents() if request.data_only else await app_contents.read_restored(call, name, saved.contents)
+    saved_specs = await specs_of(call, contents)
+    all_specs = [*saved_specs, *present_specs]
+
     if not request.trust:
-        beyond = await app_trust.unconfined_units(call, name, new)
-        if beyond := beyond + await app_trust.foreign_names(call, name, saved, [*specs, *present]):
-            raise Failed(
-                f"the backup reaches beyond its application ({'; '.join(beyond)}). An administrator must confirm "
-                "this, because any machine that makes backups could forge one. If you deployed it that way, add "
-                "--trust"
-            )
-    used, known = {volume for spec in present for volume in spec.volumes}, known_volumes(fleet)
-    for volume in sorted(volumes):
-        units = [unit for copy in known.copies(volume).values() for unit in copy.units]
-        if units and volume not in used and not volume.startswith(scoped(name, "")) and not request.overwrite:
-            raise Failed(
-                f"the volume {volume} has data of {units[0]}, and {name} does not use it; --overwrite replaces it"
-            )
-    is_intact = bool(present) and all(fleet.is_alive(home) for volume in used for home in known.copies(volume))
+        await _require_confined(call, name, saved, contents, all_specs)
+    used_volumes = {volume for spec in present_specs for volume in spec.volumes}
+    known = known_volumes(fleet)
+    if not request.overwrite:
+        _refuse_foreign_data(name, _volumes_in(saved) - used_volumes, known)
+    present_homes = (home for volume in used_volumes for home in known.copies(volume))
+    is_intact = bool(present_specs) and all(map(fleet.is_alive, present_homes))
     if saved.omitted and not (is_intact or request.partial or request.data_only):
         raise Failed(f"the backup lacks {'; '.join(saved.omitted[:5])}. Put that data in place, then add --partial")
     if request.machine and not fleet.is_alive(request.machine):
         raise Failed(f"{fleet.machine_name(request.machine)} is lost")
+
     async with view_of(call) as view:
-        homes = storage.homes(view.state, specs, saved.volumes, request.machine)
-    restored = storage.with_inner(homes, [*specs, *present])
-    kept = sorted(used - restored.keys() - storage.path_volumes(present))
-    warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
-    warnings += architectures.of_restore(specs or present, saved.architectures, architectures_of(call, homes))
-    chosen = _storage_choices(saved, specs or present) if app_settings.has_storage(fleet) else {}
+        homes = storage.homes(view.state, saved_specs, saved.volumes, request.machine)
+    restored_homes = storage.with_inner(homes, all_specs)
+    untouched = sorted(used_volumes - restored_homes.keys() - storage.path_volumes(present_specs))
+    warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in untouched]
+    future_specs = saved_specs or present_specs
+    warnings += architectures.of_restore(future_specs, saved.architectures, architectures_of(call, homes))
+
+    to_replicate = _storage_choices(saved, future_specs) if app_settings.has_storage(fleet) else {}
     is_rebuild = await is_being_rebuilt(call)
-    if is_rebuild:  # a volume that was local may not fit into the storage, and stays local
-        chosen = {volume: choice for volume, choice in chosen.items() if volume in saved.sync}
-    replicated = app_settings.replicated_among(fleet, volumes)
-    for volume in sorted(volumes.intersection(saved.sync).difference(replicated)):
-        if volume not in chosen or known.copies(volume):  # a volume that exists keeps its kind
-            warnings.append(app_settings.about_local_volume(fleet, volume))
+    if is_rebuild:  # A volume that was local may not fit into the storage, so it stays local.
+        to_replicate = {volume: choice for volume, choice in to_replicate.items() if volume in saved.sync}
+    warnings += _about_lost_replication(fleet, saved, to_replicate, known)
     if request.data_only:
-        return Checked(homes, {}, warnings, chosen)
-    for volume, machine in (restored | _homes_of_paths(fleet, specs, request)).items():
-        for other in list(known.copies(volume)):
-            known.set(volume, other, None)
+        return Checked(homes=homes, fetch_on={}, warnings=warnings, storage=to_replicate)
+
+    _assume_homes(fleet, known, restored_homes | _homes_of_paths(fleet, saved_specs, request))
+    protected = await app_exposure.for_restore(call, name, contents, request.old_routes)
+    machines, ingress_warnings = await app_releases.check_restored(call, name, protected.contents, known)
+    return Checked(
+        homes=homes,
+        fetch_on={unit: machine for unit, machine in machines.items() if unit in saved.contents.parts},
+        warnings=warnings + ingress_warnings,
+        storage=to_replicate,
+        notes=protected.notes,
+        is_rebuild=is_rebuild,
+    )
+
+
+def _volumes_in(saved: Inventory) -> set[str]:
+    """Return the volumes of a backup, whichever machines had them."""
+    return {volume for group in saved.volumes.values() for volume in group}
+
+
+async def _require_confined(call: Call, name: str, saved: Inventory, contents: Contents, specs: list[UnitSpec]) -> None:
+    """Raise :class:`Failed` if a backup has privileged units, or names things that are not its application's."""
+    unconfined = await app_trust.unconfined_units(call, name, contents)
+    foreign = await app_trust.foreign_names(call, name, saved, specs)
+    reasons = unconfined + foreign
+    if reasons:
+        raise Failed(
+            f"the backup reaches beyond its application ({'; '.join(reasons)}). An administrator must confirm "
+            "this, because any machine that makes backups could forge one. If you deployed it that way, add "
+            "--trust"
+        )
+
+
+def _refuse_foreign_data(name: str, unused_volumes: set[str], known: Volumes) -> None:
+    """Raise :class:`Failed` if a volume that the application neither uses nor owns has the data of some unit."""
+    for volume in sorted(unused_volumes):
+        units = [unit for copy in known.copies(volume).values() for unit in copy.units]
+        if units and not volume.startswith(scoped(name, "")):
+            raise Failed(
+                f"the volume {volume} has data of {units[0]}, and {name} does not use it; --overwrite replaces it"
+            )
+
+
+def _about_lost_replication(
+    fleet: FleetMirror, saved: Inventory, to_replicate: dict[str, StorageChoice], known: Volumes
+) -> list[str]:
+    """Return a warning for each volume that was replicated when it was saved, and will be local."""
+    volumes = _volumes_in(saved)
+    still_replicated = app_settings.replicated_among(fleet, volumes)
+    return [
+        app_settings.about_local_volume(fleet, volume)
+        for volume in sorted(volumes.intersection(saved.sync).difference(still_replicated))
+        if volume not in to_replicate or known.copies(volume)  # A volume that exists keeps its kind.
+    ]
+
+
+def _assume_homes(fleet: FleetMirror, known: Volumes, homes: dict[str, str]) -> None:
+    """Change ``known``, but not the store, so that it shows where the volumes will be after the restore."""
+    for volume, machine in homes.items():
+        for former_home in list(known.copies(volume)):
+            known.set(volume, former_home, None)
         known.set(volume, machine, VolumeCopy(fleet.machine_name(machine), ()))
-    carried = await app_exposure.for_restore(call, name, new, request.old_routes)
-    machines, notes = await app_releases.check_restored(call, name, carried.contents, known)
-    machines = {unit: machine for unit, machine in machines.items() if unit in saved.contents.parts}
-    return Checked(homes, machines, warnings + notes, chosen, carried.notes, is_rebuild)
 
 
 def _storage_choices(saved: Inventory, specs: list[UnitSpec]) -> dict[str, StorageChoice]:
-    """The settings of the volumes that become replicated if they are new."""
+    """Return the settings of the volumes that become replicated if they do not exist yet."""
     users = choices.users_of(specs)
-    found = {
+    by_volume = {
         volume: choices.for_restored(volume, users, saved.sync.get(volume), volume in saved.settings.shared)
         for group in saved.volumes.values()
         for volume in group
     }
-    return {volume: choice for volume, choice in found.items() if choice is not None}
+    return {volume: choice for volume, choice in by_volume.items() if choice is not None}
 
 
 def _homes_of_paths(fleet: FleetMirror, specs: list[UnitSpec], request: RestoreRecord) -> dict[str, str]:
-    """The machine on which the operator has put back the paths that no live machine is known to have."""
+    """Assign the host paths that no live machine has to ``--machine``, where the operator has put them back."""
     known = known_volumes(fleet)
-    absent = [one for one in storage.path_volumes(specs) if not any(map(fleet.is_alive, known.copies(one)))]
+    absent = [volume for volume in storage.path_volumes(specs) if not any(map(fleet.is_alive, known.copies(volume)))]
     if absent and not request.machine:
         raise Failed("its services mount host paths: use --machine to name the machine that has them now")
     return dict.fromkeys(absent, request.machine)
 
 
 async def fetch(call: Call, args: FetchArguments) -> None:
-    """Have a machine fetch a unit's image; raises :class:`Failed` if that cannot be had."""
-    logins = list(filter(secrets.is_login, parser.secret_names(parser.load_shared(args.unit, args.content))))
+    """Have a machine fetch a unit's image, and raise :class:`Failed` if it cannot (step 3)."""
+    spec = parser.load_shared(args.unit, args.content)
+    logins = [secret for secret in parser.secret_names(spec) if secrets.is_login(secret)]
     has_login = await call.read(lambda store: any(key_of(SECRETS, login) in store.live for login in logins))
-    machine, records = args.machine, call.fleet.machines()
-    if has_login and machine in records and records[machine].role == "agent":  # it gets logins only with its units
+    machine = args.machine
+    records = call.fleet.machines()
+    if has_login and machine in records and records[machine].role == "agent":
+        # An agent gets logins only with its units, so this machine tries the image instead.
         machine = call.host.machine
         if not records[machine].engine:
             return
     request = deploy_verbs.FETCH_HERE(args.unit, args.content, has_login, within=FETCH_S - _REPORT_S)
-    if why := await call.on(machine, request, FETCH_S):
-        raise Failed(f"{args.unit} on {call.fleet.machine_name(machine)}: {why}")
+    problem = await call.on(machine, request, FETCH_S)
+    if problem:
+        raise Failed(f"{args.unit} on {call.fleet.machine_name(machine)}: {problem}")
 
 
 async def stop(call: Call, args: AppArguments) -> list[str]:
-    """Stop an application's services, timers and running jobs; returns those that have not ended yet."""
-    fleet, name = call.fleet, args.name
+    """Stop an application's services, timers and running jobs, and return those that have not ended yet (step 5).
+
+    They are listed in the request before they are stopped, so that :func:`end` can start them again after any crash.
+    """
+    fleet = call.fleet
+    name = args.name
     request, guard = await _request(call, name)
     units = stored_units(fleet, name) if key_of(APPS, name) in fleet.items(APPS) else []
     active = [unit for unit in units if not _is_completed(fleet, name, unit)]
-    if launched := fleet.stored_units().launched(active):
+    launched = fleet.stored_units().launched(active)
+    if launched:
         stopped = tuple(sorted({*request.stopped, *launched}))
         await _commit(call, name, [guard], [_put(name, replace(request, stopped=stopped))])
         await _want(call, launched, Desired.LOADED)
@@ -243,64 +328,97 @@ async def stop(call: Call, args: AppArguments) -> list[str]:
 
 
 def _is_completed(fleet: FleetMirror, name: str, unit: str) -> bool:
+    """Return whether a unit is a job that has succeeded. Stopping and starting it would run it again."""
     spec = fleet.stored_units().spec(unit)
     return spec is not None and spec.type == "oneshot" and unit_states(fleet).seen(name, [unit])[unit].is_up(unit)
 
 
 async def _want(call: Call, units: list[str], desired: Desired) -> None:
+    """Set the desired state of units, and wait until this host's mirror shows it."""
     revision = await change_units(call, units, lambda known, left: want(call.fleet, known, left, desired))
     await call.fleet.catch_up(UNITS, revision)
 
 
 async def switch(call: Call, args: SwitchArguments) -> None:
-    """Let the staged data replace the old, if all of it is still there.  The stopped units then stay stopped."""
-    request, guard = await _request(call, args.name)
-    items, waiting = call.fleet.items(VOLUME_OPERATIONS), []
-    for key in (key_of(VOLUME_OPERATIONS, one) for one in args.operations):
-        if key not in items:
-            raise Missing("the restore of a volume is no longer known")
-        operation = VolumeOperation.load(items[key].value)
-        if not operation.is_held:
-            continue
-        if operation.canceled or not operations.is_waiting(operation) or not call.fleet.is_alive(operation.target):
-            raise Failed(f"the volume {operation.volume} is no longer ready on {operation.target_name}")
-        waiting.append(
-            (commands.modified_at(key, items[key].mod), commands.put(key, operations.proceed(operation).dump()))
-        )
-    window = await window_for_restore(call, args.name, request.window)
-    changes = [(guard, _put(args.name, replace(request, stopped=()))), *window, *waiting]
+    """Let the held operations replace the data, provided that all of them are still ready (step 6).
+
+    The same transaction empties the request's list of stopped units, so that :func:`end` never starts them on partly
+    restored data. Only changes beyond the first ``_SWITCH_BATCH`` follow in further transactions.
+    """
+    request, request_guard = await _request(call, args.name)
+    operation_changes = _let_proceed(call.fleet, args.operations)
+    window_changes = await window_for_restore(call, args.name, request.window)
+    request_change = (request_guard, _put(args.name, replace(request, stopped=())))
+    changes = [request_change, *window_changes, *operation_changes]
     for batch in batches(changes, lambda _: 0, _SWITCH_BATCH, 1):
-        await _commit(call, args.name, [guard for guard, _ in batch], [step for _, step in batch])
+        await _commit(call, args.name, [guard for guard, _ in batch], [write for _, write in batch])
+
+
+def _let_proceed(fleet: FleetMirror, operation_ids: list[str]) -> list[tuple[commands.Compare, commands.Operation]]:
+    """Return a guarded write that ends the hold of each operation. Raise an error if any of them is not ready."""
+    changes = []
+    for operation_id in operation_ids:
+        key = key_of(VOLUME_OPERATIONS, operation_id)
+        item = fleet.items(VOLUME_OPERATIONS).get(key)
+        if item is None:
+            raise Missing("the restore of a volume is no longer known")
+        operation = VolumeOperation.load(item.value)
+        if not operation.is_held:  # The command is being repeated.
+            continue
+        if operation.canceled or not operations.is_waiting(operation) or not fleet.is_alive(operation.target):
+            raise Failed(f"the volume {operation.volume} is no longer ready on {operation.target_name}")
+        changes.append((commands.modified_at(key, item.mod), commands.put(key, operations.proceed(operation).dump())))
+    return changes
 
 
 async def release(call: Call, args: ReleaseArguments) -> int:
-    """Begin the backup's release; returns its number."""
+    """Begin the backup's release, unless it has begun already, and return its number (step 7)."""
     request, _ = await _request(call, args.name)
-    if number := _own_release(call.fleet, args.name, request):
+    number = _own_release(call.fleet, args.name, request)
+    if number:
         return number
-    new = await app_contents.read_restored(call, args.name, args.contents)
-    fleet, known = call.fleet, known_volumes(call.fleet)
-    for volume, machine in _homes_of_paths(fleet, await specs_of(call, new), request).items():
-        steps = [commands.delete(key_of(VOLUMES, lost, volume)) for lost in known.copies(volume) if lost != machine]
-        steps.append(commands.put(key_of(VOLUMES, machine, volume), VolumeCopy(fleet.machine_name(machine), ()).dump()))
-        await fleet.catch_up(VOLUMES, await call.transaction([], steps))
-    new, _ = await app_exposure.for_restore(call, args.name, new, request.old_routes)
-    return (await app_releases.begin_restored(call, args.name, new, request, args.commit)).release
+    contents = await app_contents.read_restored(call, args.name, args.contents)
+    await _record_homes_of_paths(call, contents, request)
+    protected = await app_exposure.for_restore(call, args.name, contents, request.old_routes)
+    plan = await app_releases.begin_restored(call, args.name, protected.contents, request, args.commit)
+    return plan.release
+
+
+async def _record_homes_of_paths(call: Call, contents: Contents, request: RestoreRecord) -> None:
+    """Store the result of :func:`_homes_of_paths`, so that the units do not wait for a lost machine."""
+    fleet = call.fleet
+    known = known_volumes(fleet)
+    specs = await specs_of(call, contents)
+    for volume, machine in _homes_of_paths(fleet, specs, request).items():
+        copy = VolumeCopy(fleet.machine_name(machine), ())
+        writes = [commands.delete(key_of(VOLUMES, lost, volume)) for lost in known.copies(volume) if lost != machine]
+        writes.append(commands.put(key_of(VOLUMES, machine, volume), copy.dump()))
+        revision = await call.transaction([], writes)
+        await fleet.catch_up(VOLUMES, revision)
 
 
 async def end(call: Call, args: EndArguments) -> list[str]:
-    """Cancel what has not replaced any data, and start what was stopped for it; returns the volumes that are busy."""
-    fleet, name, key = call.fleet, args.name, key_of(RESTORES, args.name)
+    """Cancel the held operations, and start the units that the request lists as stopped (steps 1 and 8).
+
+    After :func:`switch` there are neither, so this undoes nothing then. The request is deleted unless ``may_resume`` is
+    set. Return the volumes on which a live machine is still at work.
+    """
+    fleet = call.fleet
+    name = args.name
+    key = key_of(RESTORES, name)
     await catch_up(call, name)
-    own = [one for one in inventory.volume_operations(fleet.items) if one.application == name]
-    for operation in own:
+    restores = [operation for operation in inventory.volume_operations(fleet.items) if operation.application == name]
+    for operation in restores:
         if operation.is_held and not operation.canceled and not operation.phase.is_over:
             await volume_operations.cancel(call, VolumeArguments(operation.volume))
     if await call.read(lambda store: key in store.live):
         request, guard = await _request(call, name)
-        if stopped := [unit for unit in request.stopped if fleet.unit(unit) is not None]:
+        stopped = [unit for unit in request.stopped if fleet.unit(unit) is not None]
+        if stopped:
             await _want(call, stopped, Desired.LAUNCHED)
-        step = _put(name, replace(request, stopped=())) if args.may_resume else commands.delete(key)
-        await _commit(call, name, [guard], [step])
-    busy = (one for one in own if not one.phase.is_over or one.target in one.leftovers)
-    return [one.volume for one in busy if fleet.is_alive(one.target)]
+        write = _put(name, replace(request, stopped=())) if args.may_resume else commands.delete(key)
+        await _commit(call, name, [guard], [write])
+    busy = (
+        operation for operation in restores if not operation.phase.is_over or operation.target in operation.leftovers
+    )
+    return [operation.volume for operation in busy if fleet.is_alive(operation.target)]

@@ -25,7 +25,7 @@ from .task_states import task_of
 
 
 async def show(call: Call, args: UnitArguments) -> Task:
-    """The present run of a job, and what it waits for."""
+    """Return the state of a job's present run, with the reason if it is waiting."""
     await call.read(lambda store: None)
     await call.actor.events_taken()
     task = task_of(call.fleet, args.unit)
@@ -35,7 +35,7 @@ async def show(call: Call, args: UnitArguments) -> Task:
 
 
 def is_restoring(fleet: FleetMirror, application: str) -> bool:
-    """Whether an application's restore is under way."""
+    """Return whether an application's restore is under way."""
     return not task_of(fleet, tasks.restore_unit(application)).is_over
 
 
@@ -53,20 +53,31 @@ def refuse_half_restored(fleet: FleetMirror, application: str) -> None:
 
 
 async def checked(call: Call, files: dict[str, str]) -> dict[str, str]:
-    """The texts to store for unit files; raises an error if one is invalid."""
-    return (await check_files(call, FilesArguments([UnitFile(unit, text, unit) for unit, text in files.items()]))).texts
+    """Validate unit files, and return the texts to store for them."""
+    unit_files = [UnitFile(unit, text, unit) for unit, text in files.items()]
+    return (await check_files(call, FilesArguments(unit_files))).texts
 
 
 async def launch(call: Call, texts: dict[str, str], *more: commands.Operation, request: Request | None = None) -> Task:
-    """Store a job and its timer, if any, and begin a run, in one transaction with ``more`` that admits ``request``."""
-    known, steps, since = call.fleet.stored_units(), list(more), call.wall()
+    """Store a job and begin a run of it. ``texts`` has the job's file first, and then that of its timer, if any.
+
+    A single transaction does this, makes the writes in ``more``, and admits ``request``.
+    """
+    stored = call.fleet.stored_units()
+    since = call.wall()
+    writes = list(more)
     for unit, text in texts.items():
-        before = known[unit].record if unit in known else new_record(text)
+        before = stored[unit].record if unit in stored else new_record(text)
         record = replace(before, content=text, hash=parser.content_hash(text), next=None, desired=Desired.LAUNCHED)
-        steps.append(commands.put(key_of(UNITS, unit), replace(record, run=record.run + (not is_timer(unit))).dump()))
+        if not is_timer(unit):
+            record = replace(record, run=record.run + 1)
+        writes.append(commands.put(key_of(UNITS, unit), record.dump()))
     job = next(iter(texts))
-    guards = [known.guard(unit) for unit in texts]
-    revision = await (admit_and_commit(call, request, guards, steps) if request else call.transaction(guards, steps))
+    guards = [stored.guard(unit) for unit in texts]
+    if request is not None:
+        revision = await admit_and_commit(call, request, guards, writes)
+    else:
+        revision = await call.transaction(guards, writes)
     if not revision:
         raise Failed(f"another command is changing {job}; try again")
     await call.fleet.catch_up(UNITS, revision)

@@ -35,13 +35,14 @@ _FIRST_PIECE_S = 3600.0
 
 
 def known_repository(fleet: FleetMirror, volume: str) -> str:
-    """The repository of a volume's backups, or else of its application's; empty if none are set up."""
-    unit = fleet.unit(f"{backups.unit_stem(volume)}.service") or fleet.unit(tasks.backup_unit(volume.partition(".")[0]))
-    return backups.repository_in(unit.content) if unit is not None else ""
+    """Return the repository of a volume's own backups, or else of its application's, or else an empty string."""
+    application = volume.partition(".")[0]
+    service = fleet.unit(f"{backups.unit_stem(volume)}.service") or fleet.unit(tasks.backup_unit(application))
+    return backups.repository_in(service.content) if service is not None else ""
 
 
 def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
-    """The repository that was named, or else the one that the volume is backed up to."""
+    """Return the repository that was named, or else the one that the volume is backed up to."""
     address = given or known_repository(fleet, volume)
     if not address:
         raise Missing(f"no backups of {volume} are set up in this cluster: name the repository")
@@ -54,22 +55,23 @@ def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
 
 
 def is_too_old(fleet: FleetMirror, machine: str) -> bool:
-    """Whether a machine's host has no worker for volumes."""
+    """Return whether a machine runs a version that has no worker for volumes."""
     record = fleet.find(MachineRecord, MACHINES, machine)
     return record is not None and is_older(record.argosy, OPERATES_VOLUMES)
 
 
 async def list_backups(call: Call, args: BackupArguments) -> list[Snapshot]:
-    """A volume's backups, the newest last; its machine reads them, or this one if that is lost."""
+    """Return a volume's backups, the newest last."""
     fleet = call.fleet
     address = repository_of(fleet, args.volume, args.repository)
     machine = _reader(call, args)
     fleet.require(LISTS_BACKUPS, machine)
-    return [one for one in await read_snapshots(call, machine, address, create=False) if one.volume == args.volume]
+    snapshots = await read_snapshots(call, machine, address, create=False)
+    return [snapshot for snapshot in snapshots if snapshot.volume == args.volume]
 
 
 def _reader(call: Call, args: BackupArguments) -> str:
-    """The machine that opens the repository."""
+    """Return the machine that opens the repository: the named one, a live one with the volume, or else this one."""
     fleet = call.fleet
     homes = [home for volume, home in sorted(all_copies(fleet)) if volume == args.volume and fleet.is_alive(home)]
     return fleet.find_machine(args.machine) if args.machine else next(iter(homes), call.host.machine)
@@ -81,18 +83,24 @@ async def initialize(call: Call, args: BackupArguments) -> None:
     address = repository_of(fleet, args.volume, args.repository)
     volume = args.volume
     machine = _reader(call, args) if is_replicated(fleet, volume) else find_copy(fleet, volume, args.machine)[0]
-    if not is_too_old(fleet, machine):  # otherwise the first backup does both
+    if not is_too_old(fleet, machine):  # On an older machine, the first backup does both.
         leader = (await call.status()).leader
-        await sample_ids(call, machine, address, True, leader if fleet.is_alive(leader) else "")
+        await sample_ids(call, machine, address, create=True, through=leader if fleet.is_alive(leader) else "")
 
 
 def _has_old_restic(fleet: FleetMirror) -> bool:
-    installed = (one.distribution.programs for one in fleet.machines().values() if one.distribution is not None)
+    """Return whether some machine's restic is too old, so that a new repository must have the first format."""
+    installed = (
+        record.distribution.programs for record in fleet.machines().values() if record.distribution is not None
+    )
     return any(RESTIC.problem(versions.get(RESTIC.name, "")) for versions in installed)
 
 
 async def read_snapshots(call: Call, machine: str, address: str, create: bool, through: str = "") -> list[Snapshot]:
-    """The snapshots that a machine sees; ``through``: the leader, which lets one at a time create a repository."""
+    """Return the snapshots that a machine sees in a repository, which ``create`` creates if it does not exist.
+
+    ``through`` names the leader, which lets only one machine at a time create a repository.
+    """
     if create and not await sample_ids(call, machine, address, create, through):
         return []
     return await list_on(call, machine, await open_repository(call.actor, address))
@@ -110,20 +118,23 @@ async def sample_ids(call: Call, machine: str, address: str, create: bool = Fals
 
 async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
     """Begin to read a dump, on the machine that lists the volume's backups."""
-    address, machine = repository_of(call.fleet, args.volume, args.repository), _reader(call, args)
-    if older := lacking(READS_DUMPS, call.fleet.machines().values(), [call.fleet.machine_name(machine)]):
-        raise Failed(f"{refusal(READS_DUMPS, older)}, or choose another with --machine")
+    address = repository_of(call.fleet, args.volume, args.repository)
+    machine = _reader(call, args)
+    old_machines = lacking(READS_DUMPS, call.fleet.machines().values(), [call.fleet.machine_name(machine)])
+    if old_machines:
+        raise Failed(f"{refusal(READS_DUMPS, old_machines)}, or choose another with --machine")
     try:
         backups.check_snapshot(args.snapshot)
-        found = dump_for(await read_snapshots(call, machine, address, False), args.volume, args.snapshot)
+        snapshots = await read_snapshots(call, machine, address, create=False)
+        dump = dump_for(snapshots, args.volume, args.snapshot)
     except ValueError as error:
         raise Missing(str(error)) from None
     repository = await open_repository(call.actor, address)
-    return ReadDumpArguments(machine, await call.on(machine, backup_verbs.OPEN_DUMP_HERE(repository, found.id)))
+    return ReadDumpArguments(machine, await call.on(machine, backup_verbs.OPEN_DUMP_HERE(repository, dump.id)))
 
 
 async def read_dump(call: Call, args: ReadDumpArguments) -> bytes:
-    """The next piece of a dump; empty at the end."""
+    """Return the next piece of a dump. An empty piece marks the end."""
     with keeping_client(call):
         piece: bytes = await call.on(
             args.machine, backup_verbs.READ_DUMP_HERE.of(args), LIST_S if args.offset else _FIRST_PIECE_S
@@ -137,27 +148,29 @@ async def open_dump_here(call: Call, args: OpenDumpArguments) -> str:
 
 
 async def read_dump_here(call: Call, args: ReadDumpArguments) -> bytes:
-    """The next piece of a dump that this machine reads."""
+    """Return the next piece of a dump that this machine reads."""
     return await _with_backups(call, lambda port: port.read_dump(args.session, args.offset))
 
 
 async def _with_backups(call: Call, work: Callable[[Backups], T]) -> T:
-    if (port := call.host.ports.backups) is None:
+    """Run blocking work on this machine's backups outside the actor's thread."""
+    port = call.host.ports.backups
+    if port is None:
         raise Failed("this host runs only the store: it reads no backups")
     return await with_volumes(call, lambda _: work(port))
 
 
 def writers_here(call: Call, args: WritersArguments) -> dict[str, list[writers.Writer]]:
-    """The units of this machine that can change each volume, for a backup's service."""
+    """Tell a backup's service which units of this machine can change each volume."""
     actors = (mailbox.actor for mailbox in call.actor.system.mailboxes())
     services = [actor.service for actor in actors if isinstance(actor, UnitManager) and actor.service is not None]
-    if not services:  # not even the one that asks
+    if not services:  # There must be at least the service that asks.
         raise Failed("this host does not know its units yet")
     return {
         volume: [
-            writers.of(one.spec, volume, one.is_up, _failed_migration(call.fleet, one.spec.application))
-            for one in services
-            if writers.writes_to(one.spec, volume)
+            writers.of(service.spec, volume, service.is_up, _failed_migration(call.fleet, service.spec.application))
+            for service in services
+            if writers.writes_to(service.spec, volume)
         ]
         for volume in args.volumes
     }

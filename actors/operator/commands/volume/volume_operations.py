@@ -1,4 +1,14 @@
-"""Commands that begin, show and cancel moves and restores of volumes; the leader executes them."""
+"""The handlers that begin, show and cancel operations on volumes, such as moves and restores.
+
+An operation begins in three steps:
+
+1. *Draft* it: choose its machines, and the origin of its data.
+2. *Plan* it: find all volumes and units that it affects, and refuse it if it conflicts with other work.
+3. Store it, provided that no other operation has begun since step 2. Otherwise plan it again.
+
+A crash before step 3 stops no unit and changes no data. At most, an unused block volume has been assigned a machine.
+After step 3 the leader carries the operation out, as ``fleet/volumes/operations.py`` describes.
+"""
 
 from __future__ import annotations
 
@@ -55,34 +65,37 @@ _PLANNERS: dict[str, Callable[[Placements, Container[str], str, str, str, Collec
 
 
 async def move(call: Call, args: StartMoveArguments) -> OperationRow:
-    """Begin to move a volume, or find the same move under way; a move to its own machine cancels one."""
-    fleet, volume = call.fleet, args.volume
+    """Begin to move a volume, or return the same move if it is under way. A move to its own machine cancels one."""
+    fleet = call.fleet
+    volume = args.volume
     target = fleet.find_machine(args.machine)
-    if record := (await call.read(storage_ledger.read)).ledger.active(volume):
+    ledger, _ = await call.read(storage_ledger.read)
+    record = ledger.active(volume)
+    if record is not None:
         if record.kind == "shared":
             raise BadRequest(f"{volume} is a shared volume, which is on no machine; move its units instead")
         require_mounter(fleet, target)
     source, copy = find_copy(fleet, volume, args.source)
     if source == target:
-        if copy.target or any(one.kind == "move" for one in running_on(fleet, volume)):
+        if copy.target or any(operation.kind == "move" for operation in running_on(fleet, volume)):
             return await cancel(call, VolumeArguments(volume, source))
         return OperationRow("", volume, copy.machine)
     if not fleet.is_alive(source):
-        how = f"'argosy volume restore {volume} --machine {fleet.machine_name(target)}' uses a backup"
-        raise Failed(f"{copy.machine} is lost, so {volume} cannot be read there; {how}")
+        advice = f"'argosy volume restore {volume} --machine {fleet.machine_name(target)}' uses a backup"
+        raise Failed(f"{copy.machine} is lost, so {volume} cannot be read there; {advice}")
     return await begin_operation(call, draft_operation(call, "move", volume, source, target))
 
 
 async def draft_replicated(call: Call, volume: str, record: ReplicatedVolume, wanted: str) -> VolumeOperation:
-    """An operation in place on a replicated volume: at its home, or else on the machine ``wanted``, or on any."""
+    """Draft a restore of a replicated volume: on the machine that mounts it, or else on ``wanted``, or else on any."""
     fleet = call.fleet
     target = fleet.find_machine(wanted) if wanted else ""
     home = next((machine for name, machine in all_copies(fleet) if name == volume), "")
     if home and target not in ("", home):
-        how = f"leave out --machine, or 'argosy volume move {volume} {wanted}' first"
-        raise BadRequest(f"{volume} is mounted on {fleet.machine_name(home)}; {how}")
+        advice = f"leave out --machine, or 'argosy volume move {volume} {wanted}' first"
+        raise BadRequest(f"{volume} is mounted on {fleet.machine_name(home)}; {advice}")
     target = require_mounter(fleet, home or target)
-    if record.kind == "block" and not home:  # no unit was placed with it yet
+    if record.kind == "block" and not home:  # No unit has been placed with it yet.
         guards = [commands.absent(key_of(VOLUMES, machine, volume)) for machine in storage_ledger.mounters(fleet.items)]
         copy = VolumeCopy(fleet.machine_name(target), ())
         await commit_change(call, volume, guards, [commands.put(key_of(VOLUMES, target, volume), copy.dump())])
@@ -91,25 +104,26 @@ async def draft_replicated(call: Call, volume: str, record: ReplicatedVolume, wa
 
 
 def require_mounter(fleet: FleetMirror, machine: str = "") -> str:
-    """This machine, or without one any, if it can mount replicated volumes; raises :class:`Failed`."""
-    able = storage_ledger.mounters(fleet.items)
-    if machine and machine not in able:
-        why = (fleet.machines()[machine].cannot_mount or "upgrade it") if fleet.is_alive(machine) else "it is lost"
-        raise Failed(f"{fleet.machine_name(machine)} cannot mount replicated volumes: {why}")
-    if not able:
+    """Return ``machine`` if it can mount replicated volumes, or any that can if none is named. Raise otherwise."""
+    mounters = storage_ledger.mounters(fleet.items)
+    if machine and machine not in mounters:
+        reason = (fleet.machines()[machine].cannot_mount or "upgrade it") if fleet.is_alive(machine) else "it is lost"
+        raise Failed(f"{fleet.machine_name(machine)} cannot mount replicated volumes: {reason}")
+    if not mounters:
         raise Failed("no machine can mount replicated volumes; see 'argosy storage status'")
-    return machine or next(iter(able))
+    return machine or next(iter(mounters))
 
 
 def draft_operation(
     call: Call, kind: Literal["move", "restore", "import"], volume: str, source: str, target: str
 ) -> VolumeOperation:
-    """An operation that is not planned yet; refuses it if one of the machines cannot take part."""
-    fleet, now = call.fleet, call.wall()
+    """Draft an operation, and refuse it if one of its machines cannot take part (step 1)."""
+    fleet = call.fleet
+    now = call.wall()
     if not fleet.is_alive(target):
         raise Failed(f"{fleet.machine_name(target)} is lost")
     fleet.require(OPERATES_VOLUMES, *filter(fleet.is_alive, (source, target)))
-    known = all_copies(fleet).get((volume, source))
+    copy = all_copies(fleet).get((volume, source))
     return VolumeOperation(
         id=call.host.ports.rng.token()[:16],
         kind=kind,
@@ -118,7 +132,7 @@ def draft_operation(
         copied=(),
         units=(),
         source=source,
-        source_name=known.machine if known is not None else "",
+        source_name=copy.machine if copy is not None else "",
         target=target,
         target_name=fleet.machine_name(target),
         phase=VolumePhase.CHECKING,
@@ -128,33 +142,40 @@ def draft_operation(
 
 
 async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
-    """Plan an operation and store it, unless it conflicts with another."""
+    """Plan an operation and store it (steps 2 and 3). If the same one is under way, return that instead."""
     fleet = call.fleet
     kind = claims.kind_of_volume_operation(draft)
     for _ in range(ATTEMPTS_MAX):
-        last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
-        await fleet.catch_up(VOLUME_OPERATIONS, last.mod if last is not None else 0)
+        last_operation = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
+        last_revision = last_operation.mod if last_operation is not None else 0
+        await fleet.catch_up(VOLUME_OPERATIONS, last_revision)
         for other in running_on(fleet, draft.volume):
-            if _request(other) == _request(draft) and not other.canceled and draft.kind != "import":
+            if _purpose(other) == _purpose(draft) and not other.canceled and draft.kind != "import":
                 return await _row(call, other)
-        if sum(not operations.is_waiting(one) for one in _running(fleet)) >= RUNNING_MAX:
-            admit(call, Request(kind, volumes=(draft.volume,)))
+        at_work = [other for other in _running(fleet) if not operations.is_waiting(other)]
+        if len(at_work) >= RUNNING_MAX:
+            admit(call, Request(kind, volumes=(draft.volume,)))  # A conflict is the more useful error.
             raise Failed(
                 f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
             )
+
         operation = await plan_operation(call, draft)
-        guard = commands.modified_at(LAST_VOLUME_OPERATION, last.mod if last is not None else 0)
-        record = commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump())
         admission = admit(call, request_for(fleet, kind, operation.volume, operation))
-        steps = [record, commands.put(LAST_VOLUME_OPERATION, operation.id.encode()), *admission.steps]
-        if revision := await call.transaction([guard, *admission.guards], steps):
+        guards = [commands.modified_at(LAST_VOLUME_OPERATION, last_revision), *admission.guards]
+        writes = [
+            commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump()),
+            commands.put(LAST_VOLUME_OPERATION, operation.id.encode()),
+            *admission.steps,
+        ]
+        revision = await call.transaction(guards, writes)
+        if revision:
             await fleet.catch_up(VOLUME_OPERATIONS, revision)
             return await _row(call, operation)
     raise Failed("other operations on volumes are beginning right now; try again")
 
 
 async def plan_operation(call: Call, draft: VolumeOperation) -> VolumeOperation:
-    """An operation with its volumes and units; it may be stored while ``LAST_VOLUME_OPERATION`` stays the same."""
+    """Add its volumes and units to a draft (step 2). The plan is valid until ``LAST_VOLUME_OPERATION`` changes."""
     async with view_of(call) as view:
         return _planned(call, view, draft)
 
@@ -172,9 +193,16 @@ def request_for(fleet: FleetMirror, kind: Kind, volume: str, planned: VolumeOper
     return Request(kind, applications, (volume, *(planned.volumes if planned else ())))
 
 
-def _request(operation: VolumeOperation) -> tuple[str, ...]:
-    backup = operation.repository, operation.snapshot, operation.application
-    return operations.title(operation), operation.source, operation.target, *backup
+def _purpose(operation: VolumeOperation) -> tuple[str, ...]:
+    """Return the values that are equal in two operations on a volume if the same command was given twice."""
+    return (
+        operations.title(operation),
+        operation.source,
+        operation.target,
+        operation.repository,
+        operation.snapshot,
+        operation.application,
+    )
 
 
 class Wanted:
@@ -189,44 +217,41 @@ class Wanted:
 
 
 def _running(fleet: FleetMirror) -> list[VolumeOperation]:
-    """The unfinished operations.  One that waits for a lost machine gives way to a restore on another."""
-    running = (one for one in inventory.volume_operations(fleet.items) if not one.phase.is_over)
+    """Return the unfinished operations, except those that wait for a lost machine and so give way to others."""
+    running = (operation for operation in inventory.volume_operations(fleet.items) if not operation.phase.is_over)
     return [operation for operation in running if not claims.is_stranded(operation, fleet.is_alive(operation.target))]
 
 
 def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOperation:
+    """Do the work of :func:`plan_operation`, on one consistent view of the cluster."""
     fleet = call.fleet
-    stored = inventory.volume_operations(fleet.items)
+    others = inventory.volume_operations(fleet.items)
     kind = claims.kind_of_volume_operation(draft)
     admit(call, Request(kind, volumes=(draft.volume,)))
-    if draft.target not in view.state.machines:
-        raise Failed(f"{draft.target_name} is lost")
-    if draft.kind == "restore" and view.state.volumes.kind(draft.volume) == "shared":
-        home = draft.target if draft.conversion else ""
-        plan = plans.of_shared(view.state, Wanted(fleet), draft.volume, home, view.with_volumes)
-    else:
-        plan = _PLANNERS[draft.kind](
-            view.state, Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
-        )
+    plan = _find_affected(fleet, view, draft)
     admit(call, Request(kind, volumes=plan.volumes))
-    for one in stored:
-        if not set(plan.volumes).isdisjoint(one.volumes) and _is_cleaning(fleet, one):
+    for other in others:
+        if not set(plan.volumes).isdisjoint(other.volumes) and _is_cleaning(fleet, other):
             raise Failed(
-                f"files of the last {operations.title(one)} of {one.volume} are still being deleted; try again"
+                f"files of the last {operations.title(other)} of {other.volume} are still being deleted; try again"
             )
+
+    is_single_restore = operations.title(draft) == "restore" and not draft.application
+    to_restart = _dependents(view, draft.volume, plan.units) if is_single_restore else []
+    left_out = to_restart[dependents.DEPENDENTS_MAX :]
+    notes = draft.notes
+    if left_out:
+        notes += (f"restart {', '.join(left_out[:5])} and other dependents yourself: there are too many",)
+
     # Its position in the order of operations must not depend on this host's clock.
-    began = max([draft.began, *(one.began + 0.001 for one in stored)])
+    began = max([draft.began, *(other.began + 0.001 for other in others)])
     movable = {volume for unit in plan.units for volume in view.state.units[unit].movable_volumes}
-    is_restore = operations.title(draft) == "restore" and not draft.application
-    stale = _dependents(view, draft.volume, plan.units) if is_restore else []
-    notes = []
-    if left_out := stale[dependents.DEPENDENTS_MAX :]:
-        notes.append(f"restart {', '.join(left_out[:5])} and other dependents yourself: there are too many")
+    target_keeps_data = any(other.kept_until and other.kept_bytes and other.target == draft.target for other in others)
     return replace(
         draft,
-        dependents=tuple(stale[: dependents.DEPENDENTS_MAX]),
-        notes=(*draft.notes, *notes),
-        spares=draft.keeps or any(one.kept_until and one.kept_bytes and one.target == draft.target for one in stored),
+        dependents=tuple(to_restart[: dependents.DEPENDENTS_MAX]),
+        notes=notes,
+        spares=draft.keeps or target_keeps_data,
         volumes=plan.volumes,
         copied=plan.copied,
         units=plan.units,
@@ -237,26 +262,44 @@ def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOpera
     )
 
 
+def _find_affected(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> plans.Plan:
+    """Return the volumes and units that an operation affects."""
+    if draft.target not in view.state.machines:
+        raise Failed(f"{draft.target_name} is lost")
+    if draft.kind == "restore" and view.state.volumes.kind(draft.volume) == "shared":
+        home = draft.target if draft.conversion else ""
+        return plans.of_shared(view.state, Wanted(fleet), draft.volume, home, view.with_volumes)
+    planner = _PLANNERS[draft.kind]
+    return planner(view.state, Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes)
+
+
 def _is_cleaning(fleet: FleetMirror, operation: VolumeOperation) -> bool:
-    """Whether files are being deleted that are in the way.  What was staged for a replicated volume is not."""
+    """Return whether an operation is still deleting files that would be in the way of the next.
+
+    The files that were staged to fill a replicated volume are in nobody's way.
+    """
     has_filled = bool(operation.stored) and not operation.conversion and operation.phase is VolumePhase.DONE
     return not has_filled and any(map(fleet.is_alive, operation.leftovers))
 
 
 def _dependents(view: FleetView, volume: str, units: tuple[str, ...]) -> list[str]:
-    """Many Compose files declare no dependency on their database; then all other services count."""
+    """Return the services to restart after a restore, because they may have cached the replaced data.
+
+    Many Compose files declare no dependency on their database. Then the application's other services all count.
+    """
     users = [view.state.units[unit] for unit in units]
     others = [
         spec for spec in view.state.units.values() if (spec.related or spec.application) and not spec.name.is_template
     ]
-    found = dependents.of(users, others)
-    if not found and choices.holds_database(volume, users):
+    clients = dependents.of(users, others)
+    if not clients and choices.holds_database(volume, users):
         applications = {spec.application for spec in users} - {""}
-        found = [spec for spec in others if spec.application in applications and _may_be_client(spec)]
-    return sorted({spec.name.full for spec in found}.difference(units))
+        clients = [spec for spec in others if spec.application in applications and _may_be_client(spec)]
+    return sorted({spec.name.full for spec in clients}.difference(units))
 
 
 def _may_be_client(spec: UnitSpec) -> bool:
+    """Return whether a unit is neither a job nor a database."""
     return spec.type != "oneshot" and not any(choices.holds_database(volume, [spec]) for volume in spec.volumes)
 
 
@@ -279,7 +322,7 @@ async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
 
 
 async def _release(call: Call, args: VolumeArguments) -> OperationRow:
-    """End a move that a client drives."""
+    """Release a volume that is held without an operation, which happens when a client drives the move."""
     held = [machine for (name, machine), copy in all_copies(call.fleet).items() if name == args.volume and copy.target]
     machine, copy = find_copy(call.fleet, args.volume, args.machine or next(iter(held), ""))
     if not copy.target:
@@ -292,7 +335,7 @@ async def _release(call: Call, args: VolumeArguments) -> OperationRow:
 
 
 async def show(call: Call, args: OperationArguments) -> OperationRow:
-    """An operation, from a linearizable read."""
+    """Return an operation's state, from a linearizable read."""
     item = await call.read(lambda store: store.live.get(key_of(VOLUME_OPERATIONS, args.id)))
     if item is None:
         raise Missing(f"unknown operation {args.id}; 'argosy volume list' shows the volumes")
@@ -301,18 +344,25 @@ async def show(call: Call, args: OperationArguments) -> OperationRow:
 
 
 async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
+    """Describe an operation for clients. Once it is over, that includes the units that are not running yet."""
     fleet = call.fleet
-    home = operation.target if operation.phase is VolumePhase.DONE else operation.source
+    is_done = operation.phase is VolumePhase.DONE
+    home = operation.target if is_done else operation.source
     units = operation.units if operation.phase.is_over and fleet.is_alive(home) else ()
-    units += operation.dependents if units and operation.phase is VolumePhase.DONE else ()
-    lost = {
-        unit: name
-        for (name, machine), copy in all_copies(fleet).items()
+    if units and is_done:
+        units += operation.dependents
+    lost_volume_of = {
+        unit: volume
+        for (volume, machine), copy in all_copies(fleet).items()
         if not fleet.is_alive(machine)
         for unit in copy.units
     }
-    starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost])
-    waiting = [f"{unit} waits for {lost[unit]}, which is on a lost machine" for unit in units if unit in lost]
+    starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost_volume_of])
+    waiting = [
+        f"{unit} waits for {lost_volume_of[unit]}, which is on a lost machine"
+        for unit in units
+        if unit in lost_volume_of
+    ]
     return OperationRow(
         id=operation.id,
         volume=operation.volume,
@@ -345,27 +395,28 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
 
 
 def _ended_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
-    """A warning if a local volume that is deleted on its machine keeps data from before a restore."""
+    """Warn of the data from before a restore that will be deleted when a local volume leaves its machine."""
     if operation.phase.is_over or operations.title(operation) not in ("move", "replicate"):
         return ()
     stored = inventory.volume_operations(fleet.items)
     return tuple(
-        f"{volume} loses {one.snapshot.label}, its data from before a restore; 'argosy volume cancel {volume}' keeps it"
+        f"{volume} loses {kept_data.snapshot.label}, its data from before a restore; "
+        f"'argosy volume cancel {volume}' keeps it"
         for volume in operation.copied
-        for one in kept.of_volume(stored, volume)
-        if one.is_staged and one.machine == operation.source
+        for kept_data in kept.of_volume(stored, volume)
+        if kept_data.is_staged and kept_data.machine == operation.source
     )
 
 
 def second_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
-    """A warning if units may still be running on the lost machine whose data a restore replaces."""
+    """Return a warning if units may still be running on the lost machine whose data a restore replaces."""
     if operation.kind != "restore" or is_in_place(operation) or fleet.is_alive(operation.source):
         return ()
     return cut_off_warnings(fleet, operation.source, operation.source_name, operation.units)
 
 
 def cut_off_warnings(fleet: FleetMirror, lost: str, machine: str, units: Collection[str]) -> tuple[str, ...]:
-    """A warning if some of these units keep running on the machine with the id ``lost`` and the name ``machine``."""
+    """Return a warning if some units keep running on the machine with the id ``lost`` and the name ``machine``."""
     places = {unit: fleet.find(PlaceRecord, PLACES, f"{lost}/{unit}") for unit in units}
     kept = [unit for unit, place in places.items() if place is not None and place.on_partition == "keep"]
     if not kept:
@@ -378,10 +429,12 @@ def cut_off_warnings(fleet: FleetMirror, lost: str, machine: str, units: Collect
 
 
 def _not_running(fleet: FleetMirror, units: list[str]) -> tuple[list[str], list[str]]:
-    """The services that are to run and are not up yet, and those that have failed."""
-    starting, failing = [], []
+    """Return the services that should run but are not up yet, and those that have failed."""
+    starting = []
+    failing = []
     for unit in units:
-        record, spec = fleet.unit(unit), fleet.stored_units().spec(unit)
+        record = fleet.unit(unit)
+        spec = fleet.stored_units().spec(unit)
         if record is None or spec is None or spec.is_job or record.desired is not Desired.LAUNCHED:
             continue
         states = fleet.states_of(unit).values()

@@ -1,4 +1,13 @@
-"""Commands that restore a volume: from a backup, from a snapshot, or with the data that a restore has replaced."""
+"""The handlers of ``volume restore``. They draft an operation, which ``volume_operations.py`` plans and stores.
+
+The data comes from one of three places:
+
+- a backup in a repository, for any volume;
+- a snapshot in the storage, for a replicated volume;
+- the data that an earlier restore has replaced and *kept*, for a local volume. Operators see that as a snapshot too.
+
+No handler touches data. ``fleet/volumes/operations.py`` has the leader's steps, and what a crash leaves behind.
+"""
 
 from __future__ import annotations
 
@@ -47,20 +56,21 @@ class RestoreSource(Struct, frozen=True):
 
 
 async def plan(call: Call, args: RestoreArguments) -> RestoreSource:
-    """What a restore would take; raises an error if there is no such thing."""
+    """Return the backup or snapshot that a restore would take, or raise an error if there is none."""
     ledger, _ = await call.read(storage_ledger.read)
-    canceled = tuple(cancellation_warnings(call, request_for(call.fleet, Kind.VOLUME_RESTORE, args.volume)))
+    cancellations = tuple(cancellation_warnings(call, request_for(call.fleet, Kind.VOLUME_RESTORE, args.volume)))
     if snapshots.is_name(args.snapshot):
         chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
-        return RestoreSource(chosen.name, args.volume, chosen.time, canceled)
+        return RestoreSource(chosen.name, args.volume, chosen.time, cancellations)
     draft = await draft_restore(call, args)
     try:
-        found = files_for(await read_snapshots(call, draft.target, draft.repository, False), args.volume, args.snapshot)
+        listing = await read_snapshots(call, draft.target, draft.repository, create=False)
+        backup = files_for(listing, args.volume, args.snapshot)
     except ValueError as error:
         raise Failed(str(error)) from None
     copy = all_copies(call.fleet).get((args.volume, draft.source))
     warnings = second_copies(call.fleet, replace(draft, units=tuple(copy.units))) if copy is not None else ()
-    return RestoreSource(found.id, found.volume, found.time, warnings + canceled)
+    return RestoreSource(backup.id, backup.volume, backup.time, warnings + cancellations)
 
 
 async def restore(call: Call, args: RestoreArguments) -> OperationRow:
@@ -69,7 +79,7 @@ async def restore(call: Call, args: RestoreArguments) -> OperationRow:
 
 
 async def draft_restore(call: Call, args: RestoreArguments) -> VolumeOperation:
-    """A restore that is not planned yet."""
+    """Draft a restore. If it belongs to an application, it will be held once its data is staged."""
     ledger, _ = await call.read(storage_ledger.read)
     record = ledger.active(args.volume)
     if not snapshots.is_name(args.snapshot):
@@ -85,19 +95,20 @@ async def draft_restore(call: Call, args: RestoreArguments) -> VolumeOperation:
 
 
 def kept_of(fleet: FleetMirror, volume: str) -> list[Kept]:
-    """The data that restores have replaced in a local volume, the newest last."""
+    """Return the data that restores have replaced in a local volume, the newest last."""
     return kept.of_volume(inventory.volume_operations(fleet.items), volume)
 
 
 def snapshots_of(fleet: FleetMirror, ledger: Ledger, volume: str) -> list[VolumeSnapshot]:
-    """The earlier states of a volume of either kind, the newest last."""
-    if (record := ledger.active(volume)) is not None:
+    """Return the snapshots of a replicated volume, or the kept data of a local one, the newest last."""
+    record = ledger.active(volume)
+    if record is not None:
         return list(ledger.snapshots_of(record))
-    return [one.snapshot for one in kept_of(fleet, volume)]
+    return [kept_data.snapshot for kept_data in kept_of(fleet, volume)]
 
 
 def choose_snapshot(fleet: FleetMirror, ledger: Ledger, volume: str, wanted: str) -> VolumeSnapshot:
-    """The newest of :func:`snapshots_of` with this name or label; raises :class:`Missing`."""
+    """Return the newest of :func:`snapshots_of` with this name or label, or raise :class:`Missing`."""
     try:
         return snapshots.choose(snapshots_of(fleet, ledger, volume), volume, wanted)
     except ValueError as error:
@@ -107,6 +118,7 @@ def choose_snapshot(fleet: FleetMirror, ledger: Ledger, volume: str, wanted: str
 
 
 async def _draft_from_backup(call: Call, args: RestoreArguments, record: ReplicatedVolume | None) -> VolumeOperation:
+    """Draft a restore from a repository. ``record`` is None unless the volume is replicated."""
     address = repository_of(call.fleet, args.volume, args.repository)
     try:
         backups.check_snapshot(args.snapshot)
@@ -123,6 +135,7 @@ async def _draft_from_backup(call: Call, args: RestoreArguments, record: Replica
 async def _draft_from_snapshot(
     call: Call, args: RestoreArguments, record: ReplicatedVolume, ledger: Ledger
 ) -> VolumeOperation:
+    """Draft the return of a replicated volume to a snapshot. A block volume switches to a clone, without copying."""
     chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
     draft = replace(await draft_replicated(call, args.volume, record, args.machine), snapshot=chosen.name)
     if record.kind == "block" and not call.fleet.lacking(UNDOES_RESTORES):
@@ -131,30 +144,38 @@ async def _draft_from_snapshot(
 
 
 def _draft_return(call: Call, args: RestoreArguments, ledger: Ledger) -> VolumeOperation:
-    fleet, volume = call.fleet, args.volume
+    """Draft the return of a local volume to kept data, on the machine that has that data."""
+    fleet = call.fleet
+    volume = args.volume
     chosen = choose_snapshot(fleet, ledger, volume, args.snapshot)
-    found = next(one for one in kept_of(fleet, volume) if one.snapshot == chosen)
+    kept_data = next(candidate for candidate in kept_of(fleet, volume) if candidate.snapshot == chosen)
     fleet.require(UNDOES_RESTORES)
     home, copy = find_copy(fleet, volume, args.source)
-    there = found.operation.target_name if found.is_staged else found.operation.source_name
-    if (args.machine and fleet.find_machine(args.machine) != found.machine) or (
-        home == found.machine
-    ) != found.is_staged:
-        how = "leave out --machine, or first undo the restore that has moved the volume"
-        raise Failed(f"{chosen.label} is on {there}, and {volume} on {copy.machine}; {how}")
-    draft = draft_operation(call, "restore", volume, home, found.machine)
-    return replace(draft, snapshot=chosen.name, returns=found.operation.id, replaces=found.is_staged)
+    if kept_data.is_staged:  # It lies beside the volume, which must therefore still be on that machine.
+        keeper = kept_data.operation.target_name
+        can_return = home == kept_data.machine
+    else:  # It lies in the volume's former place, on the machine that the volume has left.
+        keeper = kept_data.operation.source_name
+        can_return = home != kept_data.machine
+    wants_other_machine = bool(args.machine) and fleet.find_machine(args.machine) != kept_data.machine
+    if wants_other_machine or not can_return:
+        advice = "leave out --machine, or first undo the restore that has moved the volume"
+        raise Failed(f"{chosen.label} is on {keeper}, and {volume} on {copy.machine}; {advice}")
+    draft = draft_operation(call, "restore", volume, home, kept_data.machine)
+    return replace(draft, snapshot=chosen.name, returns=kept_data.operation.id, replaces=kept_data.is_staged)
 
 
 def _draft_local(call: Call, args: RestoreArguments) -> VolumeOperation:
-    fleet, volume = call.fleet, args.volume
+    """Choose the machines for restoring a volume that is local, or that does not exist yet."""
+    fleet = call.fleet
+    volume = args.volume
     homes = [machine for name, machine in all_copies(fleet) if name == volume]
     target = fleet.find_machine(args.machine) if args.machine else ""
     if not homes and not target:
         raise Missing(f"no machine has a volume {volume}; --machine names one to restore it on")
     if len(homes) > 1 and not args.source:
-        there = ", ".join(sorted(map(fleet.machine_name, homes)))
-        raise BadRequest(f"volume {volume} is on {there}: --from names the one whose data the backup replaces")
+        home_names = ", ".join(sorted(map(fleet.machine_name, homes)))
+        raise BadRequest(f"volume {volume} is on {home_names}: --from names the one whose data the backup replaces")
     source = find_copy(fleet, volume, args.source)[0] if homes else ""
     if not target and not fleet.is_alive(source):
         raise Failed(f"{volume} is on {fleet.machine_name(source)}, which is lost; --machine names another machine")
