@@ -1,4 +1,8 @@
-"""The commands with which the service of a backup reads an application."""
+"""The handlers with which the service of a backup reads an application. None of them changes anything.
+
+The service first asks for the *inventory*, and then reads the files, images and secrets that it names. See
+``cli/apps/backups/backup.py`` for its steps.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +55,7 @@ from . import app_settings, app_trust
 
 
 async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
-    """What a backup must hold; None during a deployment, when the data may fit neither release."""
+    """Return what a backup must hold, or None during a deployment, when the data may fit neither release."""
     await catch_up(call, args.name)
     if find_app(call.fleet, args.name).deployment:
         return None
@@ -63,52 +67,71 @@ async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
 
 
 async def live_inventory(call: Call, name: str) -> Inventory:
-    """What the live release needs; raises :class:`Failed` if some of that cannot be read now."""
+    """Return all that the live release needs, and raise :class:`Failed` if some of it cannot be read now."""
     fleet = call.fleet
     admit(call, Request(Kind.BACKUP, (name,)))
-    if not (number := find_app(fleet, name).current):
+    number = find_app(fleet, name).current
+    if not number:
         raise Failed(f"{name} has no live release; 'argosy volume backup' saves single volumes")
     live = contents(fleet, name, number)
     await require_stored(call, live.texts())
     specs = await specs_of(call, live)
-    covered = storage.coverage([*specs, *await stored_specs(call, name)], known_volumes(fleet), call.host.machine)
-    for machine, volumes in covered.volumes.items():
-        if not fleet.is_alive(machine):
-            raise Failed(
-                f"the volume {volumes[0]} is on {all_copies(fleet)[volumes[0], machine].machine}, which is lost"
-            )
+
+    coverage = storage.coverage([*specs, *await stored_specs(call, name)], known_volumes(fleet), call.host.machine)
+    _require_live_homes(fleet, coverage.volumes)
     started = {unit for part in live.parts.values() for unit in part.units}
-    created = await _created(call, covered.volumes, storage.sources(one for one in specs if one.name.full in started))
-    files, images, pace = set[str](), set[str](), Pace(call.actor)
-    needed = {secret for spec in specs for secret in parser.secret_names(spec)}
-    for text in live.texts():
-        pinned = pins.of_unit(text)
-        files.update(pinned.files)
-        needed.update(pinned.secrets, pinned.secrets.values())
-        images.update(images_in(text))
-        await pace.spend(len(text))
+    surely_created = storage.sources(spec for spec in specs if spec.name.full in started)
+    volumes_by_machine = await _created(call, coverage.volumes, surely_created)
+
+    files, images, needed_secrets = await _references(call, live, specs)
     pushed = {image_names.pushed_digest(image): image for image in sorted(images) if image_names.pushed_digest(image)}
     pulled = sorted(
         {spec.container.image for spec in specs if spec.container is not None and not spec.container.is_pod}
     )
+
     ledger, _ = await call.read(storage_ledger.read)
-    volumes = [volume for own in created.values() for volume in own]
+    volumes = [volume for group in volumes_by_machine.values() for volume in group]
     sync = {volume: record.sync for volume in volumes if (record := ledger.active(volume))}
-    machines_apart = len(created) if len(sync) < len(volumes) else 0  # replicated volumes are of one moment
+    has_local_volumes = len(sync) < len(volumes)  # Only replicated volumes are saved at the same moment everywhere.
+    machines_apart = len(volumes_by_machine) if has_local_volumes else 0
+    homes = {volume: machine for machine, group in coverage.volumes.items() for volume in group}
     release = find_app(fleet, name).find_release(number)
     return Inventory(
-        number,
-        live,
-        created,
-        await call.read(lambda store: [_image(store, name, digest, image) for digest, image in pushed.items()]),
-        sorted(files),
-        await call.read(lambda store: _secrets(store, name, needed)),
-        covered.omitted,
-        list(_notes(fleet, name, live, pulled, machines_apart)),
-        sync,
+        release=number,
+        contents=live,
+        volumes=volumes_by_machine,
+        images=await call.read(lambda store: [_image(store, name, digest, image) for digest, image in pushed.items()]),
+        files=sorted(files),
+        secrets=await call.read(lambda store: _secrets(store, name, needed_secrets)),
+        omitted=coverage.omitted,
+        notes=list(_notes(fleet, name, live, pulled, machines_apart)),
+        sync=sync,
         commit=release.commit if release is not None else None,
-        architectures=architectures_of(call, {volume: home for home, own in covered.volumes.items() for volume in own}),
+        architectures=architectures_of(call, homes),
     )
+
+
+def _require_live_homes(fleet: FleetMirror, volumes_by_machine: dict[str, list[str]]) -> None:
+    """Raise :class:`Failed` if a volume is on a lost machine."""
+    for machine, volumes in volumes_by_machine.items():
+        if not fleet.is_alive(machine):
+            copy = all_copies(fleet)[volumes[0], machine]
+            raise Failed(f"the volume {volumes[0]} is on {copy.machine}, which is lost")
+
+
+async def _references(call: Call, release: Contents, specs: list[UnitSpec]) -> tuple[set[str], set[str], set[str]]:
+    """Return the shipped files, the images and the secrets that a release refers to."""
+    files: set[str] = set()
+    images: set[str] = set()
+    secret_names = {secret for spec in specs for secret in parser.secret_names(spec)}
+    pace = Pace(call.actor)
+    for text in release.texts():
+        pinned = pins.of_unit(text)
+        files.update(pinned.files)
+        secret_names.update(pinned.secrets, pinned.secrets.values())
+        images.update(images_in(text))
+        await pace.spend(len(text))
+    return files, images, secret_names
 
 
 def architectures_of(call: Call, homes: dict[str, str]) -> dict[str, str]:
@@ -117,53 +140,70 @@ def architectures_of(call: Call, homes: dict[str, str]) -> dict[str, str]:
     return {volume: record.architecture for volume, record in records.items() if record is not None}
 
 
-async def _created(call: Call, volumes: dict[str, list[str]], certain: set[str]) -> dict[str, list[str]]:
-    """The volumes by their machine's name, except for those that a timer's service has yet to create."""
-    found, (ledger, _) = {}, await call.read(storage_ledger.read)
-    replicated = {volume: one.name in ledger.created for volume, one in ledger.volumes.items() if one.is_active}
-    for machine, own in volumes.items():
-        if absent := set(own) - certain - replicated.keys():
-            paths = {volume for volume in absent if volume.startswith("/")}
-            search = volume_verbs.SEARCH_HERE(Question(tuple(sorted(absent - paths)), tuple(sorted(paths)), ()))
-            try:
-                absent -= msgspec.convert(await call.on(machine, search, SEARCH_S), Findings).found.keys()
-            except UNAVAILABLE:  # as without an engine; in doubt a volume is backed up
-                absent.clear()
-        if present := [volume for volume in own if replicated.get(volume, volume not in absent)]:
-            found[call.fleet.machine_name(machine)] = present
-    return found
+async def _created(call: Call, volumes_by_machine: dict[str, list[str]], certain: set[str]) -> dict[str, list[str]]:
+    """Return the volumes that exist, by their machine's name. A timer's service may not have created its own yet.
+
+    The machines are not asked about the volumes in ``certain``.
+    """
+    ledger, _ = await call.read(storage_ledger.read)
+    exists_in_storage = {
+        volume: record.name in ledger.created for volume, record in ledger.volumes.items() if record.is_active
+    }
+    created = {}
+    for machine, volumes in volumes_by_machine.items():
+        absent = await _absent_on(call, machine, set(volumes) - certain - exists_in_storage.keys())
+        present = [volume for volume in volumes if exists_in_storage.get(volume, volume not in absent)]
+        if present:
+            created[call.fleet.machine_name(machine)] = present
+    return created
+
+
+async def _absent_on(call: Call, machine: str, volumes: set[str]) -> set[str]:
+    """Return the local volumes that a machine does not find. If it cannot search, they are all assumed to exist."""
+    if not volumes:
+        return set()
+    paths = {volume for volume in volumes if volume.startswith("/")}
+    search = volume_verbs.SEARCH_HERE(Question(tuple(sorted(volumes - paths)), tuple(sorted(paths)), ()))
+    try:
+        return volumes - msgspec.convert(await call.on(machine, search, SEARCH_S), Findings).found.keys()
+    except UNAVAILABLE:
+        return set()
 
 
 async def specs_of(call: Call, release: Contents) -> list[UnitSpec]:
-    """The services of a release, with their instances."""
-    pace, found = Pace(call.actor), []
+    """Return the parsed services of a release, with one entry for each instance of a template."""
+    pace = Pace(call.actor)
+    specs = []
     for name, part in release.parts.items():
-        for unit in () if is_timer(name) else part.units or [name.replace("@.", "@1.")]:
-            found.append(parser.load_shared(unit, part.content))
+        if is_timer(name):
+            continue
+        for unit in part.units or [name.replace("@.", "@1.")]:
+            specs.append(parser.load_shared(unit, part.content))
             await pace.spend(len(part.content))
-    return found
+    return specs
 
 
 def stored_units(fleet: FleetMirror, name: str) -> list[str]:
-    """The units of an application as they are stored, which ``unit`` commands may have changed; no templates."""
+    """Return an application's units, without templates. ``unit`` commands may have changed them since the release."""
     parts = contents(fleet, name, find_app(fleet, name).current).parts
     seen = unit_states(fleet).seen(name, with_extras(fleet, name, parts))
-    return [unit for one in seen.values() if not one.is_foreign for unit in one.runs]
+    return [unit for part in seen.values() if not part.is_foreign for unit in part.runs]
 
 
 async def stored_specs(call: Call, name: str) -> list[UnitSpec]:
-    """The services among :func:`stored_units`."""
-    pace, found = Pace(call.actor), []
+    """Return the parsed services among :func:`stored_units`."""
+    pace = Pace(call.actor)
+    specs = []
     for unit in stored_units(call.fleet, name):
-        known = call.fleet.stored_units()
-        if unit in known and (spec := known.spec(unit)) is not None:
-            found.append(spec)
-            await pace.spend(known.size(unit))
-    return found
+        stored = call.fleet.stored_units()
+        if unit in stored and (spec := stored.spec(unit)) is not None:
+            specs.append(spec)
+            await pace.spend(stored.size(unit))
+    return specs
 
 
 def known_volumes(fleet: FleetMirror) -> Volumes:
-    """Which machines have which volumes."""
+    """Return a new index of which machines have which volumes."""
     known = Volumes()
     for (volume, machine), copy in all_copies(fleet).items():
         known.set(volume, machine, copy)
@@ -173,19 +213,21 @@ def known_volumes(fleet: FleetMirror) -> Volumes:
 
 
 def _image(store: Store, application: str, digest: str, name: str) -> Image:
-    record = _image_record(store, digest, name)  # its tag is that of whoever has pushed it last
-    blobs = sorted(record.blobs.items(), key=lambda one: (one[0] != digest, one))
+    """Describe a pushed image for the inventory, with its manifest as the first blob."""
+    record = _image_record(store, digest, name)  # Its tag is that of whoever has pushed it last.
+    blobs = sorted(record.blobs.items(), key=lambda entry: (entry[0] != digest, entry))
     return image_tags.of_application(application, Image(digest, record.name, record.platform, blobs), name)
 
 
 def _image_record(store: Store, digest: str, name: str) -> ImageRecord:
-    if (item := store.live.get(key_of(IMAGES, digest))) is None:
+    item = store.live.get(key_of(IMAGES, digest))
+    if item is None:
         raise Failed(f"the image {image_names.shortened(name)} is not in the cluster; deploy the application again")
     return ImageRecord.load(item.value)
 
 
 def _secrets(store: Store, application: str, needed: set[str]) -> list[str]:
-    """Those that exist of the needed ones, and all of the application."""
+    """Return the secrets to save: the ``needed`` ones that exist, and all of the application's own."""
     prefix = key_of(SECRETS, scoped(application, ""))
     own = {name_in(SECRETS, key) for key, _ in store.range(prefix, prefix_end(prefix))}
     wanted = needed | {name for name in own if not secrets.is_version(name)}
@@ -193,7 +235,9 @@ def _secrets(store: Store, application: str, needed: set[str]) -> list[str]:
 
 
 def _notes(fleet: FleetMirror, name: str, live: Contents, images: list[str], machines: int) -> Iterator[str]:
-    if pulled := [image_names.shortened(image) for image in images if not image_names.is_reserved(image)]:
+    """Yield what the operator should know about the limits of this backup."""
+    pulled = [image_names.shortened(image) for image in images if not image_names.is_reserved(image)]
+    if pulled:
         yield f"these images were not pushed, so a restore needs them in a registry or an engine: {', '.join(pulled)}"
     if machines > 1:
         yield f"the volumes are on {machines} machines, and local ones on different machines are of different instants"
@@ -203,7 +247,7 @@ def _notes(fleet: FleetMirror, name: str, live: Contents, images: list[str], mac
 
 
 async def read_file(call: Call, args: FileArguments) -> bytes:
-    """A piece of a shipped file."""
+    """Return a decrypted piece of a shipped file."""
     item = await call.read(lambda store: store.live.get(piece_key(args.version, args.number)))
     if item is None:
         raise Missing(f"the shipped file {args.version[:80]} is no longer kept")
@@ -211,25 +255,25 @@ async def read_file(call: Call, args: FileArguments) -> bytes:
 
 
 async def read_layer(call: Call, args: LayerArguments) -> Piece:
-    """A piece of a pushed image, from the first of its machines that delivers it."""
+    """Return a piece of a pushed image from the first machine that delivers it, beginning with this one."""
     record = await call.read(lambda store: _image_record(store, args.image, args.image), linearizable=False)
     cause = "no live machine has it; deploy the application again"
-    may_pass = False
-    for machine in sorted(filter(call.fleet.is_alive, record.holders), key=lambda one: one != call.host.machine):
+    is_transient = False
+    for machine in sorted(filter(call.fleet.is_alive, record.holders), key=lambda holder: holder != call.host.machine):
         try:
             for piece in await call.on(machine, blob.READ_HERE(LAYER.name, [args.position]), LAYER.timeout_s):
                 return msgspec.convert(piece, Piece, builtin_types=(bytes,))
         except UNAVAILABLE as error:
             cause = f"{call.fleet.machine_name(machine)}: {error}"
-            may_pass = may_pass or outcome_of(error).http == HTTPStatus.SERVICE_UNAVAILABLE
+            is_transient = is_transient or outcome_of(error).http == HTTPStatus.SERVICE_UNAVAILABLE
     message = f"the image {record.name} cannot be read: {cause}"
-    if may_pass:  # A backup repeats a command that has timed out.
+    if is_transient:  # A backup repeats a command that has timed out.
         raise ReplicaError(TIMED_OUT, message)
     raise Failed(message)
 
 
 async def read_secret(call: Call, args: StoredSecretArguments) -> bytes:
-    """The value of a secret, for a caller who could read this machine's keys as well."""
+    """Return the value of a secret, but only to a caller who could read this machine's keys as well."""
     require_local(call)
     item = await call.read(lambda store: store.live.get(key_of(SECRETS, args.name)))
     if item is None:

@@ -25,7 +25,7 @@ from ..image.image_pins import find_pushed
 
 
 async def unconfined_units(call: Call, name: str, release: Contents) -> list[str]:
-    """The files that are not confined, each with a reason, except for those of the releases that the cluster keeps."""
+    """Return the unit files that are not confined, with the reasons. Those that the cluster knows are exempt."""
     fleet = call.fleet
     known = set(await _vouched_for(call, name, release))
     record = fleet.find(AppRecord, APPS, name)
@@ -33,7 +33,7 @@ async def unconfined_units(call: Call, name: str, release: Contents) -> list[str
         known.update((unit, part.content) for unit, part in contents(fleet, name, number).parts.items())
         await call.actor.sleep(0)
     unknown = [unit for unit, part in release.parts.items() if (unit, part.content) not in known]
-    stored = {unit: found.content if (found := fleet.unit(unit)) else "" for unit in unknown}
+    stored = {unit: present.content if (present := fleet.unit(unit)) else "" for unit in unknown}
     return await _unconfined(call, name, release, stored)
 
 
@@ -50,7 +50,8 @@ async def _unconfined(call: Call, name: str, release: Contents, stored: Mapping[
     units_by_reason: dict[str, list[str]] = {}
     for unit, before in stored.items():
         text = release.parts[unit].content
-        if reason := confinement.problem(name, unit, text, before, own, is_restored=True):
+        reason = confinement.problem(name, unit, text, before, own, is_restored=True)
+        if reason:
             units_by_reason.setdefault(reason, []).append(unit)
         await pace.spend(8 * len(text))
     return [f"{some(units)}: {reason}" for reason, units in units_by_reason.items()]
@@ -66,14 +67,18 @@ async def _vouched_for(call: Call, name: str, release: Contents) -> list[tuple[s
 
 
 async def foreign_names(call: Call, name: str, saved: Inventory, users: Sequence[UnitSpec]) -> list[str]:
-    """The volumes and secrets of others that none of ``users`` has, and the tags of others that would be created."""
-    volumes = {one for group in saved.volumes.values() for one in group}
-    volumes -= {one for spec in users for one in spec.volumes}
-    stored = {secrets.secret_of(one) for one in saved.secrets}
-    stored -= {secrets.secret_of(one) for spec in users for one in parser.secret_names(spec)}
-    stored -= {one for spec in users for one in parser.used_secrets(spec)}
+    """Return a phrase for each volume, secret and image of a backup that lies outside the application's names.
+
+    The volumes and secrets that one of ``users`` has are exempt, and so are the tags that exist already.
+    """
+    volumes = {volume for group in saved.volumes.values() for volume in group}
+    volumes -= {volume for spec in users for volume in spec.volumes}
+    secret_names = {secrets.secret_of(secret) for secret in saved.secrets}
+    secret_names -= {secrets.secret_of(secret) for spec in users for secret in parser.secret_names(spec)}
+    secret_names -= {secret for spec in users for secret in parser.used_secrets(spec)}
     tags = {image.tag for image in saved.images if image_names.application_of(image.tag) != name}
-    found = await call.read(lambda store: [f"the image {tag}" for tag in tags if find_pushed(store, tag) is None])
-    for kind, names in (("volume", volumes), ("secret", stored)):
-        found += [f"the {kind} {one}" for one in names if not one.startswith(scoped(name, ""))]
-    return [f"{one} does not belong to {name}" for one in sorted(found)]
+    own_prefix = scoped(name, "")
+    foreign = await call.read(lambda store: [f"the image {tag}" for tag in tags if find_pushed(store, tag) is None])
+    foreign += [f"the volume {volume}" for volume in volumes if not volume.startswith(own_prefix)]
+    foreign += [f"the secret {secret}" for secret in secret_names if not secret.startswith(own_prefix)]
+    return [f"{subject} does not belong to {name}" for subject in sorted(foreign)]

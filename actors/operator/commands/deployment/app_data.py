@@ -1,4 +1,11 @@
-"""What a release does to data: asks the machines for what they have, and explains what is left behind."""
+"""Plans what a release does to data. Nothing here changes data or the store, so a crash leaves nothing behind.
+
+1. Ask the machines for data that the release could *adopt*, such as the volumes of a Compose project.
+2. Decide which data is adopted where it is, and which must be copied first.
+3. Decide which new volumes are replicated, and which existing ones get a snapshot before the release.
+
+The caller stores the outcome together with the release, through :func:`homes_transaction`.
+"""
 
 from __future__ import annotations
 
@@ -48,136 +55,176 @@ PROJECTS_MAX = 4
 async def plan_data(
     call: Call, name: str, new: Contents, old: Contents, search: Search | None, ledger: Ledger = Ledger()
 ) -> Adoption:
-    """What a release does to data; raises whatever prevents that.  Without ``search``, no machine is asked."""
-    fleet, specs, live = call.fleet, await _specs(call, new), await _specs(call, old)
-    wanted, untied, survey = adoption.new_uses(specs, live), adoption.untied_uses(specs, live), Survey({})
-    if is_clone := key_of(CLONES, name) in fleet.items(CLONES):
-        search = None  # what it adopted would be deleted with it
-    mounted = path_volumes.paths_of(name, (volume for spec in specs for volume in spec.volumes))
-    for path in search.paths if search is not None else ():
-        if not host_paths.holder_of(host_paths.normalized(path), mounted):
-            raise BadRequest(f"--adopt-path: no service mounts {path[:200]}, or only one that runs on every machine")
+    """Return what a release does to data, or raise what prevents it. Without ``search``, no machine is asked."""
+    fleet = call.fleet
+    specs = await _specs(call, new)
+    live = await _specs(call, old)
+    is_clone = key_of(CLONES, name) in fleet.items(CLONES)
+    if is_clone:
+        search = None  # The data that a clone adopted would be deleted with it.
+
+    plan = Adoption()
+    survey = Survey({})
     if search is not None:
-        search = _checked(call, name, search)
-        if wanted or untied or (search.projects and not live):
-            # Only administrators may change containers that are no units.
-            question = replace(adoption.question(search, wanted, untied), returning=not call.keeps_rights)
-            survey = await survey_machines(call, question)
-            for machine in (one for one in search.machines if one not in survey.answers):
-                raise Failed(f"--adopt-from: {fleet.machine_name(machine)} could not be searched; see 'argosy doctor'")
-    result = Adoption()
-    if search is not None:
-        async with view_of(call) as view:
-            applications = {name_in(APPS, key) for key in fleet.items(APPS)}
-            result = Adopter(name, search, survey, view.state, applications).decide(specs, wanted, live)
+        plan, survey = await _find_adoptable(call, name, specs, live, search)
     for instance, unit in host_names.predecessors(specs, live).items():
-        if (predecessor := fleet.unit(unit)) is not None:
-            result.host_names[instance] = predecessor.host_name or generate(unit)
-    if result.adopted and call.keeps_rights:
-        how = "an administrator deploys this release"
-        if result.copies:
-            how += ", or --no-adopt starts without it"
-        raise Forbidden(f"only administrators can adopt data, such as {result.adopted[0]}: {how}")
-    for copy in result.copies:
-        if host_paths.is_copy_of_path(copy.volume, copy.source):
-            await refuse_other_units(call, name, copy.source, fleet.find_machine(copy.machine))
-            inner = await check_inner_paths(call, specs, copy.volume, fleet.find_machine(copy.machine))
-            if search is not None and not search.copies_again:
-                result.refusals += path_volumes.stale_parts(inner, existing_volumes(fleet))
-    result.warnings += path_volumes.new_parts(specs, live)
-    if search is not None and search.paths:
-        filled = existing_volumes(fleet).union(copy.volume for copy in result.copies)
-        for volume in sorted({host_paths.volume_of(name, path) for path in mounted} - filled):
-            for path in path_volumes.inner_paths(specs, volume)[:1]:
-                result.refusals.append(f"{volume} would start empty, and lack {path}; create that on one machine first")
-    if result.copies and (older := fleet.lacking(GUARDS_DATA)):
-        result.refusals.append(
-            f"copying Compose's volume {result.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
-            f"upgrade {', '.join(older[:5])}, or start without the data with --no-adopt"
-        )
-    found = {volume for answer in survey.answers.values() for volume, one in answer.found.items() if not one.is_empty}
+        predecessor = fleet.unit(unit)
+        if predecessor is not None:
+            plan.host_names[instance] = predecessor.host_name or generate(unit)
+    if search is not None:
+        await _check_adoption(call, name, specs, search, plan)
+    plan.warnings += path_volumes.new_parts(specs, live)
+
+    with_data = {
+        volume for answer in survey.answers.values() for volume, finding in answer.found.items() if not finding.is_empty
+    }
     unique = call.host.ports.rng.token() if ledger.cluster is not None else ""
     async with view_of(call) as view:
         known = view.state.volumes
-        result.replication = replication = Replicator(specs, ledger, known, found).decide(unique)
-        result.live_notes = Replicator(live, ledger, known, found).decide(unique).notes
+        replication = Replicator(specs, ledger, known, with_data).decide(unique)
+        plan.live_notes = Replicator(live, ledger, known, with_data).decide(unique).notes
         existing = {volume for spec in live for volume in spec.volumes if known.copies(volume)}
-        about_storage = storage.warnings(specs, live, known)
+        storage_warnings = storage.warnings(specs, live, known)
         stranded = removed_volumes.stranded_services(fleet, specs, known)
     if search is not None:  # A restore does not search, and brings such volumes back.
-        result.warnings += stranded.values()
-        result.refusals += removed_volumes.refusals(stranded, specs, live)
-    for volume in sorted(replication.records.keys() - ledger.volumes.keys()) if is_clone else ():
-        replication.records[volume] = yielding_volume(volume, unique, replication.records[volume])
+        plan.warnings += stranded.values()
+        plan.refusals += removed_volumes.refusals(stranded, specs, live)
+    if is_clone:
+        for volume in sorted(replication.records.keys() - ledger.volumes.keys()):
+            replication.records[volume] = yielding_volume(volume, unique, replication.records[volume])
     if call.keeps_rights and (excess := share_excess(name, replication, ledger)):
         raise Forbidden(excess)
-    shared = {volume for volume, one in {**ledger.volumes, **replication.records}.items() if one.kind == "shared"}
-    result.homes = {volume: machine for volume, machine in result.homes.items() if volume not in shared}
-    result.notes += _about_paths(name, specs)
-    result.live_notes += _about_paths(name, live)
-    result.notes += limits.shortened(replication.notes, MESSAGES_MAX)
-    result.warnings += replication.warnings
-    result.refusals += replication.refusals
-    if not is_clone:  # its data is disposable, and snapshots would take room from production
-        result.precautions = precautions.of_release(specs, live, ledger, existing)
-    if result.refusals:
-        raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
-    result.warnings = limits.shortened(about_storage + result.warnings, MESSAGES_MAX)
-    return result
+    plan.replication = replication
+    shared = {volume for volume, record in {**ledger.volumes, **replication.records}.items() if record.kind == "shared"}
+    plan.homes = {volume: machine for volume, machine in plan.homes.items() if volume not in shared}
+    if not is_clone:  # A clone's data is disposable, and its snapshots would take room from production.
+        plan.precautions = precautions.of_release(specs, live, ledger, existing)
+
+    plan.refusals += replication.refusals
+    if plan.refusals:
+        raise Failed("\n".join(limits.shortened(plan.refusals, MESSAGES_MAX)))
+    plan.notes += _about_paths(name, specs)
+    plan.notes += limits.shortened(replication.notes, MESSAGES_MAX)
+    plan.live_notes += _about_paths(name, live)
+    plan.warnings = limits.shortened([*storage_warnings, *plan.warnings, *replication.warnings], MESSAGES_MAX)
+    return plan
+
+
+async def _find_adoptable(
+    call: Call, name: str, specs: list[UnitSpec], live: list[UnitSpec], search: Search
+) -> tuple[Adoption, Survey]:
+    """Search the machines, and return what the release adopts together with their answers (steps 1 and 2)."""
+    fleet = call.fleet
+    mounted = _replaced_paths(name, specs)
+    for path in search.paths:
+        if not host_paths.holder_of(host_paths.normalized(path), mounted):
+            raise BadRequest(f"--adopt-path: no service mounts {path[:200]}, or only one that runs on every machine")
+    search = _checked(call, name, search)
+    wanted = adoption.new_uses(specs, live)
+    untied = adoption.untied_uses(specs, live)
+    survey = Survey({})
+    if wanted or untied or (search.projects and not live):
+        # Only administrators may change containers that are no units.
+        question = replace(adoption.question(search, wanted, untied), returning=not call.keeps_rights)
+        survey = await survey_machines(call, question)
+        for machine in search.machines:
+            if machine not in survey.answers:
+                raise Failed(f"--adopt-from: {fleet.machine_name(machine)} could not be searched; see 'argosy doctor'")
+    async with view_of(call) as view:
+        applications = {name_in(APPS, key) for key in fleet.items(APPS)}
+        return Adopter(name, search, survey, view.state, applications).decide(specs, wanted, live), survey
+
+
+async def _check_adoption(call: Call, name: str, specs: list[UnitSpec], search: Search, plan: Adoption) -> None:
+    """Raise an error, or add a refusal to the plan, if its data may not be adopted or cannot be copied."""
+    fleet = call.fleet
+    if plan.adopted and call.keeps_rights:
+        advice = "an administrator deploys this release"
+        if plan.copies:
+            advice += ", or --no-adopt starts without it"
+        raise Forbidden(f"only administrators can adopt data, such as {plan.adopted[0]}: {advice}")
+    for copy in plan.copies:
+        if host_paths.is_copy_of_path(copy.volume, copy.source):
+            await refuse_other_units(call, name, copy.source, fleet.find_machine(copy.machine))
+            inner = await check_inner_paths(call, specs, copy.volume, fleet.find_machine(copy.machine))
+            if not search.copies_again:
+                plan.refusals += path_volumes.stale_parts(inner, existing_volumes(fleet))
+    if search.paths:
+        filled = existing_volumes(fleet).union(copy.volume for copy in plan.copies)
+        for volume in sorted({host_paths.volume_of(name, path) for path in _replaced_paths(name, specs)} - filled):
+            paths = path_volumes.inner_paths(specs, volume)
+            if paths:
+                plan.refusals.append(
+                    f"{volume} would start empty, and lack {paths[0]}; create that on one machine first"
+                )
+    if plan.copies and (older := fleet.lacking(GUARDS_DATA)):
+        plan.refusals.append(
+            f"copying Compose's volume {plan.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
+            f"upgrade {', '.join(older[:5])}, or start without the data with --no-adopt"
+        )
+
+
+def _replaced_paths(name: str, specs: list[UnitSpec]) -> set[str]:
+    """Return the host paths in whose place these services mount volumes."""
+    return path_volumes.paths_of(name, (volume for spec in specs for volume in spec.volumes))
 
 
 def _about_paths(name: str, specs: list[UnitSpec]) -> list[str]:
     """Return a note for each host path that a volume has replaced."""
-    paths = path_volumes.paths_of(name, (volume for spec in specs for volume in spec.volumes))
+    paths = _replaced_paths(name, specs)
     return [f"the volume {host_paths.volume_of(name, path)} is mounted instead of {path}" for path in sorted(paths)]
 
 
 async def check_inner_paths(call: Call, specs: Collection[UnitSpec], volume: str, machine: str) -> dict[str, Finding]:
     """Examine the mounted paths inside a machine's directory; raises :class:`Failed` unless its copy can serve them."""
-    if not (inner := path_volumes.inner_paths(specs, volume)):
+    inner = path_volumes.inner_paths(specs, volume)
+    if not inner:
         return {}
     call.fleet.require(NESTS_PATHS)
     path = host_paths.path_of(volume)
     record = call.fleet.machines()[machine]
     problem = f"{path} on {record.name} cannot become a volume"
-    if why := engine_problem(record.engine_version or "", has_subpath=True):
-        raise Failed(f"{problem}: {inner[0]} would be mounted as a part of it, but {why}; upgrade Docker")
+    reason = engine_problem(record.engine_version or "", has_subpath=True)
+    if reason:
+        raise Failed(f"{problem}: {inner[0]} would be mounted as a part of it, but {reason}; upgrade Docker")
     survey = await survey_machines(call, Question(paths=(path, *inner)), among=[machine])
     if machine not in survey.answers:
         raise Failed(f"{problem}: the machine does not answer; see 'argosy doctor'")
-    if why := path_volumes.nesting_obstacle(path, inner, survey.answers[machine].found):
-        raise Failed(f"{problem}: {why}")
-    return {one: survey.answers[machine].found[one] for one in inner}
+    reason = path_volumes.nesting_obstacle(path, inner, survey.answers[machine].found)
+    if reason:
+        raise Failed(f"{problem}: {reason}")
+    return {inner_path: survey.answers[machine].found[inner_path] for inner_path in inner}
 
 
 def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:
-    """What ties the units of a release to the machines or the storage with their data, before any is placed."""
-    for copy in data.copies:
-        raise Failed(f"{copy.description} is not copied yet; repeat 'argosy app deploy'")
+    """Return the guards and writes that tie a release's units to the place of their data, before any is placed."""
+    if data.copies:
+        raise Failed(f"{data.copies[0].description} is not copied yet; repeat 'argosy app deploy'")
     records = {
         key_of(VOLUMES, machine, volume): VolumeCopy(call.fleet.machine_name(machine), ()).dump()
         for volume, machine in data.homes.items()
     }
-    steps = [commands.put(key, value) for key, value in records.items()]
-    steps += [put_volume(volume, record) for volume, record in data.replication.records.items()]
-    return [commands.absent(key) for key in records], steps
+    writes = [commands.put(key, value) for key, value in records.items()]
+    writes += [put_volume(volume, record) for volume, record in data.replication.records.items()]
+    return [commands.absent(key) for key in records], writes
 
 
 async def search_here(call: Call, args: SearchArguments) -> Findings:
-    """What this machine has."""
+    """Search this machine for the volumes, paths and containers in the question."""
     return await with_volumes(call, lambda volumes: volumes.search(call.host.cluster, args.question))
 
 
 def _checked(call: Call, name: str, search: Search) -> Search:
-    """The search with the ids of its machines.  Only administrators learn of other Compose projects."""
+    """Validate a search, and return it with the ids of its machines. Only administrators see other projects."""
     if len(search.projects) > PROJECTS_MAX:
         raise BadRequest(f"projects_max: a deployment looks for at most {PROJECTS_MAX} Compose projects")
-    for key in (key for key in search.keys.values() if "/" in key):  # it becomes part of a URL of the engine
-        raise BadRequest(f"{key[:80]!r} is not a volume of a Compose file")
+    for key in search.keys.values():
+        if "/" in key:  # The key becomes part of a URL of the engine.
+            raise BadRequest(f"{key[:80]!r} is not a volume of a Compose file")
     if call.keeps_rights:
         if search.expects_project:
             raise Forbidden("only administrators can adopt data with --adopt-project")
-        own = tuple(one for one in search.projects if one.replace("_", "-") == name)
+        own = tuple(project for project in search.projects if project.replace("_", "-") == name)
         search = replace(search, project=search.project if search.project in own else "", other_projects=own)
     return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))
 
@@ -202,19 +249,23 @@ async def survey_machines(
     silent = machines.keys() - answers.keys() - older
     return Survey(
         answers,
-        sorted(machines[one].name for one in silent),
-        sorted(machines[one].name for one in older),
+        sorted(machines[machine].name for machine in silent),
+        sorted(machines[machine].name for machine in older),
         sorted(record.name for record in fleet.machines().values() if not record.engine),
     )
 
 
 async def _specs(call: Call, contents: Contents) -> list[UnitSpec]:
-    """The services of a release; one instance stands for all that have no volumes."""
-    found, pace = [], Pace(call.actor)
+    """Return the parsed services of a release. Of a template without volumes, one instance stands for all."""
+    specs = []
+    pace = Pace(call.actor)
     for name, part in contents.parts.items():
-        for unit in () if is_timer(name) else part.units or (name.replace("@.", "@1."),):
-            found.append(spec := parser.load_shared(unit, part.content))
+        if is_timer(name):
+            continue
+        for unit in part.units or (name.replace("@.", "@1."),):
+            spec = parser.load_shared(unit, part.content)
+            specs.append(spec)
             await pace.spend(len(part.content))
             if not spec.volumes:
                 break
-    return found
+    return specs

@@ -21,48 +21,61 @@ from .app_contents import read_deployed
 
 
 async def check_data(call: Call, args: DeployArguments) -> DataCheck:
-    """What speaks against giving the existing data to the new images.  The new image of a database is pulled."""
+    """Return the reasons not to give the existing data to the new images. This pulls the new image of a database."""
     await catch_up(call, args.name)
     app = call.fleet.find(AppRecord, APPS, args.name)
-    if app is None or not (live := await _with_data(call, contents(call.fleet, args.name, app.current))):
+    if app is None:
+        return DataCheck()
+    live = await _with_data(call, contents(call.fleet, args.name, app.current))
+    if not live:
         return DataCheck()
     _, release = await read_deployed(call, args, is_plan=True)
-    refusals, warnings = list[str](), list[str]()
+    refusals = list[str]()
+    warnings = list[str]()
     for before, after in _successions(live, await _services(call, release)):
-        service, old = service_of(args.name, before.name.full), await _examine(call, before, before, may_pull=False)
+        service = service_of(args.name, before.name.full)
+        old = await _examine(call, before, before, may_pull=False)
         database = Database(before, old.paths, old.data_format, old.c_library)
         if not database.is_recognized:
             continue
         new = await _examine(call, after, before, may_pull=not old.reason)
         if new.pulled_by:
             return DataCheck(pulled_by=new.pulled_by)
-        if why := old.reason or new.reason:
-            warnings.append(names.shortened(f"{service}: its new image was not compared with the live one: {why}"))
+        reason = old.reason or new.reason
+        if reason:
+            warnings.append(names.shortened(f"{service}: its new image was not compared with the live one: {reason}"))
             continue
         texts = (text for number in app.kept for text in contents(call.fleet, args.name, number).texts())
         was_live = any(_image(after) in text for text in texts)
         successor = Database(after, new.paths, new.data_format, new.c_library)
-        if finding := data_checks.compare(database, successor, was_live):
-            (refusals if finding.is_certain else warnings).append(f"{service}: {finding.text}")
+        finding = data_checks.compare(database, successor, was_live)
+        if finding:
+            messages = refusals if finding.is_certain else warnings
+            messages.append(f"{service}: {finding.text}")
     return DataCheck(refusals, warnings)
 
 
 async def _services(call: Call, release: Contents) -> dict[str, UnitSpec]:
-    """The containers that keep running, by the names of their files."""
-    pace, found = Pace(call.actor), {}
+    """Return a release's containers, except for jobs, by the names of their files."""
+    pace = Pace(call.actor)
+    specs = {}
     for name, part in release.parts.items():
         if part.has_image and not part.is_job:
-            found[name] = replicas.instance_spec(name, part.content)
+            specs[name] = replicas.instance_spec(name, part.content)
             await pace.spend(len(part.content))
-    return found
+    return specs
 
 
 async def _with_data(call: Call, release: Contents) -> dict[str, UnitSpec]:
+    """Return those of :func:`_services` that write to a volume or a host path."""
     return {name: spec for name, spec in (await _services(call, release)).items() if _written(spec)}
 
 
 def _successions(live: dict[str, UnitSpec], new: dict[str, UnitSpec]) -> Iterator[tuple[UnitSpec, UnitSpec]]:
-    """The services that get another image or data path.  A renamed one is known by its repository and volume."""
+    """Yield the live and the new version of each service that gets another image or data path.
+
+    A renamed service is recognized by the repository of its image and by its volume.
+    """
     renamed = {
         (names.split(_image(spec))[0], source): spec
         for name, spec in new.items()

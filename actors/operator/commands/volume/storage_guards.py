@@ -18,23 +18,29 @@ POLL_S = 0.2
 
 
 async def own_storage(call: Call) -> StorageCluster | None:
-    """The storage, if this cluster's machines serve it."""
+    """Return the replicated storage if this cluster's own machines serve it."""
     cluster = cluster_of(await call.read(lambda store: store.live.get(CLUSTER), linearizable=False))
     return cluster if cluster is not None and cluster.members else None
 
 
 async def refuse_storage_units(call: Call, units: Collection[str]) -> None:
-    """A change of such a unit would stop its daemons on all machines."""
-    if (named := [unit for unit in STORAGE_UNITS if unit in units]) and await own_storage(call):
+    """Refuse to change a unit of the storage, because that would stop its daemons on all machines."""
+    named = [unit for unit in STORAGE_UNITS if unit in units]
+    if named and await own_storage(call):
         remedy = "drain and reboot one machine at a time to restart it, or run 'argosy storage disable'"
         raise BadRequest(f"{named[0]} serves all replicated volumes, and cannot be changed; {remedy}")
 
 
 async def drain_warnings(call: Call, machine: str) -> list[str]:
-    """What an operator must know who has drained a machine: two members may both look ready for a reboot."""
-    if (cluster := await own_storage(call)) is None or cluster.member(machine) is None:
+    """Return a warning if other members of the storage are drained too, since all then look ready for a reboot."""
+    cluster = await own_storage(call)
+    if cluster is None or cluster.member(machine) is None:
         return []
-    others = [one.name for one in cluster.members if one.machine != machine and call.fleet.orders(one.machine).drain]
+    others = [
+        member.name
+        for member in cluster.members
+        if member.machine != machine and call.fleet.orders(member.machine).drain
+    ]
     warning = (
         f"other members of the replicated storage are drained too ({', '.join(others)}); reboot only one at a time, "
         "and wait until 'argosy storage status' is healthy again, or all volumes stop"
@@ -43,16 +49,20 @@ async def drain_warnings(call: Call, machine: str) -> list[str]:
 
 
 async def await_copies(call: Call, machine: str, deadline: float, is_unknown: bool = False) -> str:
-    """Wait until the storage lets a machine reboot, given by id or name; returns why it still does not.
+    """Wait until the storage lets a machine reboot. If the deadline passes first, return what prevents that.
 
-    ``is_unknown``: the name is not that of a machine, so it may stand for any member.
+    ``machine`` is an id or a name. With ``is_unknown`` it names no machine, and so may stand for any member.
     """
     while (cluster := await own_storage(call)) is not None:
-        own = next((one.machine for one in cluster.members if machine in (one.machine, one.name)), "")
+        machine_id = next(
+            (member.machine for member in cluster.members if machine in (member.machine, member.name)), ""
+        )
         status = status_of(await call.read(lambda store: store.live.get(STATUS)))
-        alive = [one.machine for one in cluster.members if call.fleet.is_alive(one.machine)]
-        meant = [one.machine for one in cluster.members] if is_unknown else [own]
-        blocker = next(filter(None, (reboot_blocker(cluster, status, one, alive) for one in meant)), "")
+        alive = [member.machine for member in cluster.members if call.fleet.is_alive(member.machine)]
+        candidates = [member.machine for member in cluster.members] if is_unknown else [machine_id]
+        blocker = next(
+            filter(None, (reboot_blocker(cluster, status, candidate, alive) for candidate in candidates)), ""
+        )
         if not blocker or call.actor.now() >= deadline:
             return blocker
         await call.actor.sleep(POLL_S)

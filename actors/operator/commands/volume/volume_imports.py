@@ -1,7 +1,12 @@
-"""Commands with which a client fills a new volume.
+"""The handlers with which a client fills a new volume. An import is a restore whose data comes from the client.
 
-An import is an operation like a restore, but its data comes from the client.  The leader checks the target, puts the
-data in place, and cleans up if the client is lost; until then no unit may create the volume.
+1. :func:`begin` stores the operation. From now on no unit may create the volume. The leader checks the target.
+2. :func:`write` passes a tar stream, piece by piece, into a staging directory on the target. With ``copy_of``, the
+   target copies one of its own volumes or directories instead.
+3. After the last piece, the leader puts the data in place.
+
+If the client or the target crashes in step 2, its stream cannot be resumed. The import fails, at the latest after
+``operations.CLIENT_WAIT_S``, and the staged data is deleted. Step 3 no longer needs the client.
 """
 
 from __future__ import annotations
@@ -35,7 +40,8 @@ from .volume_operations import ATTEMPTS_MAX, begin_operation, draft_operation, r
 
 async def begin(call: Call, args: ImportArguments) -> OperationRow:
     """Begin an import on a machine where the units of the files can run."""
-    application, copies_path = args.volume.partition(".")[0], host_paths.is_copy_of_path(args.volume, args.copy_of)
+    application = args.volume.partition(".")[0]
+    copies_path = host_paths.is_copy_of_path(args.volume, args.copy_of)
     try:
         usage.check_name(args.volume)
         usage.check_name(args.volume if copies_path else args.copy_of or args.volume)
@@ -68,7 +74,7 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
 
 
 async def write(call: Call, args: ImportPieceArguments) -> str:
-    """Write the next piece of the tar stream, or end it with an empty one; returns the ticket for the next."""
+    """Write the next piece of the tar stream, or end it with an empty piece. Return the ticket for the next."""
     VOLUME.check_size(args.data)
     operation, _ = await _copying(call, args.id)
 
@@ -84,17 +90,18 @@ async def write(call: Call, args: ImportPieceArguments) -> str:
 
 
 async def _copying(call: Call, operation_id: str) -> tuple[VolumeOperation, int]:
-    """An import that takes data, and the revision of its record."""
+    """Return an import and the revision of its record. Raise an error unless it is waiting for data."""
     item = await call.read(lambda store: store.live.get(key_of(VOLUME_OPERATIONS, operation_id)))
     if item is None or (operation := VolumeOperation.load(item.value)).kind != "import":
         raise Missing(f"unknown import {operation_id[:80]}")
     if not operations.awaits_client(operation) or operation.canceled:
-        why = operations.CANCELED if operation.canceled else operations.summary(operation)
-        raise Failed(f"volume {operation.volume} takes no data now: {why}")
+        reason = operations.CANCELED if operation.canceled else operations.summary(operation)
+        raise Failed(f"volume {operation.volume} takes no data now: {reason}")
     return operation, item.mod
 
 
 async def _record(call: Call, operation_id: str, size: int, is_staged: bool = False) -> None:
+    """Store an import's progress, which also tells the leader that its client is alive."""
     key = key_of(VOLUME_OPERATIONS, operation_id)
     for _ in range(ATTEMPTS_MAX):
         operation, revision = await _copying(call, operation_id)

@@ -69,17 +69,23 @@ class SnapshotRow(Struct):
 
 
 async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
-    """Begin to convert a local volume or a host path, or find that conversion under way."""
-    fleet, volume = call.fleet, await path_conversions.resolve(call, args.volume)
+    """Begin to convert a local volume or a host path, or return that conversion if it is under way.
+
+    The leader carries it out, as ``fleet/volumes/operations.py`` describes. The local data stays until it is done.
+    """
+    fleet = call.fleet
+    volume = await path_conversions.resolve(call, args.volume)
     if args.size:
         _check_size(args.size)
     if host_paths.path_of(volume) and volume not in existing_volumes(fleet):
         return await path_conversions.convert(call, replace(args, volume=volume))
     fleet.require(REPLICATES_STORAGE)
     ledger, _ = await call.read(storage_ledger.read)
-    if why := ledger.creation_refusal([]):
-        raise Failed(why)
-    if record := ledger.active(volume):
+    refusal = ledger.creation_refusal([])
+    if refusal:
+        raise Failed(refusal)
+    record = ledger.active(volume)
+    if record:
         raise Failed(
             f"{volume} is a replicated {record.kind} volume already; "
             f"to change its kind, first run 'argosy volume localize {volume}'"
@@ -89,16 +95,10 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
     home, copy = find_copy(fleet, volume, "")
     specs = await _specs(call)
     users = choices.users_of(specs)
-    for spec in specs:
-        if (
-            spec.container is None
-            and writers.writes_to(spec, volume)
-            and volume in set(spec.with_volumes) - {*usage.mounted(spec)}
-        ):
-            how = "let it mount the volume, or if it is an old backup, repeat 'argosy volume backup'"
-            raise Failed(f"{spec.name.full} expects {volume} on the machine's disk (WithVolumes=); {how}")
-    if why := "it is an old copy" if old_copies.origin(copy) else choices.obstacle(volume, users):
-        raise Failed(f"{volume} cannot be replicated: {why}")
+    _refuse_direct_access(volume, specs)
+    refusal = "it is an old copy" if old_copies.origin(copy) else choices.obstacle(volume, users)
+    if refusal:
+        raise Failed(f"{volume} cannot be replicated: {refusal}")
     if volume not in users:
         raise Failed(f"no unit mounts {volume}; submit its unit first")
     choice = choices.for_conversion(volume, users[volume], ledger.cluster, args.shared, args.size)
@@ -107,10 +107,21 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
     return await begin_operation(call, conversions.creating(draft, choice))
 
 
+def _refuse_direct_access(volume: str, specs: list[UnitSpec]) -> None:
+    """Raise :class:`Failed` if a plain unit uses a volume's directory without mounting it, and so would lose it."""
+    for spec in specs:
+        is_plain_writer = spec.container is None and writers.writes_to(spec, volume)
+        if is_plain_writer and volume in spec.with_volumes and volume not in usage.mounted(spec):
+            advice = "let it mount the volume, or if it is an old backup, repeat 'argosy volume backup'"
+            raise Failed(f"{spec.name.full} expects {volume} on the machine's disk (WithVolumes=); {advice}")
+
+
 async def localize(call: Call, args: VolumeArguments) -> OperationRow:
     """Begin to convert a replicated volume into a local one, or find that conversion under way."""
     ledger, _ = await call.read(storage_ledger.read)
-    for name in held_snapshots(call.fleet, args.volume).values():
+    holders = list(held_snapshots(call.fleet, args.volume).values())
+    if holders:
+        name = holders[0]
         raise Failed(
             f"this would delete the snapshot of {args.volume} from before the failed migration of {name}; first "
             f"restore the data as 'argosy app status {name}' says, and run '{maintenance.off_command(name)}'"
@@ -120,51 +131,57 @@ async def localize(call: Call, args: VolumeArguments) -> OperationRow:
 
 
 async def resize(call: Call, args: ResizeArguments) -> Resized:
-    """Raise the size of a volume; the machine that mounts it grows it."""
+    """Record a larger size for a volume. The machine that mounts it then grows it, even if this command is lost."""
     _check_size(args.size)
     ledger, guards = await call.read(storage_ledger.read)
     record = _record(ledger, args.volume)
-    if (more := args.size - record.size) < 0:
-        how = "to shrink it, localize it and replicate it again"
-        raise BadRequest(f"{args.volume} has {format_size(record.size)}, and can only grow; {how}")
-    if why := ledger.shortage(more):
-        raise Failed(f"{args.volume} cannot grow: {why}")
-    step = storage_ledger.put_volume(args.volume, replace(record, size=args.size))
-    await commit_change(call, args.volume, guards, [step])
-    if why := await _growth_refusal(call, replace(record, size=args.size), ledger.usage.get(record.name), more):
-        raise Failed(f"{args.volume} has not grown, and its machine keeps trying: {why}")
-    return Resized(args.volume, args.size, ledger.free - more)
+    growth = args.size - record.size
+    if growth < 0:
+        advice = "to shrink it, localize it and replicate it again"
+        raise BadRequest(f"{args.volume} has {format_size(record.size)}, and can only grow; {advice}")
+    refusal = ledger.shortage(growth)
+    if refusal:
+        raise Failed(f"{args.volume} cannot grow: {refusal}")
+    write = storage_ledger.put_volume(args.volume, replace(record, size=args.size))
+    await commit_change(call, args.volume, guards, [write])
+    refusal = await _growth_refusal(call, replace(record, size=args.size), ledger.usage.get(record.name), growth)
+    if refusal:
+        raise Failed(f"{args.volume} has not grown, and its machine keeps trying: {refusal}")
+    return Resized(args.volume, args.size, ledger.free - growth)
 
 
-async def _growth_refusal(call: Call, record: ReplicatedVolume, before: VolumeUsage | None, more: int) -> str:
-    """Wait briefly for the machine that mounts a block volume; returns why it has failed to grow it."""
+async def _growth_refusal(call: Call, record: ReplicatedVolume, before: VolumeUsage | None, growth: int) -> str:
+    """Wait briefly for a machine to grow a block volume, and return the reason if it has failed to."""
     fleet = call.fleet
 
     def outcome() -> list[str] | None:
-        now, clients = fleet.find(VolumeUsage, USAGE, record.name), fleet.find(Clients, CLIENTS, record.name)
-        if before is None or now is None or clients is None or not clients.entries:
+        current = fleet.find(VolumeUsage, USAGE, record.name)
+        clients = fleet.find(Clients, CLIENTS, record.name)
+        if before is None or current is None or clients is None or not clients.entries:
             return [""]
-        why = now.refusal_of(record.size)
-        return [why] if why or not more or now.size > before.size else None
+        refusal = current.refusal_of(record.size)
+        return [refusal] if refusal or not growth or current.size > before.size else None
 
-    found = await call.until(outcome, _GROW_S) if record.kind == "block" else None
-    return found[0] if found else ""
+    refusals = await call.until(outcome, _GROW_S) if record.kind == "block" else None
+    return refusals[0] if refusals else ""
 
 
 async def repair(call: Call, args: VolumeArguments) -> Repaired:
-    """Have the home of a block volume repair its file system, after a snapshot."""
-    fleet, volume = call.fleet, args.volume
+    """Have the machine of a block volume take a snapshot and repair the file system, and then record the snapshot."""
+    fleet = call.fleet
+    volume = args.volume
     fleet.require(TENDS_STORAGE)
     ledger, _ = await call.read(storage_ledger.read)
     record = _record(ledger, volume)
     if record.kind != "block" or record.name not in ledger.created:
         raise BadRequest(f"{volume} has no file system of its own: it is shared, or has never been mounted")
     admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
-    if why := ledger.snapshot_shortage([record]) and pressure.backup_shortage(
-        status_of(fleet.items(STATUS).get(STATUS))
-    ):
-        raise Failed(f"{volume} was not repaired, because {why}")
-    home, name = require_mounter(fleet, find_copy(fleet, volume, "")[0]), snapshots.repair_name(call.wall())
+    if ledger.snapshot_shortage([record]):  # A repair may exceed the room for snapshots, as far as a backup may.
+        shortage = pressure.backup_shortage(status_of(fleet.items(STATUS).get(STATUS)))
+        if shortage:
+            raise Failed(f"{volume} was not repaired, because {shortage}")
+    home = require_mounter(fleet, find_copy(fleet, volume, "")[0])
+    name = snapshots.repair_name(call.wall())
     workers = Workers(call.actor, call.host.router, call.host.machine)
     report = await workers.ask(home, Repair(volume, record.stored, name), str, REPAIR_S)
     known = Snapshots((await call.read(storage_ledger.read)).ledger.snapshots_of(record))
@@ -173,66 +190,79 @@ async def repair(call: Call, args: VolumeArguments) -> Repaired:
 
 
 async def delete(call: Call, args: VolumeArguments) -> None:
-    """Delete a replicated volume that no unit mounts, with its snapshots."""
-    fleet, volume = call.fleet, args.volume
-    if users := choices.users_of(await _specs(call)).get(volume):
+    """Mark a replicated volume that no unit mounts as deleted. Its data and snapshots are removed afterwards."""
+    fleet = call.fleet
+    volume = args.volume
+    users = choices.users_of(await _specs(call)).get(volume)
+    if users:
         raise Failed(f"volume {volume} was not deleted, because {users[0].name.full} uses it")
     ledger, _ = await call.read(storage_ledger.read)
-    record, key = _record(ledger, volume), key_of(REPLICATED, volume)
+    record = _record(ledger, volume)
+    key = key_of(REPLICATED, volume)
     admission = admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
-    steps = [commands.delete(key_of(VOLUMES, home, volume)) for name, home in all_copies(fleet) if name == volume]
-    steps.append(storage_ledger.put_volume(volume, replace(record, state=VolumeState.DELETING)))
-    await commit_change(call, volume, [commands.compare(key, "value", "=", record.dump()), *admission.guards], steps)
+    writes = [commands.delete(key_of(VOLUMES, home, volume)) for name, home in all_copies(fleet) if name == volume]
+    writes.append(storage_ledger.put_volume(volume, replace(record, state=VolumeState.DELETING)))
+    await commit_change(call, volume, [commands.compare(key, "value", "=", record.dump()), *admission.guards], writes)
 
 
 async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]:
-    """A volume's snapshots, the newest last."""
+    """Return a volume's snapshots, the newest last. Only the newest with each label is shown under that label."""
     ledger, _ = await call.read(storage_ledger.read)
     entries = snapshots_of(call.fleet, ledger, args.volume)
     if not entries and not any(name == args.volume for name, _ in all_copies(call.fleet)):
-        _record(ledger, args.volume)
+        _record(ledger, args.volume)  # This raises an error if the volume is unknown.
     held = held_snapshots(call.fleet, args.volume)
-    newest = {one.label: one for one in entries}
+    newest = {snapshot.label: snapshot for snapshot in entries}
     return [
         SnapshotRow(
-            one.label if newest[one.label] is one else one.name, one.time, one.expires, one.size, one.name in held
+            snapshot.label if newest[snapshot.label] is snapshot else snapshot.name,
+            snapshot.time,
+            snapshot.expires,
+            snapshot.size,
+            snapshot.name in held,
         )
-        for one in entries
+        for snapshot in entries
     ]
 
 
 async def delete_snapshot(call: Call, args: SnapshotsArguments) -> None:
-    """Delete a snapshot before its time."""
+    """Delete a snapshot of a replicated volume, or the kept data of a local one, before it expires."""
     ledger, _ = await call.read(storage_ledger.read)
     admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(args.volume,)))
     chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
-    if (record := ledger.active(args.volume)) is None:
-        await _delete_kept(call, next(one for one in kept_of(call.fleet, args.volume) if one.snapshot == chosen))
+    record = ledger.active(args.volume)
+    if record is None:
+        await _delete_kept(call, next(kept for kept in kept_of(call.fleet, args.volume) if kept.snapshot == chosen))
         return
     workers = Workers(call.actor, call.host.router, call.host.machine)
-    left = await workers.snapshots(require_mounter(call.fleet), record.stored, delete=[chosen.name])
-    await commit_change(call, args.volume, *storage_ledger.put_snapshots(record, left))
+    remaining = await workers.snapshots(require_mounter(call.fleet), record.stored, delete=[chosen.name])
+    await commit_change(call, args.volume, *storage_ledger.put_snapshots(record, remaining))
 
 
 async def _delete_kept(call: Call, kept: Kept) -> None:
+    """Record that kept data is given up. The leader then has its machine delete it."""
     operation = kept.operation
     if not kept.is_staged:
         where = f"still in the place of {operation.volume} on {operation.source_name}"
         raise Failed(f"{kept.snapshot.label} is {where}, where Argosy deletes nothing; remove it on that machine")
-    if (transaction := await call.read(lambda store: kept_data.giving_up(store, operation.id))) is None:
+    transaction = await call.read(lambda store: kept_data.giving_up(store, operation.id))
+    if transaction is None:
         raise Failed(f"volume {operation.volume} is being changed right now; try again")
     await commit_change(call, operation.volume, *transaction)
     await call.actor.events_taken()
 
 
 async def _specs(call: Call) -> list[UnitSpec]:
+    """Return all units that have volumes, without templates."""
     async with view_of(call) as view:
         specs = (view.state.units[unit] for unit in sorted(view.with_volumes))
         return [spec for spec in specs if not spec.name.is_template]
 
 
 def _record(ledger: Ledger, volume: str) -> ReplicatedVolume:
-    if (record := ledger.active(volume)) is None:
+    """Return the record of a replicated volume, or raise :class:`Missing`."""
+    record = ledger.active(volume)
+    if record is None:
         raise Missing(f"there is no replicated volume {volume[:200]}; 'argosy volume list' shows all volumes")
     return record
 

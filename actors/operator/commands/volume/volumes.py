@@ -53,43 +53,50 @@ _KEYS_PER_ROW = 10
 
 
 def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
-    """All volumes, by volume and machine."""
-    found = {}
+    """Return the records of all volumes, by the volume's name and the machine's id."""
+    copies = {}
     for key, item in fleet.items(VOLUMES).items():
         machine, volume = names_in(VOLUMES, key)
         if machine != STORAGE_ID:
-            found[volume, machine] = VolumeCopy.load(item.value)
-    return found
+            copies[volume, machine] = VolumeCopy.load(item.value)
+    return copies
 
 
 def is_replicated(fleet: FleetMirror, volume: str) -> bool:
-    """Whether a volume's data is in the replicated storage."""
+    """Return whether a volume's data is in the replicated storage."""
     record = fleet.find(ReplicatedVolume, REPLICATED, volume)
     return record is not None and record.is_active
 
 
 def find_copy(fleet: FleetMirror, volume: str, wanted: str) -> tuple[str, VolumeCopy]:
-    """The machine that has a volume, by its id, and the volume's record there; ``wanted``: its id or name."""
-    found = {machine: copy for (name, machine), copy in all_copies(fleet).items() if name == volume}
-    if not found:
+    """Return the id of the machine that has a volume, and the volume's record there.
+
+    If several machines have it, ``wanted`` must be the id or the name of one of them.
+    """
+    copies = {machine: copy for (name, machine), copy in all_copies(fleet).items() if name == volume}
+    if not copies:
         raise Missing(f"no machine has a volume {volume}; 'argosy volume list' shows them all")
     if wanted:
-        found = {machine: copy for machine, copy in found.items() if wanted in (machine, copy.machine)}
-    if len(found) != 1:
-        there = ", ".join(sorted(copy.machine for copy in found.values())) or f"not {wanted}"
-        raise BadRequest(f"volume {volume} is on {there}: name one machine that has it")
-    [(machine, copy)] = found.items()
+        copies = {machine: copy for machine, copy in copies.items() if wanted in (machine, copy.machine)}
+    if len(copies) != 1:
+        homes = ", ".join(sorted(copy.machine for copy in copies.values())) or f"not {wanted}"
+        raise BadRequest(f"volume {volume} is on {homes}: name one machine that has it")
+    [(machine, copy)] = copies.items()
     return machine, copy
 
 
 def units_using(fleet: FleetMirror, machine: str, copy: VolumeCopy) -> list[str]:
-    """The units that use a volume on a machine."""
+    """Return the units that use a volume on a machine."""
     return [unit for unit in copy.units if machine in fleet.placements_of(unit) or machine in fleet.states_of(unit)]
 
 
 def running_on(fleet: FleetMirror, volume: str) -> list[VolumeOperation]:
-    """The unfinished operations on a volume."""
-    return [one for one in inventory.volume_operations(fleet.items) if volume in one.volumes and not one.phase.is_over]
+    """Return the unfinished operations on a volume."""
+    return [
+        operation
+        for operation in inventory.volume_operations(fleet.items)
+        if volume in operation.volumes and not operation.phase.is_over
+    ]
 
 
 def refuse_busy(operations: list[VolumeOperation]) -> None:
@@ -127,7 +134,7 @@ class VolumeRow(Struct):
 
 
 def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
-    """All volumes, with the units that exist, and those that are being restored without a machine that has them."""
+    """Return all volumes with their units, including those that no machine has yet because they are being filled."""
     rows: list[VolumeRow] = []
     for _step in _add_rows(call.fleet, rows):
         pass
@@ -136,14 +143,15 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
 
 async def list_volumes_in_turns(call: Call, _: Arguments) -> list[VolumeRow]:
     """As :func:`list_volumes`, but the host does other work in between."""
-    rows, pace = list[VolumeRow](), Pace(call.actor)
+    rows = list[VolumeRow]()
+    pace = Pace(call.actor)
     for _step in _add_rows(call.fleet, rows):
         await pace.rows()
     return rows
 
 
 def _add_rows(fleet: FleetMirror, rows: list[VolumeRow]) -> Iterator[None]:
-    """Fill a listing, and yield after each step."""
+    """Fill a listing, and yield after each step so that the caller can pause."""
     copies = {}
     for key, item in list(fleet.items(VOLUMES).items()):
         machine, volume = names_in(VOLUMES, key)
@@ -151,91 +159,123 @@ def _add_rows(fleet: FleetMirror, rows: list[VolumeRow]) -> Iterator[None]:
             copies[volume, machine] = item
         if len(copies) % _KEYS_PER_ROW == 0:
             yield
-    last, newest = {}, {}
+    last_by_copy = {}
+    last_by_volume = {}
     for operation in inventory.volume_operations(fleet.items):
         machine = operation.target if operation.phase is VolumePhase.DONE else operation.source or operation.target
-        last.update({(volume, machine): operation for volume in operation.volumes})
-        newest[operation.volume] = operation
-    known = {volume for volume, _ in copies}
-    absent = [
-        one
-        for one in newest.values()
-        if one.volume not in known and one.phase is not VolumePhase.DONE
-        if one.awaited or (one.kind == "import" and not one.phase.is_over)
-    ]
-    for pair in sorted(copies):
-        rows.append(_row(fleet, *pair, VolumeCopy.load(copies[pair].value), last.get(pair)))
+        last_by_copy.update({(volume, machine): operation for volume in operation.volumes})
+        last_by_volume[operation.volume] = operation
+    on_machines = {volume for volume, _ in copies}
+
+    for volume, machine in sorted(copies):
+        copy = VolumeCopy.load(copies[volume, machine].value)
+        rows.append(_row(fleet, volume, machine, copy, last_by_copy.get((volume, machine))))
         yield
-    for volume in sorted({name_in(REPLICATED, key) for key in fleet.items(REPLICATED)} - known):
-        if is_replicated(fleet, volume):  # a shared one is on no machine
-            busy = running_on(fleet, volume)
-            state, text = _activity(busy[0]) if busy else "ready", "; ".join(map(volume_operations.summary, busy))
-            rows.append(VolumeRow(volume, "", state, "", [], text))
+    for volume in sorted({name_in(REPLICATED, key) for key in fleet.items(REPLICATED)} - on_machines):
+        if is_replicated(fleet, volume):  # A shared volume is on no machine.
+            running = running_on(fleet, volume)
+            state = _activity(running[0]) if running else "ready"
+            summary = "; ".join(map(volume_operations.summary, running))
+            rows.append(VolumeRow(volume, machine="", state=state, moving_to="", units=[], operation=summary))
     yield from _add_storage(fleet, rows)
-    for one in absent:
-        state = "missing" if one.phase.is_over else _activity(one)
-        rows.append(VolumeRow(one.volume, one.target_name, state, "", [], volume_operations.summary(one)))
-    copying = {volume: one for one in newest.values() if volume_operations.is_copying(one) for volume in one.copied}
+    for volume, operation in last_by_volume.items():
+        if volume not in on_machines and _has_yet_to_deliver(operation):
+            state = "missing" if operation.phase.is_over else _activity(operation)
+            summary = volume_operations.summary(operation)
+            rows.append(VolumeRow(volume, operation.target_name, state, moving_to="", units=[], operation=summary))
+    _add_progress(rows, list(last_by_volume.values()))
+
+
+def _has_yet_to_deliver(operation: VolumeOperation) -> bool:
+    """Return whether units must wait for the volume that an operation creates, or has failed to create."""
+    if operation.phase is VolumePhase.DONE:
+        return False
+    return operation.awaited or (operation.kind == "import" and not operation.phase.is_over)
+
+
+def _add_progress(rows: list[VolumeRow], operations: list[VolumeOperation]) -> None:
+    """Add the progress of the copy to the rows of the volumes that are being copied."""
+    copying = {
+        volume: operation
+        for operation in filter(volume_operations.is_copying, operations)
+        for volume in operation.copied
+    }
     for row in rows:
-        if (now := copying.get(row.volume)) is not None:
-            done = min(now.done_bytes, now.total_bytes)
-            row.copy = CopyProgress(done, now.total_bytes, now.rate, volume_operations.seconds_left(now))
+        operation = copying.get(row.volume)
+        if operation is not None:
+            done_bytes = min(operation.done_bytes, operation.total_bytes)
+            seconds_left = volume_operations.seconds_left(operation)
+            row.copy = CopyProgress(done_bytes, operation.total_bytes, operation.rate, seconds_left)
 
 
 def _activity(operation: VolumeOperation) -> str:
-    return (
-        "converting"
-        if operation.conversion
-        else {"move": "moving", "import": "importing"}.get(operation.kind, "restoring")
-    )
+    """Return the state that a listing shows for a volume during an operation."""
+    if operation.conversion:
+        return "converting"
+    return {"move": "moving", "import": "importing"}.get(operation.kind, "restoring")
 
 
 def _add_storage(fleet: FleetMirror, rows: list[VolumeRow]) -> Iterator[None]:
     """Add the kind and room of replicated volumes, and the units on the machines that mount shared ones."""
-    shared, machines = dict[str, VolumeRow](), set[str]()
-    for row in rows if fleet.items(REPLICATED) else ():
+    shared = dict[str, VolumeRow]()
+    machines = set[str]()
+    if not fleet.items(REPLICATED):
+        return
+    for row in rows:
         yield
-        if (record := fleet.find(ReplicatedVolume, REPLICATED, row.volume)) is None or not record.is_active:
+        record = fleet.find(ReplicatedVolume, REPLICATED, row.volume)
+        if record is None or not record.is_active:
             continue
         usage = fleet.find(VolumeUsage, USAGE, record.name)
-        row.kind, row.size, row.used = record.kind, record.size, usage.used if usage is not None else None
+        row.kind = record.kind
+        row.size = record.size
+        row.used = usage.used if usage is not None else None
         if usage is not None and usage.refusal_of(record.size):
             row.size = usage.size
         if not row.machine and (clients := fleet.find(Clients, CLIENTS, record.name)) is not None:
             shared[row.volume] = row
-            machines.update(one.machine for one in clients.entries if one.machine)
+            machines.update(client.machine for client in clients.entries if client.machine)
     units: set[str] = set()
     for machine in machines:
         units |= fleet.units_on(machine)
         yield
     for unit in sorted(units):
         yield
-        if (spec := fleet.stored_units().spec(unit)) is not None:
+        spec = fleet.stored_units().spec(unit)
+        if spec is not None:
             for volume in shared.keys() & spec.volumes:
                 shared[volume].units.append(unit)
 
 
 def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: VolumeOperation | None) -> VolumeRow:
-    state, target, text = "ready", copy.target, ""
+    """Describe a volume on a machine. ``last`` is the latest operation on it there."""
+    state = "ready"
+    target = copy.target
+    details = ""
     if last is not None and not last.phase.is_over:
-        state, text = _activity(last), volume_operations.summary(last)
+        state = _activity(last)
+        details = volume_operations.summary(last)
         target = last.target_name if last.target != machine else ""
     elif copy.target:
-        state, text = "moving", f"a client began a move to {target}; 'argosy volume cancel {volume}' ends it"
+        state = "moving"
+        details = f"a client began a move to {target}; 'argosy volume cancel {volume}' ends it"
     elif _has_disappeared(fleet, volume, machine):
         failure = (
             f"{volume_operations.summary(last)}; " if last is not None and last.phase is VolumePhase.FAILED else ""
         )
-        state, text = "missing", f"{failure}it has disappeared from {copy.machine}: {presence.remedy(volume)}"
+        state = "missing"
+        details = f"{failure}it has disappeared from {copy.machine}: {presence.remedy(volume)}"
     elif last is not None and last.phase is VolumePhase.FAILED:
-        text = volume_operations.summary(last)
+        details = volume_operations.summary(last)
     elif former := old_copies.origin(copy):
-        state, text = "old", f"an old copy of {former.volume}; no unit uses it"
+        state = "old"
+        details = f"an old copy of {former.volume}; no unit uses it"
     units = [unit for unit in copy.units if fleet.unit(unit) is not None]
-    return VolumeRow(volume, copy.machine, state if fleet.is_alive(machine) else "lost", target, units, text)
+    return VolumeRow(volume, copy.machine, state if fleet.is_alive(machine) else "lost", target, units, details)
 
 
 def _has_disappeared(fleet: FleetMirror, volume: str, machine: str) -> bool:
+    """Return whether a machine reports that a volume's directory is gone."""
     record = fleet.find(MachineRecord, MACHINES, machine)
     return record is not None and volume in presence.missing_in(record.problems)
 
@@ -251,37 +291,60 @@ class Forgotten(Struct):
 async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     """Let units start elsewhere without the data that a machine has, or that a failed restore did not deliver.
 
-    Nothing is deleted on the machine.
+    For a volume this is one transaction in the store. Nothing is deleted on the machine.
     """
-    if is_replicated(call.fleet, args.volume):
+    fleet = call.fleet
+    volume = args.volume
+    if is_replicated(fleet, volume):
         raise BadRequest(
-            f"{args.volume} is replicated, so it is not tied to a machine; to delete it with its data, add --delete"
+            f"{volume} is replicated, so it is not tied to a machine; to delete it with its data, add --delete"
         )
-    failed = [
-        one for one in inventory.volume_operations(call.fleet.items) if one.volume == args.volume and is_awaited(one)
-    ]
-    keys = [key_of(VOLUME_OPERATIONS, one.id) for one in failed]
-    guards = [commands.modified_at(key, call.fleet.items(VOLUME_OPERATIONS)[key].mod) for key in keys[-1:]]
-    steps = [commands.put(keys[-1], replace(one, awaited=False).dump()) for one in failed[-1:]]
-    if failed and not any(volume == args.volume for volume, _ in all_copies(call.fleet)):
-        admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(args.volume,)))
-        await commit_change(call, args.volume, guards, steps)
-        return Forgotten(args.volume, failed[-1].target_name, [])
-    if args.volume.startswith("/") and not any(volume == args.volume for volume, _ in all_copies(call.fleet)):
-        return await _forget_path(call, host_paths.normalized(args.volume), args.machine)
-    machine, copy = find_copy(call.fleet, args.volume, args.machine)
-    refuse_busy([one for one in running_on(call.fleet, args.volume) if call.fleet.is_alive(one.target)])
-    if (former := old_copies.former_name(copy)) and key_of(MACHINES, machine) in call.fleet.items(MACHINES):
-        how = f"wait until it is back and has renamed it, or 'argosy machine remove {copy.machine}' first"
-        raise Failed(f"{copy.machine} still has this data under the name {former}, where a unit would find it; {how}")
-    using = units_using(call.fleet, machine, copy) if call.fleet.is_alive(machine) else []
-    if using and not _has_disappeared(call.fleet, args.volume, machine):
-        raise BadRequest(f"{', '.join(using)} uses it on {copy.machine}: 'argosy unit unload {using[0]}' first")
-    if not call.fleet.is_alive(machine) and _is_movable(call.fleet, args.volume, copy):  # its unit may return there
-        name, old = old_copies.of(args.volume, copy, call.wall())
-        steps.append(commands.put(key_of(VOLUMES, machine, name), old.dump()))
-    await commit_change(call, args.volume, guards, [*steps, commands.delete(key_of(VOLUMES, machine, args.volume))])
-    return Forgotten(args.volume, copy.machine, list(copy.units))
+    has_home = any(name == volume for name, _ in all_copies(fleet))
+    guards = []
+    writes = []
+    awaited = _awaited_restore(fleet, volume)
+    if awaited is not None:
+        key = key_of(VOLUME_OPERATIONS, awaited.id)
+        guards.append(commands.modified_at(key, fleet.items(VOLUME_OPERATIONS)[key].mod))
+        writes.append(commands.put(key, replace(awaited, awaited=False).dump()))
+        if not has_home:
+            admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
+            await commit_change(call, volume, guards, writes)
+            return Forgotten(volume, awaited.target_name, [])
+    if volume.startswith("/") and not has_home:
+        return await _forget_path(call, host_paths.normalized(volume), args.machine)
+
+    machine, copy = find_copy(fleet, volume, args.machine)
+    _require_unused(fleet, volume, machine, copy)
+    if not fleet.is_alive(machine) and _is_movable(fleet, volume, copy):
+        # Its unit may return to that machine, and must not find the stale data there.
+        old_name, old_copy = old_copies.of(volume, copy, call.wall())
+        writes.append(commands.put(key_of(VOLUMES, machine, old_name), old_copy.dump()))
+    writes.append(commands.delete(key_of(VOLUMES, machine, volume)))
+    await commit_change(call, volume, guards, writes)
+    return Forgotten(volume, copy.machine, list(copy.units))
+
+
+def _awaited_restore(fleet: FleetMirror, volume: str) -> VolumeOperation | None:
+    """Return the latest operation that keeps units from creating a volume, if there is one."""
+    for operation in reversed(inventory.volume_operations(fleet.items)):
+        if operation.volume == volume and is_awaited(operation):
+            return operation
+    return None
+
+
+def _require_unused(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy) -> None:
+    """Raise an error if an operation or a unit uses a machine's copy of a volume, or a unit could find it later."""
+    refuse_busy([operation for operation in running_on(fleet, volume) if fleet.is_alive(operation.target)])
+    former = old_copies.former_name(copy)
+    if former and key_of(MACHINES, machine) in fleet.items(MACHINES):
+        advice = f"wait until it is back and has renamed it, or 'argosy machine remove {copy.machine}' first"
+        raise Failed(
+            f"{copy.machine} still has this data under the name {former}, where a unit would find it; {advice}"
+        )
+    users = units_using(fleet, machine, copy) if fleet.is_alive(machine) else []
+    if users and not _has_disappeared(fleet, volume, machine):
+        raise BadRequest(f"{', '.join(users)} uses it on {copy.machine}: 'argosy unit unload {users[0]}' first")
 
 
 async def _forget_path(call: Call, path: str, wanted: str) -> Forgotten:
@@ -309,6 +372,7 @@ async def forget_path_here(call: Call, args: VolumeArguments) -> bool:
 
 
 def _is_movable(fleet: FleetMirror, volume: str, copy: VolumeCopy) -> bool:
+    """Return whether one of a volume's units names it in ``MovableVolumes=``."""
     specs = (fleet.stored_units().spec(unit) for unit in copy.units if fleet.unit(unit) is not None)
     return any(spec is not None and volume in spec.movable_volumes for spec in specs)
 
@@ -320,7 +384,7 @@ async def commit_change(call: Call, volume: str, guards: list[Compare], steps: l
 
 
 async def show_path(call: Call, args: VolumeArguments) -> Any:
-    """The directory of a volume on its machine; a replicated one has none."""
+    """Return the directory of a volume on its machine, or an empty string for a replicated volume."""
     if is_replicated(call.fleet, args.volume):
         return ""
     machine, _ = find_copy(call.fleet, args.volume, args.machine)
@@ -337,7 +401,7 @@ async def with_volumes(call: Call, work: Callable[[Volumes], T]) -> T:
 
 
 async def path_here(call: Call, args: VolumeArguments) -> str:
-    """The directory of a volume."""
+    """Return the directory of a volume on this machine."""
     return await with_volumes(call, lambda volumes: volumes.path(args.volume))
 
 
