@@ -109,6 +109,9 @@ class Host:
     def silent_s(self, machine: str) -> float:
         return 0.0
 
+    def busy_bulk_links(self) -> int:
+        return 0
+
     def stop_probing(self) -> None:
         pass
 

@@ -14,8 +14,10 @@ from pathlib import Path
 
 import click
 
+from actors.blobs.admission import SENDS_MAX
 from actors.network.service_names import FOLLOWED_MAX
 from actors.operator.commands.deployment.secret_versions import VERSIONS_BYTES_MAX
+from actors.operator.commands.monitoring.log_sources import LOG_SOURCES_MAX
 from actors.operator.commands.unit.edits import DEPENDENCIES_MAX
 from actors.operator.commands.unit.listings import LISTED_MAX
 from actors.operator.troubles import limits as counted_limits
@@ -410,6 +412,8 @@ def limits() -> Iterator[str]:
         Limit("dependencies_max", "dependencies between units, counted per instance", DEPENDENCIES_MAX, refused),
         Limit("versions_bytes_max", "MiB of old versions of secrets", VERSIONS_BYTES_MAX // 2**20, refused),
         Limit("listed_max", "units that `unit list` shows", LISTED_MAX, "use the console, or name a unit"),
+        Limit("log_sources_max", "logs that one command shows", LOG_SOURCES_MAX, "name fewer services or instances"),
+        Limit("sends_max", "agents to which a voter sends layers or releases at once", SENDS_MAX, "the others wait"),
         Limit("members_max", "members of the replicated storage", MEMBERS_MAX, refused),
         Limit("followed_max", "services that one machine uses", FOLLOWED_MAX, "further names do not resolve there"),
         Limit(

@@ -132,10 +132,11 @@ def too_many_down(view: View, unit: str) -> str:
     spec = view.specs[unit]
     if spec.name.template and view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit):
         down = view.unavailable(spec.name.template)
+        setting = f"{spec.max_unavailable_percent}%" if spec.max_unavailable_percent else spec.max_unavailable
         if down is None:
-            return f"MaxUnavailable={spec.max_unavailable}: the other instances are being checked"
-        if len(down) >= spec.max_unavailable:
-            return f"MaxUnavailable={spec.max_unavailable}: {', '.join(islice(down, 3))} must run first"
+            return f"MaxUnavailable={setting}: the other instances are being checked"
+        if len(down) >= spec.unavailable_of(view.launched_count(spec.name.template)):
+            return f"MaxUnavailable={setting}: {', '.join(islice(down, 3))} must run first"
     return ""
 
 

@@ -29,7 +29,7 @@ def advance(
     is_template = names.parse(name).is_template
     units = stored.launched(stored.instances(name) if is_template else record.units)
     specs = [spec for unit in stored.launched(record.units)[:1] if (spec := stored.spec(unit)) is not None]
-    unavailable = specs[0].max_unavailable if specs and is_template else 1
+    unavailable = specs[0].unavailable_of(len(units)) if specs and is_template else 1
     deadline = (specs[0].update if specs else Policy()).deadline
     group = {unit: Member(stored[unit].record.run_id, state_of(unit)) for unit in units}
     after, chosen = restart.step(record, group, unavailable, deadline, round(now, 3))

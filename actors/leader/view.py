@@ -231,14 +231,20 @@ class View(ViewIndex):
         if known is None:
             known = self._availability[template] = Availability(self.stored.scan_instances(template))
         known.used_at = self.now
-        self._checks_left -= known.check(self._is_down, self._checks_left)
+        self._checks_left -= known.check(self._is_down, self._checks_left, self._should_run)
         self.is_checking = self.is_checking or not known.is_known
         return known.down if known.is_known else None
 
-    def _is_down(self, unit: str) -> bool:
+    def launched_count(self, template: str) -> int:
+        """The number of launched instances of a template for which :meth:`unavailable` has just answered."""
+        return len(self._availability[template].launched)
+
+    def _should_run(self, unit: str) -> bool:
         record = self.units.get(unit)
-        is_launched = record is not None and record.desired is Desired.LAUNCHED and unit in self.specs.shared
-        return is_launched and not self.is_well(unit)
+        return record is not None and record.desired is Desired.LAUNCHED and unit in self.specs.shared
+
+    def _is_down(self, unit: str) -> bool:
+        return self._should_run(unit) and not self.is_well(unit)
 
     def runs_once(self, unit: str) -> bool:
         """Whether no machine repeats this oneshot: it is a backup, or others start after its lasting work."""

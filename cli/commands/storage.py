@@ -41,7 +41,8 @@ def storage() -> None:
     "--machine",
     "machines",
     multiple=True,
-    help="Store replicas on this machine; repeatable. Initial default: all machines except agents.",
+    help="Store replicas on this machine; repeatable. Initial default: all machines except agents, "
+    "or only the voters if that would be more than nine.",
     shell_complete=complete.machines,
 )
 @click.option(

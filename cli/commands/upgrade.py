@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cache, partial
+from itertools import chain
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 from click.core import ParameterSource
 
 from actors.operator.verbs import machine as machine_verbs
+from fleet.version import UNNAMED, is_older
 from kernel.host_port import split_host_port
 
 from ..output import show
@@ -31,6 +34,13 @@ from .recovery import save_snapshot
 #: The most agents that are upgraded at a time; each takes a thread and two connections.
 _PARALLEL_MAX = 100
 _report = partial(click.echo, err=True)
+
+
+class _Choice(NamedTuple):
+    """The SSH destinations of the machines to upgrade, and the versions of the skipped ones by their names."""
+
+    destinations: list[str]
+    skipped: dict[str, str]
 
 
 @click.command("upgrade")
@@ -51,7 +61,8 @@ _report = partial(click.echo, err=True)
     type=Duration(1, 3600, is_whole=True),
     default=START_S,
     show_default=True,
-    help="How long an upgraded host may take to renew its lease. Exclusive units stop after 42 s without one.",
+    help="How long an upgraded host may take to renew its lease, unless it is still loading its store. "
+    "Exclusive units stop after 42 s without one.",
 )
 @click.option(
     "--force", is_flag=True, help="Continue despite the reported risks, such as a downgrade, and despite new problems."
@@ -64,6 +75,11 @@ _report = partial(click.echo, err=True)
     metavar="N",
     help="Upgrade up to N agents at a time, as far as the reboot lock, MaxUnavailable= and the storage allow.",
 )
+@click.option(
+    "--skip-lost",
+    is_flag=True,
+    help="Leave out the machines that are lost. New features stay off until they are upgraded or removed.",
+)
 @answers
 @pass_session
 def cluster_upgrade(
@@ -75,6 +91,7 @@ def cluster_upgrade(
     start_timeout: int,
     force: bool,
     parallel: int = 1,
+    skip_lost: bool = False,
 ) -> Answer:
     """Save a snapshot, and upgrade Argosy, by default one machine at a time.
 
@@ -82,15 +99,19 @@ def cluster_upgrade(
     connects over SSH to the machines that you name, or by default to all machines at their cluster addresses. It is
     safe to run again.
     """
+    if skip_lost and destinations:
+        die("--skip-lost chooses the machines itself; leave it out, or name no machines", USAGE)
     upgrade, saved = Upgrade(session, _report, start_timeout, force), ""
     packages = cache(lambda architecture: package or package_for(architecture, _report))
     try:
+        chosen = _Choice(list(destinations), {}) if destinations else _choose(session, user, skip_lost)
         with ExitStack() as stack:
-            remotes = [stack.enter_context(Remote(to)) for to in destinations or _destinations(session, user)]
+            remotes = [stack.enter_context(Remote(to)) for to in chosen.destinations]
             members = upgrade.plan(_inspect(upgrade, remotes, packages, parallel))
             upgrade.check_slots(members, parallel)
-            if not force and (risks := list(upgrade.risks(members, is_assembled=package is None))):
-                die(f"{'; '.join(risks)}; --force accepts that", FAILED)
+            risks = chain(upgrade.risks(members, is_assembled=package is None), _left_behind(chosen.skipped, members))
+            if not force and (reasons := "; ".join(risks)):
+                die(f"{reasons}; --force accepts that", FAILED)
             if members:
                 saved = _save(session, snapshot)
             names = upgrade.run_all(members, parallel)
@@ -101,19 +122,38 @@ def cluster_upgrade(
         raise
     rows = session.call(machine_verbs.LIST())
     summary = f"upgraded {', '.join(names)}" if names else "nothing to upgrade"
-    return Answer({"upgraded": names, "snapshot": saved, "machines": rows}, Table(rows, show.MACHINE_COLUMNS), summary)
+    if chosen.skipped:
+        summary += (
+            f"; skipped {', '.join(chosen.skipped)}: new features stay off until every machine is upgraded or removed"
+        )
+    outcome = {"upgraded": names, "skipped": list(chosen.skipped), "snapshot": saved, "machines": rows}
+    return Answer(outcome, Table(rows, show.MACHINE_COLUMNS), summary)
 
 
-def _destinations(session: ClientSession, user: str) -> list[str]:
+def _choose(session: ClientSession, user: str, skips_lost: bool) -> _Choice:
     rows = [row for row in session.call(machine_verbs.LIST()) if not row["slot"]]
     if not rows:
         die("all machines have update slots; use 'argosy release rollout'", FAILED)
+    lost = {row["name"]: row.get("argosy") or UNNAMED for row in rows if row["state"] == "lost"}
+    if lost:
+        consequence = "they are skipped" if skips_lost else "--skip-lost upgrades the others without them"
+        warn(f"these machines are lost: {', '.join(lost)}; {consequence}")
+    skipped = lost if skips_lost else {}
+    addresses = [row["address"] for row in rows if row["name"] not in skipped]
     is_default = click.get_current_context().get_parameter_source("user") is ParameterSource.DEFAULT
     try:
         known = {at: (one if is_default else one.for_user(user)).destination for at, one in session.ssh().items()}
     except ValueError as error:
         die(f"--user: {error}", USAGE)
-    return [known.get(row["address"], f"{user}@{split_host_port(row['address'])[0]}") for row in rows]
+    return _Choice([known.get(address, f"{user}@{split_host_port(address)[0]}") for address in addresses], skipped)
+
+
+def _left_behind(skipped: dict[str, str], members: list[Member]) -> Iterator[str]:
+    """Yield a risk for each skipped machine that has also missed the upgrade before this one."""
+    replaced = {member.installed.version for member in members if is_older(member.installed.version, member.version)}
+    for name, version in skipped.items():
+        if any(is_older(version, current) for current in replaced):
+            yield f"{name} still has {version}, and only consecutive versions work together: upgrade or remove it first"
 
 
 def _inspect(upgrade: Upgrade, remotes: list[Remote], packages: Callable[[str], Path], parallel: int) -> list[Member]:

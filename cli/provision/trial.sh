@@ -10,6 +10,8 @@ previous=$work/previous
 override=/etc/systemd/system/argosy.service.d/trial.conf
 # Seconds for which the new host must hold its lease, for the client's verdict, and for a host that is not on trial.
 steady_s=10 verdict_s=90 return_s=120
+# The most seconds for which a host may load its store, and the change of its memory, in pages, that shows progress.
+loading_s=900 progress_pages=256
 why=
 cd "$work" || exit
 
@@ -25,10 +27,23 @@ lease() { cksum "$work/lease" 2>&1; }
 
 start_host() {
     seen=$(lease) renewed=$(now) held_since=
+    pages=0 progressed=$renewed
     systemctl start argosy.service
     pid=$(host_pid)
     # A host takes this priority only after it has loaded; until then, busy units could delay it beyond its lease.
     [ "$pid" = 0 ] || renice -10 -p "$pid"
+}
+
+# A host of any version shows by its memory that it loads a large store.  CPU time would also grow in an endless loop.
+note_progress() {
+    read -r _ resident _ <"/proc/$pid/statm" || return
+    change=$((resident - pages))
+    [ "${change#-}" -lt "$progress_pages" ] || pages=$resident progressed=$(now)
+}
+
+# The modules load in the first half of the limit, so a host that hangs after that gets no more time.
+is_loading() {
+    [ -z "$held_since" ] && [ $(($(now) - progressed)) -lt $((limit / 2)) ] && [ $(($(now) - renewed)) -lt "$loading_s" ]
 }
 
 # watch_host SECONDS CONDITION...: fails if the process ends first, or does not renew its lease for so long.
@@ -36,6 +51,7 @@ watch_host() {
     limit=$1
     shift
     while sleep 0.5; do
+        note_progress 2>/dev/null
         if [ "$pid" = 0 ] || [ ! -d "/proc/$pid" ]; then
             fault="has exited"
             return 1
@@ -43,8 +59,8 @@ watch_host() {
             seen=$(lease) renewed=$(now)
             held_since=${held_since:-$renewed}
             "$@" && return
-        elif [ $(($(now) - renewed)) -ge "$limit" ]; then
-            fault="has not renewed its lease for $limit s"
+        elif [ $(($(now) - renewed)) -ge "$limit" ] && ! is_loading; then
+            fault="has not renewed its lease for $(($(now) - renewed)) s"
             return 1
         fi
     done

@@ -220,7 +220,8 @@ class Upgrade:
             return 0
         down = sum(count for state, count in page["counts"].items() if state not in ("active", "inactive", "completed"))
         try:
-            allowed = parser.load(unit, self._call(unit_verbs.CAT(unit=page["rows"][0]["unit"])))[0].max_unavailable
+            spec = parser.load(unit, self._call(unit_verbs.CAT(unit=page["rows"][0]["unit"])))[0]
+            allowed = spec.unavailable_of(page["counts"].get("active", 0) + down)
         except ValueError:  # only the hosts' version reads this file
             allowed = 1
         return int(allowed - down)

@@ -22,7 +22,7 @@ class Extension(Struct):
     on_partition: str = ""
     lost_after: str | int = ""
     timeout: str | int = ""  # of a job's run
-    max_unavailable: int = 0
+    max_unavailable: int | str = 0  # a text may be a percentage
     heal: bool | None = None  # None: the kind of the file decides
     priority: int = DEFAULT_PRIORITY
     prefer_site: bool = True

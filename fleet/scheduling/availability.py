@@ -10,6 +10,8 @@ class Availability:
     """Checks each instance once, a few at a time, and again when it has changed."""
 
     def __init__(self, instances: Iterator[str]) -> None:
+        #: the instances that should run; complete only if :attr:`is_known`
+        self.launched: set[str] = set()
         #: complete only if :attr:`is_known`
         self.down: dict[str, None] = {}
         #: when it was last needed, in seconds since 1970
@@ -25,12 +27,13 @@ class Availability:
     def note(self, unit: str, exists: bool) -> None:
         """An instance has changed."""
         self.down.pop(unit, None)
+        self.launched.discard(unit)
         if exists:
             self._changed.add(unit)
         else:
             self._changed.discard(unit)
 
-    def check(self, is_down: Callable[[str], bool], most: int) -> int:
+    def check(self, is_down: Callable[[str], bool], most: int, is_launched: Callable[[str], bool] = bool) -> int:
         """Check at most so many instances; returns their number."""
         units = [self._changed.pop() for _ in range(min(most, len(self._changed)))]
         if self._unread is not None:
@@ -38,4 +41,5 @@ class Availability:
             if len(units) < most:
                 self._unread = None
         self.down.update(dict.fromkeys(filter(is_down, units)))
+        self.launched.update(filter(is_launched, units))
         return len(units)

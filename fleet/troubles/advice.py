@@ -15,7 +15,7 @@ from ..sizes import format_size
 from ..updates import drift
 from ..version import is_older
 from .broken_paths import REPAIR_LINK
-from .equipment import NO_EQUIPMENT, OPEN_PORTS, Equipment
+from .equipment import NEW_MACHINE, NO_EQUIPMENT, OPEN_PORTS, Equipment
 from .machines import REGAIN_QUORUM, RESTART_HOST
 from .production import REPOSITORY
 from .report import Check, Problem, some
@@ -29,6 +29,8 @@ HOST_CERTIFICATE_S, AUTHORITY_S, CONTEXT_S = 60 * _DAY_S, 365 * _DAY_S, 30 * _DA
 NEW_CONTEXT = "Get a new context file. Any administrator can make one, and so can root on a voter, who needs none"
 #: Machines with an ingress from which fewer are recommended, unless the operator has chosen them.
 _INGRESSES_MANY = 50
+#: Standbys from which agents are recommended instead. So many nearly double the leader's work.
+_STANDBYS_MANY = 20
 
 
 class Voters(NamedTuple):
@@ -85,6 +87,23 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
         fix = argosy("cluster", "voters", str(FIRST_VOTERS))
         return [replace(problem, remedy="Promote standby machines to voters", fix=fix)]
     return [problem]
+
+
+def of_standbys(standbys: Sequence[str]) -> list[Problem]:
+    """Far more machines keep a copy of the store than could ever replace a voter."""
+    if len(standbys) < _STANDBYS_MANY:
+        return []
+    return [
+        Problem(
+            check=Check.MACHINES,
+            id="many-standbys",
+            summary=f"{len(standbys)} machines are standbys, which slows the leader down",
+            reason=f"it sends every write to each of them, and each holds all secrets: {some(standbys)}",
+            remedy="Keep a few. Remove the others one by one with 'argosy machine retire', and add machines as agents",
+            fix=argosy("machine", "add", "--role", "agent", NEW_MACHINE),
+            details=argosy("cluster", "voters"),
+        )
+    ]
 
 
 def of_versions(machines: Sequence[MachineRecord]) -> list[Problem]:

@@ -56,6 +56,7 @@ _OF_RISKS = {
     "far-from-data": Cost.SLOW,
     "far-from-storage": Cost.SLOW,
     "unused-sites": Cost.SLOW,
+    "many-standbys": Cost.SLOW,
 }
 
 

@@ -372,6 +372,14 @@ def _version(attribute: str, parse: Callable[[str], tuple[str, str]]) -> Handler
     return lambda draft, value: getattr(draft.spec, attribute).update([parse(value)])
 
 
+def _max_unavailable(draft: Draft[UnitSpec], value: str) -> None:
+    """Take a number of instances, or a percentage of them."""
+    is_share = value.endswith("%")
+    number = integer(draft.expand(value.rstrip("%")), 1, 100 if is_share else 10_000)
+    draft.spec.max_unavailable = 1 if is_share else number
+    draft.spec.max_unavailable_percent = number if is_share else 0
+
+
 def _health_check(draft: Draft[UnitSpec], value: str) -> None:
     draft.health["kind"], draft.health["target"] = values.health_check(draft.expand(value))
     is_command = draft.health["kind"] == "exec"
@@ -525,7 +533,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Priority": _number("priority", 0, 100),
         "Reschedule": _number("reschedule", 0, 1000),
         "Replicas": _number("replicas", 0, 10_000),
-        "MaxUnavailable": _number("max_unavailable", 1, 10_000),
+        since("0.8.0", "MaxUnavailable", when=lambda value: value.endswith("%")): _max_unavailable,
         "Update": _parsed("update", rollout.policy),
         since("0.4.0", "OneOff"): _choice("one_off", ("attached", "detached")),
         "RemoveAfter": _duration("remove_after"),

@@ -280,6 +280,12 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     is_compose_service: bool = False
     #: whether names and ingresses in distant sites prefer their own instances to this one
     prefers_site: bool = True
+    #: the share of the started instances that may be down, if that is more than ``max_unavailable``
+    max_unavailable_percent: int = 0
+
+    def unavailable_of(self, instances: int) -> int:
+        """Return how many of so many started instances ``MaxUnavailable=`` allows to be down."""
+        return max(self.max_unavailable, instances * self.max_unavailable_percent // 100)
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""

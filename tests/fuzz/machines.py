@@ -216,7 +216,9 @@ class _Authority:
 def _control() -> tuple[_Control, _Settled]:
     brain = _Settled()
     ports: Any = SimpleNamespace(
-        rng=SimpleNamespace(token=lambda: "0" * 32), clock=SimpleNamespace(wall=lambda: 1_700_000_000.0)
+        rng=SimpleNamespace(token=lambda: "0" * 32),
+        clock=SimpleNamespace(wall=lambda: 1_700_000_000.0),
+        net=SimpleNamespace(busy_bulk_links=lambda: 0),
     )
     control = _Control("m1", "cluster", ports, brain, None, _Authority(), "1", COMMANDS)  # type: ignore[arg-type]
     return control, brain

@@ -96,7 +96,7 @@ def test_units_leave_a_drained_machine() -> None:
     assert changes(turn) == [("delete", "m2/b.service")] and turn.moved["drain"] == 1
 
 
-def draining(instances: int, most: int) -> Stored:
+def draining(instances: int, most: int | str) -> Stored:
     """Instances that run on a drained machine; ``most`` may be unavailable."""
     stored = Stored()
     text = f"[Service]\nExecStart=/bin/a\n[X-Argosy]\nMaxUnavailable={most}\n"
@@ -115,6 +115,12 @@ def test_a_drain_stops_as_many_instances_at_once_as_their_template_allows(most: 
     turn = draining(3, most).begin()
     drain(turn)
     assert turn.moved["drain"] == most
+
+
+def test_a_drain_stops_a_percentage_of_the_instances() -> None:
+    turn = draining(11, "30%").begin()
+    drain(turn)
+    assert turn.moved["drain"] == 3
 
 
 def test_a_drain_checks_a_few_instances_in_each_pass_and_then_only_those_that_change() -> None:

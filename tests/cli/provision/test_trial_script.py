@@ -51,3 +51,33 @@ def test_the_verdict_decides_and_hosts_start_with_priority(
     assert program.read_text() == (package if end == "kept" else HOST)
     assert not list(tmp_path.rglob("trial.conf"))
     assert said.count(f"renice {HOST_NICE} ") == 2
+
+
+#: Each look at the host takes a second of virtual time. Its memory grows until ``$grows``, and it renews from ``$renews``.
+VIRTUAL_HOST = """
+clock=0 loading_s=70
+now() { echo $clock; }
+sleep() {
+    clock=$((clock + 1))
+    [ $clock -gt $grows ] || echo "0 $((clock * 1000)) 0" >7/statm
+}
+lease() { [ $clock -lt $renews ] || echo $clock; }
+host_pid() { echo 7; }
+systemctl() { :; }
+renice() { :; }
+start_host
+watch_host 20 has_held 0 && echo "up after $clock s" || echo "$fault"
+"""
+
+
+@pytest.mark.parametrize(
+    ("grows", "renews", "end"),
+    [(55, 60, "up after 60 s"), (5, 60, "for 20 s"), (30, 60, "for 40 s"), (9999, 9999, "for 70 s")],
+    ids=["large store", "hangs at once", "hangs while loading", "leaks"],
+)
+def test_a_start_is_given_up_only_without_progress(tmp_path: Path, grows: int, renews: int, end: str) -> None:
+    (tmp_path / "7").mkdir()
+    functions = (ROOT / "cli/provision/trial.sh").read_text().partition("\nstate=new\n")[0]
+    functions = re.sub(r"/opt/argosy\.upgrade|/proc", str(tmp_path), functions)
+    script = f"{functions}\ngrows={grows} renews={renews}\n{VIRTUAL_HOST}"
+    assert subprocess.check_output(["sh", "-c", script, "trial.sh", "0.7.0", "20"], text=True).strip().endswith(end)

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from fleet.unitfile import first_versions
+
 from .projects import project, refusal, spec, volume
 
 DATA = {"volumes": {"data": {}}}
@@ -37,3 +39,21 @@ def test_a_wrong_value_is_refused_at_its_key(key: str, accepted: str) -> None:
 def test_max_unavailable_is_a_number_of_replicas() -> None:
     service = {"deploy": {"replicas": 6}, "x-argosy": {"max_unavailable": 3}}
     assert spec(project({"web": service}), "web@1").max_unavailable == 3
+
+
+def test_a_percentage_is_rounded_down_to_at_least_one() -> None:
+    service = {"deploy": {"replicas": 6}, "x-argosy": {"max_unavailable": "10%"}}
+    web = spec(project({"web": service}), "web@1")
+    assert [web.unavailable_of(replicas) for replicas in (6, 19, 20, 99)] == [1, 1, 2, 9]
+
+
+@pytest.mark.parametrize("value", ["0%", "101%", "2.5%", "%", "many"])
+def test_a_wrong_percentage_is_refused_at_its_key(value: str) -> None:
+    service = {"deploy": {"replicas": 6}, "x-argosy": {"max_unavailable": value}}
+    assert "x-argosy.max_unavailable" in refusal({"web": service})
+
+
+@pytest.mark.parametrize(("value", "versions"), [("10", []), ("10%", ["0.8.0"]), ("10%%", ["0.8.0"])])
+def test_only_a_percentage_waits_for_the_upgrade(value: str, versions: list[str]) -> None:
+    needs = first_versions.needs_of_file("web@.service", f"[X-Argosy]\nMaxUnavailable={value}\n")
+    assert [version for version, _ in needs] == versions

@@ -353,3 +353,14 @@ def test_two_members_never_hold_reboot_locks_at_once(world: World) -> None:
         site.ask("lock.acquire", machine="m2")
     assert site.ask("lock.acquire", machine="m4")["granted"]
     assert site.ask("lock.acquire", machine="m1")["granted"]
+
+
+@pytest.mark.thorough
+def test_among_too_many_machines_the_voters_become_the_members(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(membership, "MEMBERS_MAX", 3)
+    with World(1, Faults()) as world:
+        site = Site(world, size=4)
+        site.ask("cluster.voters", size=3)
+        site.wait(lambda: site.ask("cluster.voters")["standby"])
+        members = [row["machine"] for row in site.ask("storage.enable")["machines"]]
+        assert members == site.ask("cluster.voters")["voters"]

@@ -12,6 +12,7 @@ import pytest
 from actors.operator.command import Command
 from cli.doctor.examination import Examination
 from fleet.network.check import Finding, Result, Step
+from fleet.troubles import advice
 from fleet.troubles.report import Check, Outcome, Report
 from fleet.volumes.backup_jobs import BackupJob
 from fleet.volumes.backups import Backup
@@ -129,3 +130,13 @@ def test_a_published_database_is_a_problem_unless_its_address_is_chosen(stage: S
     stage.fleet.do("unit.start", units=list(ports), no_block=True)
     stage.world.run(1)
     assert [one for one in ids(report(stage)) if one.startswith("open-")] == ["open-database/db.service"]
+
+
+def test_many_standbys_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, 4)
+        stage.fleet.do("cluster.voters", size=3)
+        stage.wait(lambda: len(stage.fleet.do("cluster.voters")["standby"]) == 1)
+        assert "many-standbys" not in ids(report(stage))
+        monkeypatch.setattr(advice, "_STANDBYS_MANY", 1)
+        assert "many-standbys" in ids(report(stage))

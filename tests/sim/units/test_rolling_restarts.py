@@ -48,6 +48,13 @@ def test_no_more_instances_are_out_of_the_traffic_than_the_file_allows(stage: St
     assert sorted(stopped(stage)) == FOUR and len(keys(stage, b"/services/")) == 4
 
 
+def test_a_percentage_refers_to_the_started_instances(stage: Stage) -> None:
+    stage.put(api_=f"{API}MaxUnavailable=60%\n")
+    stage.do("unit.start", *FOUR)
+    stage.do(VERB, "api@", no_block=True)
+    assert fewest_announced(stage) == 2
+
+
 def test_the_next_leader_continues() -> None:
     with World(1, Faults()) as world:
         stage = Stage(world, 1)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -11,6 +13,8 @@ from unittest.mock import create_autospec
 
 import pytest
 
+from bench.upgrade_waves import count_waves
+from cli.commands import upgrade as command
 from cli.provision import upgrade
 from cli.provision.package import Description
 from cli.provision.ssh_install import AddError
@@ -239,3 +243,50 @@ def test_copies_of_a_global_unit_that_are_down_count_against_its_half(agents: Ag
     agents.shell.fleet.machines[-1].place.shims["proxy.service"].end(0)
     agents.shell.world.run(1)
     assert steps._dispensable("proxy.service") == half - 1
+
+
+def test_a_wave_takes_a_percentage_of_the_instances(agents: Agents) -> None:
+    agents.run_instances("web", "MaxUnavailable=80%", "a1", "a2", "a3", "a4")
+    agents.shell.ask("lock.set-max", {"max": 4})
+    agents.upgrade_all(4)
+    assert agents.waves == [["a1", "a2", "a3"]]
+
+
+def test_a_hundred_busy_agents_need_twelve_waves_at_a_tenth() -> None:
+    assert count_waves("10%") == 12
+
+
+@pytest.mark.thorough
+def test_a_lost_machine_is_skipped_on_request_and_keeps_new_values_off(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shell = machines.shell
+    lost = shell.fleet.machines[-1]
+    shell.fleet._about["a1"] = {"trial_from": "0.7.0"}
+    lost.crash()
+    lost.start()
+    shell.world.run(8)
+    lost.crash()
+    while shell.ask("machine.show", {"machine": "a1"})["state"] != "lost":
+        shell.world.run(5)
+    machines.trials["a1"].progress.side_effect = AddError("a1 does not answer")
+    monkeypatch.setattr(ClientSession, "ssh", lambda _: {})
+    monkeypatch.setattr(command, "split_host_port", lambda address: (address, 0))  # Simulated ones have no port.
+    monkeypatch.setattr(command, "Remote", nullcontext)
+    monkeypatch.setattr(command, "_reach", lambda destination: machines.trials[destination.removeprefix("root@")])
+    monkeypatch.setattr(command, "_save", lambda *_: "saved")
+    words = ("cluster", "upgrade", "--package", __file__, "--json")
+
+    refused = shell.run(*words)
+    assert refused.exit_code == 1 and "--skip-lost" in refused.output and not machines.kept
+    with monkeypatch.context() as later:
+        later.setattr(upgrade, "describe", lambda _: Description("0.9.0", "amd64", "b"))
+        machines.change("m1", version="0.8.0")
+        assert "a1 still has 0.7.0" in shell.run(*words, "--skip-lost").output and not machines.kept
+        machines.change("m1", version="0.3.0")
+
+    assert json.loads(shell.run(*words, "--skip-lost").stdout)["skipped"] == ["a1"]
+    assert sorted(machines.kept) == ["m1", "m2", "m3"]
+    file = {"name": "web@.service", "content": f"{SERVICE}[X-Argosy]\nMaxUnavailable=10%\n"}
+    with pytest.raises(Exception, match=r"needs Argosy 0\.8\.0 on every machine; upgrade a1"):
+        shell.ask("unit.submit", {"files": [file]})

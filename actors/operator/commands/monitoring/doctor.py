@@ -92,6 +92,7 @@ async def check(call: Call, _: Arguments) -> Report:
         findings.made(Check.QUORUM, await _of_quorum(call, voters))
     else:
         findings.skip(Check.QUORUM, "all voters answer, and have not elected a leader yet")
+    findings.add(advice.of_standbys(voters.standby))
     network.report(findings)
     findings.add(advice.of_authority(status.authority_end, status.leader, call.wall()))
     try:

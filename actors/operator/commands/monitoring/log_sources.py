@@ -30,6 +30,7 @@ from ..app.app_records import contents, find_app
 #: Logs (of a unit on a machine) that one command may show, and with those on earlier machines.
 LOG_SOURCES_MAX = 200
 ALL_SOURCES_MAX = 1000
+_SELECT_FEWER = "name fewer services, or some instances, as in: argosy unit logs 'NAME@1?'"
 #: Seconds that a machine has to answer, and one that has lost its lease.
 ANSWER_S, LOST_ANSWER_S = 15.0, 1.0
 #: Machines that a notice names.
@@ -78,7 +79,8 @@ async def find_sources(call: Call, args: LogsArguments) -> Sources:
     found = Sources({f"{unit}@{machine}" for unit in units for machine in homes[unit]})
     if (count := sum(len(machines) or 1 for machines in homes.values())) > LOG_SOURCES_MAX:
         raise BadRequest(
-            f"log_sources_max: at most {LOG_SOURCES_MAX} logs can be read at a time, but {count} were selected"
+            f"log_sources_max: at most {LOG_SOURCES_MAX} logs can be read at a time, but {count} were selected; "
+            f"{_SELECT_FEWER}"
         )
     searched = [unit for unit in units if not homes[unit] or (args.earlier and not only)]
     sought = [one for text, one in patterns.items() if one not in units and (args.earlier or not matches[text])]
@@ -111,7 +113,7 @@ async def _known(call: Call, pattern: str) -> list[str]:
             if len(found) > ALL_SOURCES_MAX:
                 raise BadRequest(
                     f"log_sources_max: at most {LOG_SOURCES_MAX} logs can be read at a time, but more than "
-                    f"{ALL_SOURCES_MAX} were selected"
+                    f"{ALL_SOURCES_MAX} were selected; {_SELECT_FEWER}"
                 )
             await pace.count(len(some))
     return sorted(found)

@@ -134,7 +134,7 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     cluster = cluster_of(item) or StorageCluster(_fsid(draw()), default_sync=_first_sync(call))
     if cluster.is_external:
         raise Failed("this cluster uses an external Ceph; disconnect it with 'argosy storage disable'")
-    devices = new_members(call, cluster, args)
+    devices = await new_members(call, cluster, args)
     if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
     if devices:
@@ -153,7 +153,17 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     return report
 
 
-def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
+async def _default_members(call: Call) -> list[str]:
+    """Return all machines except agents, or only the voters if those are too many. Votes are spread over the sites."""
+    machines = [machine for machine, record in call.fleet.machines().items() if record.role != AGENT]
+    if len(machines) <= membership.MEMBERS_MAX:
+        return machines
+    status = await call.status()
+    voters = [machine for machine in machines if machine in status.voters]
+    return voters if len(voters) >= COPIES else machines
+
+
+async def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
     """The device of each machine to add, by id; empty for a file."""
     fleet, common = call.fleet, args.devices.get("", "")
     if not all(path.startswith("/") and path.isprintable() for path in args.devices.values()):
@@ -161,7 +171,7 @@ def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> d
     named = {fleet.find_machine(name): path for name, path in args.devices.items() if name}
     chosen = {*map(fleet.find_machine, args.machines), *named}
     if not args.machines and not cluster.members:
-        chosen |= {machine for machine, record in fleet.machines().items() if record.role != AGENT}
+        chosen.update(await _default_members(call))
     new = {one: named.get(one, common) for one in sorted(chosen, key=fleet.machine_name) if cluster.member(one) is None}
     for member in (one for one in cluster.members if one.machine in chosen or not chosen):
         wants_device = bool(named.get(member.machine, common))
