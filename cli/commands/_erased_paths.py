@@ -13,8 +13,9 @@ from actors.operator.verbs import release as release_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volatility as volatility_verbs
 from fleet.troubles.trouble import argosy
+from fleet.troubles.volatile_paths import Answer, Users, VolatilePaths, on_old_image, uses_of
 from fleet.version import DESCRIBES_SYSTEM, UNNAMED, is_older
-from fleet.volumes.volatile_paths import Answer, Users, VolatilePaths, on_old_image, uses_of
+from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..output.show import cell
@@ -58,7 +59,7 @@ def warn_of_erased_paths(session: ClientSession, channel: str, version: str) -> 
 def _search(session: ClientSession, channel: str, machines: list[str]) -> VolatilePaths:
     try:
         return session.try_fetch(volatility_verbs.LIST.query(machines))
-    except RemoteError as error:
+    except (RemoteError, ClientTimeout, UnreachableError) as error:
         if not is_unknown_verb(error):
             return VolatilePaths(gaps=[f"the search for data in memory has failed: {error}"])
     return _presumed(session, channel, set(machines))

@@ -1,4 +1,4 @@
-"""Asks the machines which host paths and repositories they keep in memory; see ``fleet/volumes/volatile_paths.py``."""
+"""Asks the machines which host paths and backup repositories they keep in memory."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from functools import partial
 from fleet.apps.backups import tasks
 from fleet.records import UNITS, VOLUMES, key_of, name_in
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, some
+from fleet.troubles.volatile_paths import Answer, Users, VolatilePaths, may_have_uses, on_old_image, uses_of
 from fleet.unitfile import limits, parser
 from fleet.version import DESCRIBES_SYSTEM, is_older
-from fleet.volumes.volatile_paths import Answer, Users, VolatilePaths, may_have_uses, on_old_image, uses_of
 
 from ...pace import Pace
 from ...replica.window import scan_items

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fleet.volumes.volatile_paths import VolatilePaths
+from fleet.troubles.volatile_paths import VolatilePaths
 
 from ..arguments import Arguments
 from ..verb import Verb

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from ..troubles.report import Check, Problem, some
-from ..troubles.trouble import argosy
-from . import backups, writes
-from .host_paths import holder_of, normalized
+from ..volumes import backups, writes
+from ..volumes.host_paths import holder_of, normalized
+from .report import Check, Problem, some
+from .trouble import argosy
 
 #: Nobody expects a host path in these directories to last.
 _TEMPORARY = ("/tmp", "/run", "/dev", "/var/run", "/var/lock")  # noqa: S108 - they are only compared
