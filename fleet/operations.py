@@ -142,7 +142,10 @@ def of_update(_: str, status: UpdateStatus) -> Operation | None:
     if status.state in (State.IDLE, State.REFUSED, State.HALTED):
         return None
     is_too_late = status.state in (State.REBOOTING, State.TRIAL, State.SETTLING)
-    cancel = "" if is_too_late else f"argosy release halt --channel {quote(status.channel)}"
+    command = f"halt --channel {quote(status.channel)}"
+    if status.is_rollback:
+        command = f"rollback --cancel {quote(status.name)}"
+    cancel = "" if is_too_late else f"argosy release {command}"
     return Operation("update", status.name, status.state, status.reason, cancel=cancel)
 
 

@@ -118,6 +118,7 @@ JUDGES_UPDATES = Feature("0.8.0", Scope.ALL, "judging an update by what still wo
 KNOWS_SITES = Feature("0.8.0", Scope.ALL, "spreading votes, data and traffic by site")
 DESCRIBES_SYSTEM = Feature("0.8.0", Scope.ALL, "finding the paths that a machine keeps in memory")
 RELEASES_BRAKE = Feature("0.8.0", Scope.VOTERS, "releasing the brake")
+ROLLS_BACK_SYSTEMS = Feature("0.8.0", Scope.CONCERNED, "'release rollback'")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -16,6 +16,8 @@ TRIAL_S = 300.0
 TRIES = 3
 #: Versions that are remembered as bad.
 BAD_MAX = 50
+#: How a version counts as found bad if an administrator has rolled it back.
+LEFT = "left"
 
 
 @dataclass
@@ -59,7 +61,7 @@ class BadImage(_Stored):
 
     version: str = ""
     reason: str = ""
-    found: str = ""  # by the launcher: damaged, crashed or hung; by the updater: unwell
+    found: str = ""  # by the launcher: damaged, crashed or hung; by the updater: unwell or left
 
 
 @dataclass
@@ -71,6 +73,15 @@ class UpdateEnd(_Stored):
     result: str = ""  # committed or failed
     reason: str = ""
     returned: bool = False  # whether its reboot lock and its drain were given back
+
+
+@dataclass
+class Rollback(_Stored):
+    """An administrator's order to return to the system in the other slot."""
+
+    version: str = ""
+    is_forced: bool = False
+    failure: str = ""  # why it was given up
 
 
 @dataclass
@@ -88,6 +99,7 @@ class BootRecord(_Stored):
     refunds: int = 0  # tries that were given back because the host restarted on purpose
     probes: list[str] | None = None  # those that must pass before the current update ends; None without a baseline
     ceph: int = 0  # the major version of the storage's servers before that update; 0: not known
+    rollback: Rollback | None = None
 
     @classmethod
     def load(cls, stored: Mapping[str, Any]) -> Self:
@@ -96,6 +108,7 @@ class BootRecord(_Stored):
         record.slots = {slot: SlotImage.load(image) for slot, image in stored.get("slots", {}).items()}
         record.bad = {manifest: BadImage.load(image) for manifest, image in stored.get("bad", {}).items()}
         record.last = UpdateEnd.load(stored["last"]) if stored.get("last") else None
+        record.rollback = Rollback.load(stored["rollback"]) if stored.get("rollback") else None
         return record
 
     def dump(self) -> dict[str, Any]:
@@ -105,12 +118,28 @@ class BootRecord(_Stored):
             "slots": {slot: image.dump() for slot, image in self.slots.items()},
             "bad": {manifest: image.dump() for manifest, image in self.bad.items()},
             "last": self.last.dump() if self.last is not None else {},
+            "rollback": self.rollback.dump() if self.rollback is not None else None,
         }
 
     @property
     def other(self) -> str:
         """The slot that may be written."""
         return "B" if self.active == "A" else "A"
+
+    @property
+    def is_updating(self) -> bool:
+        """Whether a system is on trial, or the lock of its update has yet to be given back."""
+        return bool(self.trial) or (self.last is not None and not self.last.returned)
+
+    @property
+    def awaits_probes(self) -> bool:
+        """Whether a committed update may still fail, so that no other machine may take it for a success."""
+        return self.last is not None and self.last.result == "committed" and self.is_updating and bool(self.probes)
+
+    @property
+    def wants_rollback(self) -> bool:
+        """Whether there is an order that has not been given up."""
+        return self.rollback is not None and not self.rollback.failure
 
     def image(self, slot: str) -> SlotImage:
         """What a slot contains; an image without a state for one that was never written."""
@@ -129,7 +158,38 @@ class BootRecord(_Stored):
         """Start this slot next; it must be found healthy within so many seconds."""
         if not self.image(slot).is_whole:
             raise ValueError(f"slot {slot} is not whole")
-        self.trial, self.tries, self.trial_s, self.refunds, self.last = slot, TRIES, seconds, 0, None
+        self.rollback = None
+        self._try(slot, seconds)
+
+    def _try(self, slot: str, seconds: float) -> None:
+        self.trial = slot
+        self.tries = TRIES
+        self.trial_s = seconds
+        self.refunds = 0
+        self.last = None
+
+    def order_rollback(self, order: Rollback | None) -> None:
+        """Store or withdraw an order, unless it is too late for that."""
+        if self.is_updating:
+            raise ValueError("it is already changing its system")
+        self.rollback = order
+
+    def fail_rollback(self, reason: str) -> None:
+        """Give the order up, if there still is one."""
+        if self.rollback is not None and self.wants_rollback:
+            self.rollback.failure = reason
+
+    def begin_rollback(self, seconds: float, keeps_baseline: bool) -> None:
+        """Start the previous system on trial. The present one counts as bad, which every version respects.
+
+        A system that knows no baseline would leave it for the next update, so it must not get one.
+        """
+        if not self.wants_rollback:
+            raise ValueError("the rollback was canceled")
+        if not keeps_baseline:
+            self._clear_baseline()
+        self._mark_bad(self.active, "an administrator has rolled it back", LEFT)
+        self._try(self.other, seconds)
 
     def cancel_trial(self) -> None:
         """Forget a trial whose slot was never started."""
@@ -139,6 +199,7 @@ class BootRecord(_Stored):
         """Keep the running version, if it is still on trial."""
         if self.trial and self.trial == running:
             self.active = running
+            self.rollback = None
             self.probes = list(pending_probes)
             self._end_trial("committed", "")
 
@@ -149,13 +210,16 @@ class BootRecord(_Stored):
 
     def give_up(self, reason: str, found: str = "unwell") -> None:
         """Do not start the version on trial again, and remember it as bad."""
-        image = self.image(self.trial)
+        self._mark_bad(self.trial, reason, found)
+        self._end_trial("failed", reason)
+
+    def _mark_bad(self, slot: str, reason: str, found: str) -> None:
+        image = self.image(slot)
         if image.manifest:
             self.bad.pop(image.manifest, None)
             self.bad[image.manifest] = BadImage(image.version, reason, found)
             while len(self.bad) > BAD_MAX:
                 del self.bad[next(iter(self.bad))]
-        self._end_trial("failed", reason)
 
     def _end_trial(self, result: str, reason: str) -> None:
         image = self.image(self.trial)
@@ -171,11 +235,20 @@ class BootRecord(_Stored):
 
     def end_update(self) -> None:
         """The reboot lock and the drain of the last update were given back."""
+        self._clear_baseline()
+        present = self.image(self.active).manifest
+        if present in self.bad and self.bad[present].found == LEFT:
+            del self.bad[present]  # The machine has not left it after all.
+        if self.last is not None and not self.last.returned:
+            self.last.returned = True
+            self.fail_rollback(self.last.reason)  # A commit would have removed the order.
+
+    def _clear_baseline(self) -> None:
         self.probes = None
         self.ceph = 0
-        if self.last is not None:
-            self.last.returned = True
 
     def forget_bad(self, manifest: str) -> None:
         """Let an image that did not work (empty: all) be installed again."""
         self.bad = {name: image for name, image in self.bad.items() if manifest and name != manifest}
+        if not manifest and self.last is not None and self.last.returned and not self.last.manifest:
+            self.last = None  # The system of the installation has no manifest, so its failure is noted only here.

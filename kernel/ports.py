@@ -17,6 +17,7 @@ from .backups import ListingProgress, Repository, Snapshot
 from .boot_record import BootRecord
 from .findings import Findings, Question
 from .guard_reports import GuardReport
+from .slot_contents import SlotComparison
 
 T = TypeVar("T")
 #: Disk operations, in order.
@@ -353,6 +354,11 @@ class Slots(Protocol):
         """The slot that this host was started from; ``-``: what was installed first; empty: not by the launcher."""
 
     @property
+    def has_installed_slot(self) -> bool:
+        """Whether the system that the machine was installed with is in a slot, until a release replaces it."""
+        return False
+
+    @property
     def chunks(self) -> Chunks:
         """What this machine has of all images."""
 
@@ -382,6 +388,10 @@ class Slots(Protocol):
 
     def write(self, image: Image) -> str:
         """Write an image to the slot that does not run, and verify it; returns the slot."""
+
+    def compare(self) -> SlotComparison:
+        """Read both systems.  Raise ``OSError`` or ``ValueError`` if the other one is damaged."""
+        raise OSError("these slots cannot be compared")
 
     def tidy(self, manifests: Iterable[str]) -> int:
         """Remove chunks that neither the slots nor these images need; returns how many."""

@@ -83,7 +83,7 @@ from .commands.retirement import steps as retirement_steps
 from .commands.retirement import vote as retirement_vote
 from .commands.security import access, identity, permissions, secrets
 from .commands.settings import api as settings
-from .commands.system import release_chunks, release_rollouts, releases, update_policy
+from .commands.system import release_chunks, release_rollbacks, release_rollouts, releases, update_policy
 from .commands.traffic import (
     certificates,
     ingress,
@@ -540,6 +540,9 @@ _ROWS = (
     _define(release.PAUSE, ADMINISTER, release_rollouts.pause),
     _define(release.RESUME, ADMINISTER, release_rollouts.resume),
     _define(release.HALT, ADMINISTER, release_rollouts.halt),
+    _define(release.ROLLBACK, ADMINISTER, release_rollbacks.roll_back),
+    _define(release.PREVIOUS_SYSTEM_HERE, ADMINISTER, release_rollbacks.previous_system_here, is_logged=False),
+    _define(release.ORDER_ROLLBACK_HERE, ADMINISTER, release_rollbacks.order_here),
     _define(release.FORGET, ADMINISTER, update_policy.forget),
     _define(release.FORGET_BAD_HERE, ADMINISTER, update_policy.forget_on_host),
     _define(release.CHUNKS_HERE, ADMINISTER, release_chunks.read_pieces, is_logged=False),

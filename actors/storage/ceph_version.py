@@ -27,11 +27,16 @@ async def awaits_commit(turns: Turns, servers: StorageServers, record: BootRecor
     return record.is_provisional(running) and await installed_ceph(turns, servers) > record.ceph
 
 
+def probes_of_trial(record: BootRecord) -> set[str]:
+    """Return the baseline.  A system before 0.8.0 records none, but a member's daemons are judged all the same."""
+    return {MachineProbe.STORAGE} if record.probes is None else set(record.probes)
+
+
 async def probes_after_commit(
     turns: Turns, servers: StorageServers, record: BootRecord, running: str
 ) -> tuple[str, ...]:
     """Return the probes of the baseline that cannot pass during the trial."""
     with suppress(Failed):  # Servers that cannot even state their version never start, so the trial fails.
-        if MachineProbe.STORAGE in (record.probes or ()) and await awaits_commit(turns, servers, record, running):
+        if MachineProbe.STORAGE in probes_of_trial(record) and await awaits_commit(turns, servers, record, running):
             return (MachineProbe.STORAGE,)
     return ()

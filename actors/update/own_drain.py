@@ -82,7 +82,9 @@ class OwnDrain:
         """This decision, but the request is brought up to date first, and a drain awaits the leader's answer."""
         orders, _ = self._stored.orders()
         since = round(facts.now, 3)
-        if turn is None:
+        if facts.is_rollback:
+            fresh = DrainRequest(since, version=facts.target, is_ordered=True)
+        elif turn is None:
             fresh = DrainRequest(since, channel=self._stored.subscription().channel, version=facts.target)
         else:
             fresh = DrainRequest(since, round=turn.round, is_ordered=not turn.installs)

@@ -26,7 +26,7 @@ from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Decision, Facts, State, Step
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref, handles
-from kernel.boot_record import BootRecord
+from kernel.boot_record import LEFT, BootRecord
 from kernel.errors import Failed
 from metrics.sample import Sample
 from transport.router import Router
@@ -35,7 +35,7 @@ from ..lock_manager import Claim
 from ..machine import Identity
 from ..ports import Ports
 from ..replica.messages import ReplicaError, TransferLeadership
-from ..storage.ceph_version import installed_ceph, probes_after_commit
+from ..storage.ceph_version import installed_ceph, probes_after_commit, probes_of_trial
 from ..store_client import StoreClient
 from .chunks import in_slots
 from .distribution import DistributionWatch
@@ -46,6 +46,7 @@ from .lost_secrets import LostSecrets
 from .mirror import UpdateMirror, updates_of
 from .own_drain import OwnDrain
 from .own_lock import BY, OwnLock
+from .own_rollback import OwnRollback
 from .releases import Releases, Target
 from .turn import OwnTurn
 
@@ -88,6 +89,7 @@ class Updater(StoreClient):
         if ports.slots is not None:
             self._slots = ports.slots
             self._download = Download(self, ports.slots, router, sum(identity.id.encode()))
+            self._rollback = OwnRollback(self, identity, ports.slots, self._change_record)
         self._steps: set[Step] = set()  # in progress
         self._started = 0.0
         self._publishing = False
@@ -108,7 +110,8 @@ class Updater(StoreClient):
     @property
     def bad_versions(self) -> dict[str, int]:
         """The number of versions that failed on this machine, by how the failure was detected."""
-        found = [image.found if image.found in FOUND_BAD else "unwell" for image in self._boot.bad.values()]
+        failed = (image for image in self._boot.bad.values() if image.found != LEFT)
+        found = [image.found if image.found in FOUND_BAD else "unwell" for image in failed]
         return {how: found.count(how) for how in FOUND_BAD}
 
     def metrics(self) -> Iterator[Sample]:
@@ -222,9 +225,8 @@ class Updater(StoreClient):
 
     def _follow_turn(self) -> OwnTurn | None:
         """This machine's turn, which comes before a release unless that is on trial or settling."""
-        turn, last = self._stored.orders()[0].turn, self._boot.last
-        is_updating = self._boot.trial or (last is not None and not last.returned)
-        if turn is None or turn.is_over or is_updating or self._watch is None:
+        turn = self._stored.orders()[0].turn
+        if turn is None or turn.is_over or self._boot.is_updating or self._watch is None:
             self._turn = None
         elif self._turn is None or self._turn.number != turn.round:
             boot_id = self._ports.processes.boot_id
@@ -236,9 +238,11 @@ class Updater(StoreClient):
     @property
     def _is_automatic(self) -> bool:
         """Whether the next drain is for an update, and not for a reboot that a person has ordered."""
-        return self._turn is None or self._turn.record.installs
+        return not self._boot.wants_rollback if self._turn is None else self._turn.record.installs
 
     def _purpose(self, facts: Facts) -> str:
+        if facts.is_rollback:
+            return f"rollback to {facts.target}"
         return self._turn.record.purpose if self._turn is not None else f"update to {facts.target}"
 
     async def _save_keys(self, keys: bytes) -> None:
@@ -262,6 +266,7 @@ class Updater(StoreClient):
             no_quorum=self._lock.no_quorum,
             token=claim.token if claim.by == BY else 0,
             lock=claim.place,
+            is_queued=Step.ACQUIRE in self._steps,
             foreign=f"the lock is held for this machine by {claim.by or 'somebody else'}: {claim.reason}"
             if claim.token and claim.by != BY
             else "",
@@ -276,7 +281,8 @@ class Updater(StoreClient):
         )
         facts = self._drain.add_facts(facts)
         if target.release is None:
-            return facts
+            order = self._boot.rollback
+            return facts if order is None or self._turn is not None else self._rollback.add_facts(facts, order)
         halted, permit = self._permit(target.release, now)
         return replace(
             facts,
@@ -292,16 +298,16 @@ class Updater(StoreClient):
         if turn is not None:
             progress = (turn.number, turn.record.is_installed, turn.record.is_restarted)
             return self._judge.add_facts(facts, progress, turn.required_probes)
-        required = set(self._boot.probes or ())
         if facts.trial:
-            return self._judge.add_facts(facts, State.TRIAL, required.difference(self._probes_after_commit))
+            required = probes_of_trial(self._boot).difference(self._probes_after_commit)
+            return self._judge.add_facts(facts, State.TRIAL, required)
         if facts.returning:
-            return self._judge.add_facts(facts, State.SETTLING, required)
+            return self._judge.add_facts(facts, State.SETTLING, self._boot.probes or ())
         return replace(facts, lacks_baseline=self._boot.probes is None)
 
     def _target(self) -> Target:
         """The release to install next."""
-        if not self.has_slots or self._turn is not None:
+        if not self.has_slots or self._turn is not None or self._boot.wants_rollback:
             return Target()
         wanted, running = self._stored.subscription(), self._slots.running
         if wanted.problem:
@@ -381,6 +387,8 @@ class Updater(StoreClient):
             await self._drain.begin(facts, self._purpose(facts))
 
     async def _give_up(self, facts: Facts) -> None:
+        if facts.is_rollback:
+            await self._rollback.call_off(facts)
         self._drain.postpone(facts)
         await self._return(facts)
 
@@ -389,13 +397,18 @@ class Updater(StoreClient):
 
     async def _reboot(self, facts: Facts) -> None:
         """Reboot into the inactive slot."""
+        if facts.is_rollback and not await self._rollback.confirm(self._boot.rollback):
+            return
         limit = self._stored.policy().trial_limit
         if self._boot.probes:
             limit += probes.longest_s(limit, facts.commit_after)
         if not await self._lock.announce_reboot(facts, limit + 120, {"rebooting": facts.target}):
             return
         try:
-            await self._change_record(lambda record: record.begin_trial(record.other, limit + 60))
+            if facts.is_rollback:
+                await self._rollback.begin_trial(limit + 60)
+            else:
+                await self._change_record(lambda record: record.begin_trial(record.other, limit + 60))
         except (OSError, ValueError):
             self._download.staged = ""
             raise
@@ -489,6 +502,7 @@ class Updater(StoreClient):
             reason=self.decision.reason,
             results=self._results(known.results if known is not None else {}),
             drain_failure=facts.last_pull_failure if facts.target else "",
+            is_rollback=facts.is_rollback,
         )
         if status != known and not self._publishing:
             self._publishing = True
@@ -501,7 +515,8 @@ class Updater(StoreClient):
         """The results of the last updates; a failure is forgotten when an operator lets the image be tried again."""
         last, results = self._boot.last, dict(known)
         newest = last.manifest if last is not None else ""
-        if last is not None and newest and (newest not in known or known[newest].result != last.result):
+        is_new = last is not None and newest and (newest not in known or known[newest].result != last.result)
+        if last is not None and is_new and not self._boot.awaits_probes:
             results[newest] = UpdateResult(last.result, last.version, last.reason, round(self._ports.clock.wall(), 3))
         kept = [
             (manifest, result)

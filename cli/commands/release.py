@@ -16,7 +16,7 @@ from actors.operator.command import Command
 from actors.operator.verbs import release as release_verbs
 from fleet.sizes import format_size
 from fleet.unitfile import syntax
-from fleet.updates import release
+from fleet.updates import ceph_change, release
 from fleet.updates.release import ReleaseError
 from runners.slots import artefact
 
@@ -26,10 +26,13 @@ from ..session import FAILED, USAGE, ClientSession, die
 from ..usage.help import Group
 from . import complete
 from ._erased_paths import warn_of_erased_paths
+from ._release_ceph import refuse_other_ceph
 from .options import answers, lists, pass_session
 
 #: The number of chunks that are uploaded with one request.
 PIECES = 16
+#: Seconds that a rollout or a rollback may take to examine the machines.
+_EXAMINE_S = 150.0
 channel_option = click.option("--channel", default="stable", show_default=True)
 _RELEASE_COLUMNS: show.Columns = [
     ("VERSION", "version"),
@@ -238,6 +241,11 @@ def list_(session: ClientSession, channel: str) -> Answer:
     type=click.IntRange(1, 100),
     help="Halt if more than this percentage fails, once five machines have tried; default: 10.",
 )
+@click.option(
+    "--upgrade-ceph",
+    is_flag=True,
+    help="Accept another major version of Ceph on the storage's members, which then cannot be rolled back.",
+)
 @answers
 @pass_session
 def rollout(
@@ -249,25 +257,55 @@ def rollout(
     soak: str | None,
     failures: int | None,
     failure_percent: int | None,
+    upgrade_ceph: bool = False,
 ) -> Answer:
     """Install a published VERSION on the machines of a channel, wave after wave, one reboot at a time."""
     try:
         plan = {
             "canaries": canaries,
-            "failures_max": failures,
+            "failures_max": failures or 1,  # The default of 0.7.0 is 2.
             "failure_percent": failure_percent,
             "waves": [int(part.strip().rstrip("%")) for part in waves.split(",")] if waves else None,
             "soak": syntax.duration(soak) if soak else None,
         }
     except ValueError as error:
         die(f"--waves or --soak: {error}", USAGE)
+    if not upgrade_ceph:
+        refuse_other_ceph(session, channel, version)
+    elif failures not in (None, 1):
+        die(ceph_change.HALTS_AT_ONCE, USAGE)
     warn_of_erased_paths(session, channel, version)
-    answer = session.call(release_verbs.ROLLOUT(channel=channel, version=version, plan=plan))
+    command = release_verbs.ROLLOUT(channel=channel, version=version, plan=plan, upgrade_ceph=upgrade_ceph)
+    answer = session.call(command, max(session.timeout, _EXAMINE_S))
     return Answer(
         answer,
         f"version {version} is being rolled out in channel {channel}",
         hint="Next: argosy release status --watch",
     )
+
+
+@release_group.command("rollback")
+@click.argument("machines", nargs=-1, shell_complete=complete.machines)
+@click.option("--all", "is_all", is_flag=True, help="Choose the machines that run the channel's last rollout.")
+@channel_option
+@click.option("--force", is_flag=True, help="Accept an older Docker, and that files in /srv and its like are hidden.")
+@click.option("--cancel", is_flag=True, help="Withdraw the order from machines that have not rebooted yet.")
+@answers
+@pass_session
+def rollback(
+    session: ClientSession, machines: tuple[str, ...], is_all: bool, channel: str, force: bool, cancel: bool
+) -> Answer:
+    """Return MACHINES to the system in their other slot, under the reboot lock.
+
+    Nothing changes if one of those systems would not read, or would hide, the present data. A machine does not
+    install the release that it has left until you run `release forget`.
+    """
+    query = release_verbs.ROLLBACK.query(channel=channel, machines=machines, all=is_all, force=force, cancel=cancel)
+    ordered = session.fetch(query, max(session.timeout, _EXAMINE_S))
+    lines = [f"the rollout in channel {name} is halted" for name in ordered.halted]
+    for name, version in sorted(ordered.machines.items()):
+        lines.append(f"{name} keeps its system" if cancel else f"{name} will return to version {version}")
+    return Answer(msgspec.to_builtins(ordered), *lines, hint="Next: argosy release status --watch")
 
 
 @release_group.command("status")
@@ -367,5 +405,5 @@ def policy(session: ClientSession, /, **given: Any) -> Answer:
 @click.option("--image", default="", help="The system image to retry; default: all that failed.")
 @pass_session
 def forget(session: ClientSession, machine: str, image: str) -> None:
-    """Allow MACHINE to retry system updates that failed on it."""
+    """Allow MACHINE to retry system updates that failed on it, or that were rolled back."""
     session.call(release_verbs.FORGET(machine=machine, manifest=image))

@@ -28,6 +28,7 @@ class UpdateStatus(Record, frozen=True, omit_defaults=True):
     reason: str
     results: dict[str, UpdateResult]  # by manifest
     drain_failure: str = ""  # why its last drain was called off, if an image could not be pulled
+    is_rollback: bool = False  # it has been ordered to return to its previous system
 
 
 class ReleaseRollout(Record, frozen=True, omit_defaults=True):

@@ -254,11 +254,23 @@ class Entry:
         return ["dir", self.path, self.mode] if self.kind == "dir" else ["link", self.path, self.target]
 
 
-def manifest_bytes(entries: list[Entry]) -> bytes:
-    """Write the manifest of an image."""
-    return canonical(
-        {"format": 1, "chunk": CHUNK_BYTES, "entries": [e.record() for e in sorted(entries, key=lambda e: e.path)]}
-    )
+def manifest_bytes(entries: list[Entry], ceph: int | None = 0) -> bytes:
+    """Write the manifest of an image.  Earlier versions ignore further keys here, but refuse them in a statement."""
+    rows = [entry.record() for entry in sorted(entries, key=lambda entry: entry.path)]
+    programs = {} if ceph == 0 else {"ceph": ceph}
+    return canonical({"format": 1, "chunk": CHUNK_BYTES, "entries": rows, **programs})
+
+
+class _Programs(msgspec.Struct):
+    ceph: int | None = 0
+
+
+def ceph_in(data: bytes) -> int | None:
+    """Return the major version of Ceph in a manifest: 0 if it names none, None if its builder could not tell."""
+    try:
+        return msgspec.json.decode(data, type=_Programs).ceph
+    except msgspec.DecodeError:
+        return None
 
 
 def manifest(data: bytes, expected: str) -> list[Entry]:

@@ -108,6 +108,8 @@ class Facts:
     probing: str = ""  # those that have yet to pass
     verdict: str = ""  # why they condemn the update
     has_stopped_units: bool = False  # no other machine has taken them, so they would be down during the probes
+    is_queued: bool = False  # the updater itself is waiting for the lock
+    is_rollback: bool = False  # the target is the previous system, by order of an administrator
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +131,8 @@ def decide(facts: Facts) -> Decision:
     if not facts.target:
         if facts.token or is_draining:
             return Decision(State.SETTLING, "there is no update any more", Step.RETURN)
-        return Decision(State.REFUSED, facts.refused) if facts.refused else Decision(State.IDLE, "up to date")
+        step = Step.LEAVE_QUEUE if facts.is_queued else None
+        return Decision(State.REFUSED if facts.refused else State.IDLE, facts.refused or "up to date", step)
     if facts.token:
         return _locked(facts)
     if is_draining:

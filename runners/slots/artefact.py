@@ -13,7 +13,7 @@ from fleet.updates import release
 from fleet.updates.release import Entry, Envelope, Extent, ReleaseError, Statement
 from kernel.atomic_file import AtomicFile
 
-from . import chunking, store
+from . import chunking, contents, store
 
 _MAGIC = b"argosy-release 1\n"
 #: Bytes of the first line, with the statement and its signatures.
@@ -75,7 +75,7 @@ def build(
     Raises ``OSError``, and :class:`ReleaseError` for a tree or numbers that a machine would refuse.
     """
     entries, where = store.scan(tree)
-    manifest = release.manifest_bytes(entries)
+    manifest = release.manifest_bytes(entries, contents.ceph_of(tree))
     name = release.digest(manifest)
     sizes = chunk_sizes(release.manifest(manifest, name))
     made = Statement(product, version, sequence, floor, created, expires, name, sum(sizes.values()))

@@ -7,21 +7,23 @@ cut between them is harmless: at worst, a version on trial is installed or teste
 from __future__ import annotations
 
 import asyncio
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
 from fleet.updates.release import ReleaseError, digest
 from kernel.boot_record import BootRecord
 from kernel.ports import Image
+from kernel.slot_contents import SlotComparison
 
 from .. import boot
-from . import chunking, loader, verity
+from . import chunking, contents, loader, verity
 from .port import HostSlots
 
 
 class LoaderSlots(HostSlots):
     """Implements :class:`kernel.ports.Slots` with two partitions and the entries of systemd-boot."""
+
+    has_installed_slot = True
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, home: Path, efi: Path, running: str, reboot: Callable[[], None]
@@ -97,10 +99,13 @@ class LoaderSlots(HostSlots):
         self._loader.remove(slot)
         super().write(image)
         verity.read(Path(self.devices[slot]))  # refuse an image that cannot boot before the machine is drained
-        with tempfile.TemporaryDirectory(prefix="argosy-") as name:
-            boot.run("mount", "-o", f"{boot.MOUNT_OPTIONS},noexec", self.devices[slot], name)
-            try:
-                self._loader.copy_kernel(slot, Path(name))
-            finally:
-                boot.run("umount", name)
+        with contents.mounted(self.devices[slot]) as system:
+            self._loader.copy_kernel(slot, system)
         return slot
+
+    def compare(self) -> SlotComparison:
+        """Compare the running system with the other one, whose blocks dm-verity checks once it is started."""
+        device = self.devices[self.record().other]
+        verity.read(Path(device))
+        with contents.mounted(device) as other:
+            return contents.compare(self.root, other)

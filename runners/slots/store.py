@@ -10,6 +10,7 @@ import os
 import shutil
 import time
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,9 +20,10 @@ from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 from kernel.boot_record import BootRecord, SlotImage
 from kernel.ports import Image
+from kernel.slot_contents import SlotComparison
 
 from .. import boot
-from . import chunking
+from . import chunking, contents
 from .backends import RESERVE_BYTES, Backend, Device, Tree
 
 #: Seconds to keep an unreferenced chunk: its release may be about to be published here.
@@ -82,6 +84,8 @@ class Chunks:
 
 class Slots:
     """The file operations of :class:`kernel.ports.Slots`, which documents the methods."""
+
+    has_installed_slot = False
 
     def __init__(self, home: Path, devices: Mapping[str, str] | None = None) -> None:
         """``devices``: the block device of each slot; a slot without one is a directory."""
@@ -169,6 +173,19 @@ class Slots:
         record.slots[slot] = complete
         boot.save(self.folder, record)
         return slot
+
+    def compare(self) -> SlotComparison:
+        """Verify the inactive slot, and compare its system with the active one."""
+        record = self.record()
+        image = record.image(record.other)
+        data = self.chunks.get(image.manifest)
+        if data is None:
+            raise ReleaseError("damaged", "the manifest is missing")
+        entries = release.manifest(data, image.manifest)
+        if difference := self.backend(record.other, entries).difference(entries):
+            raise ReleaseError("damaged", difference)
+        with contents.mounted(image.source) if image.source else nullcontext(self.folder / record.other) as other:
+            return contents.compare(boot.root_of(self.folder, record.active, record), other)
 
     def tidy(self, manifests: Iterable[str]) -> int:
         """Remove chunks that neither the slots nor these images need."""

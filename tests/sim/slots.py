@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from msgspec import to_builtins
 
 from fleet.updates import release
+from fleet.version import VERSION
 from kernel.sim import SimMachine
 from runners import boot
 from runners.slots import artefact, chunking, store
@@ -77,14 +78,27 @@ class Publisher:
             machine.crash(power=True)
             machine.world.call_later(0.5, lambda: machine.alive or machine.start())
 
-    def publish(self, version: str, sequence: int, floor: int = 0, channel: str = "stable") -> None:
+    def publish(
+        self,
+        version: str,
+        sequence: int,
+        floor: int = 0,
+        channel: str = "stable",
+        *,
+        argosy: str = VERSION,
+        ceph: int = 0,
+        docker: int = 0,
+    ) -> None:
         """Sign a release, put its chunks on the first machine, and offer it."""
         tree = self.folder / f"tree-{version}"
         tree.mkdir()
         (tree / "version").write_text(version)
         (tree / "big").write_bytes(b"the same in all" * 20_000)
+        packages = tree / "usr/lib/argosy/packages"
+        packages.parent.mkdir(parents=True)
+        packages.write_text(f"argosy\t{argosy}\nceph-osd\t{ceph}.2\ndocker.io\t{docker}.1\n")
         entries, where = store.scan(tree)
-        data = release.manifest_bytes(entries)
+        data = release.manifest_bytes(entries, ceph)
         now = int(self.fleet.machines[0].wall())
         made = release.Statement("argosy", version, sequence, floor, now, now + 86400 * 365, release.digest(data), 1)
         pieces = {release.digest(data): data}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec import Struct
+
 from fleet.updates.policy import Policy
 from fleet.updates.release import Envelope
 
@@ -52,6 +54,8 @@ class ReleaseRolloutArguments(ChannelArguments, frozen=True, kw_only=True):
 
     version: str
     plan: dict[str, Any] = {}
+    #: Accepts another major version of Ceph.  Older hosts always do, so the client checks for them.
+    upgrade_ceph: bool = False
 
 
 class StateArguments(ChannelArguments, frozen=True):
@@ -78,6 +82,42 @@ class ForgetArguments(MachineArguments, frozen=True):
     manifest: str = ""
 
 
+class RollbackArguments(ChannelArguments, frozen=True):
+    """``all`` stands for the machines that run the release which was last rolled out in the channel."""
+
+    machines: tuple[str, ...] = ()
+    all: bool = False
+    force: bool = False
+    cancel: bool = False
+
+
+class OrderedRollbacks(Struct, frozen=True):
+    """The version to which each machine returns (empty if canceled), and the channels whose rollout was halted."""
+
+    machines: dict[str, str]
+    halted: tuple[str, ...] = ()
+
+
+class PreviousSystemArguments(Arguments, frozen=True):
+    """``force`` accepts an older Docker, and hidden files."""
+
+    force: bool = False
+
+
+class PreviousSystem(Struct, frozen=True):
+    """The system in a machine's other slot, and why the machine must not return to it."""
+
+    version: str = ""
+    argosy: str = ""
+    objections: tuple[str, ...] = ()
+
+
+class RollbackOrder(PreviousSystemArguments, frozen=True):
+    """``version`` names the previous system; an empty one withdraws the order."""
+
+    version: str = ""
+
+
 LIST = Verb("release.list", ChannelArguments)
 STATUS = Verb("release.status", ChannelArguments)
 TRUST = Verb("release.trust", TrustArguments)
@@ -89,6 +129,9 @@ ROLLOUT = Verb("release.rollout", ReleaseRolloutArguments)
 PAUSE = Verb("release.pause", StateArguments)
 RESUME = Verb("release.resume", StateArguments)
 HALT = Verb("release.halt", StateArguments)
+ROLLBACK = Verb("release.rollback", RollbackArguments).answering(OrderedRollbacks)
+PREVIOUS_SYSTEM_HERE = Verb("host.previous-system", PreviousSystemArguments).answering(PreviousSystem)
+ORDER_ROLLBACK_HERE = Verb("host.order-rollback", RollbackOrder).answering(bool)
 FORGET = Verb("release.forget", ForgetArguments)
 FORGET_BAD_HERE = Verb("host.forget-bad", ForgetOnHostArguments)
 CHUNKS_HERE = Verb("host.chunks", PieceNames)

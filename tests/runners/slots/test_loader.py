@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from kernel.boot_record import BootRecord, SlotImage
+from fleet.updates.rollbacks import why_no_previous
+from kernel.boot_record import BootRecord, Rollback, SlotImage
 from runners.slots import loader, verity
 from runners.slots.loader_port import LoaderSlots
 
@@ -111,3 +112,24 @@ def _count_a_start(folder: Path) -> None:
     [path] = (folder / loader.ENTRIES).glob("argosy-B-2+*.conf")
     left, _, made = path.stem.partition("+")[2].partition("-")
     path.rename(path.with_name(f"argosy-B-2+{int(left) - 1}-{int(made or 0) + 1}.conf"))
+
+
+@pytest.mark.parametrize("boots", [True, False])
+def test_a_rollback_tries_the_system_of_the_installation(boot: Boot, tmp_path: Path, boots: bool) -> None:
+    begin_trial(boot("A"))
+    slots = boot("B")
+    slots.change_record(lambda record: record.commit("B"))
+    assert not why_no_previous(slots.change_record(BootRecord.end_update), "B", slots.has_installed_slot)
+    slots.change_record(lambda record: record.order_rollback(Rollback("0.7.0")))
+    slots.change_record(lambda record: record.begin_rollback(60.0, keeps_baseline=False))
+    assert entries(tmp_path) == ["argosy-A-3+3.conf", "argosy-B-2.conf"]
+    if boots:
+        record = boot("A").change_record(lambda record: record.commit("A"))
+        assert entries(tmp_path) == ["argosy-A-3.conf", "argosy-B-2.conf"] and list(record.bad) == ["ab" * 32]
+        return
+    (tmp_path / loader.ENTRIES / "argosy-A-3+3.conf").rename(tmp_path / loader.ENTRIES / "argosy-A-3+0-3.conf")
+    record = boot("B").change_record(BootRecord.end_update)
+    assert not record.bad and not record.wants_rollback
+    assert "was started 3 times" in why_no_previous(record, "B", slots.has_installed_slot)
+    record.forget_bad("")
+    assert not why_no_previous(record, "B", slots.has_installed_slot)

@@ -38,7 +38,7 @@ EXEMPTIONS = {
     ),
     "It steers system releases or the reboot lock, and these machines update by packages; see updates/.": (
         "lock acquire, lock set-max, release forget, release halt, release pause, release policy, "
-        "release publish, release resume, release rollout, release trust"
+        "release publish, release resume, release rollback, release rollout, release trust"
     ),
     "It concerns TLS, DNS or the floating address, which these visitors do not use; see ingress/ and steering/.": (
         "certificate add, certificate remove, certificate renew, ingress confirm, ingress dns disable, "

@@ -143,8 +143,8 @@ class Shop(Rented):
 
     def update(self, package: str = "linux") -> None:
         if self.publisher:
-            self.publisher.publish("2.0", 1)
-            self.fleet.do("release.rollout", version="2.0", plan={"soak": 0.0})
+            self.publisher.publish("2.0", 1, ceph=self.new_ceph)
+            self.fleet.do("release.rollout", version="2.0", plan={"soak": 0.0}, upgrade_ceph=self.new_ceph != 16)
             return
         for system in self.systems.values():
             system.available = [package]

@@ -30,7 +30,8 @@ def release_checked() -> Iterator[None]:
         raise BadRequest(str(error)) from None
 
 
-def _slots(call: Call) -> Slots:
+def slots_of(call: Call) -> Slots:
+    """This machine's slots; raises :class:`Failed` if it has none."""
     slots = call.host.ports.slots
     if slots is None:
         raise Failed(f"{call.fleet.machine_name(call.host.machine)} has no slots: it keeps no releases")
@@ -39,14 +40,14 @@ def _slots(call: Call) -> Slots:
 
 async def with_slots(call: Call, work: Callable[[Slots], T]) -> T:
     """Run blocking work on this machine's slots."""
-    slots = _slots(call)
+    slots = slots_of(call)
     with release_checked():
         return await in_slots(call.actor, slots, lambda: work(slots))
 
 
 def chunk_store(call: Call) -> ChunkStore:
     """This machine's chunks; raises :class:`Failed` if it has no slots."""
-    return ChunkStore(call.actor, _slots(call))
+    return ChunkStore(call.actor, slots_of(call))
 
 
 async def read_pieces(call: Call, args: PieceNames) -> dict[str, dict[str, bytes]]:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.records import ALIVE, ROLLOUTS_OF_RELEASES, UPDATES, ReleaseRollout, key_of, name_in
-from fleet.updates import release, waves
+from fleet.updates import ceph_change, release, waves
 from fleet.updates.order import canary_first
 from fleet.updates.release import ReleaseError
 from fleet.version import JUDGES_UPDATES
@@ -19,6 +19,7 @@ from ....leader.standings import ask_standings
 from ....update.mirror import updates_of
 from ...call import Call, plain
 from ...verbs.release import ChannelArguments, ReleaseRolloutArguments, StateArguments
+from .release_ceph import refuse_other_ceph
 from .releases import Channel, read_channel
 
 #: The most machines after the canaries whose order is stored.
@@ -38,6 +39,10 @@ async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
     sequence = max(named)
     if call.wall() >= channel.releases[sequence].signed["expires"]:
         raise Failed(f"version {args.version} expired: no machine would install it")
+    if not args.upgrade_ceph:
+        await refuse_other_ceph(call, channel, sequence)
+    elif plan.failures_max > 1:
+        raise BadRequest(ceph_change.HALTS_AT_ONCE)
     rollout = ReleaseRollout(sequence, args.version, plain(plan), "running", "", round(call.wall(), 3))
     first = await _first_machines(call, channel, args.version, plan)
     return await _put_rollout(call, channel, replace(rollout, first=first))
@@ -122,6 +127,7 @@ class ChannelStatus(Struct):
 async def status(call: Call, args: ChannelArguments) -> ChannelStatus:
     """The rollout of a channel, and the update status of each of its machines."""
     channel = await read_channel(call, args)
+    await call.fleet.wait_until_ready()
     updates = updates_of(channel.name, call.fleet.items(UPDATES))
     alive = {name_in(ALIVE, key) for key in call.fleet.items(ALIVE)}
     rows = [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import Any
 
 from brain import commands
@@ -11,6 +12,7 @@ from fleet.records import UPDATE_POLICY
 from fleet.updates import policy as update_policy
 from fleet.updates.policy import Policy
 from fleet.version import REBOOTS_MACHINES
+from kernel.boot_record import BootRecord
 from kernel.errors import BadRequest
 
 from ....update.updater import ReadRecord
@@ -38,11 +40,16 @@ async def policy(call: Call, args: PolicyArguments) -> Policy:
 
 async def forget_on_host(call: Call, args: ForgetOnHostArguments) -> bool:
     """Allow this machine to retry versions that failed on it."""
-    await with_slots(call, lambda slots: slots.change_record(lambda record: record.forget_bad(args.manifest)))
+    await change_boot_record(call, lambda record: record.forget_bad(args.manifest))
+    return True
+
+
+async def change_boot_record(call: Call, change: Callable[[BootRecord], None]) -> None:
+    """Change this machine's boot record, and tell its updater."""
+    await with_slots(call, lambda slots: slots.change_record(change))
     updater = call.actor.system.find("updater")
     if updater is not None:
         updater.offer(ReadRecord())
-    return True
 
 
 async def forget(call: Call, args: ForgetArguments) -> Any:

@@ -1,0 +1,60 @@
+"""Refuses a rollout that would change the major version of the storage's Ceph."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from fleet.records import UPDATES
+from fleet.storage.cluster import CLUSTER, StorageCluster
+from fleet.storage.status import STATUS, StorageStatus
+from fleet.updates import ceph_change, release
+from kernel.errors import Failed
+
+from ....storage.server_requests import Members
+from ....update.mirror import updates_of
+from ...call import Call
+from ...verbs.release import CHUNKS_HERE
+from .releases import Channel
+
+#: Seconds that a machine has to answer.
+_ANSWER_S = 5.0
+
+
+async def refuse_other_ceph(call: Call, channel: Channel, sequence: int) -> None:
+    """Raise :class:`Failed` if a member of the storage would get another major version from this release."""
+    members = await _present_versions(call, channel.name, sequence)
+    if not members:
+        return
+    signed = channel.releases[sequence].signed
+    if reason := ceph_change.refusal(signed["version"], await _manifest(call, signed["manifest"]), members):
+        raise Failed(reason)
+
+
+async def _present_versions(call: Call, channel: str, sequence: int) -> dict[str, int]:
+    """Return the version of each member that would install the release, by name."""
+    stored, seen = await call.read(lambda store: (store.live.get(CLUSTER), store.live.get(STATUS)))
+    if stored is None:
+        return {}
+    await call.fleet.wait_until_ready()
+    updates = updates_of(channel, call.fleet.items(UPDATES))
+    servers = Members(call.actor, call.host.router, call.host.ports.clock, call.host.machine)
+    versions = {}
+    for member in StorageCluster.load(stored.value).members:
+        if member.machine not in updates or updates[member.machine].sequence >= sequence:
+            continue
+        versions[member.name] = StorageStatus.load(seen.value).ceph if seen is not None else 0
+        if call.fleet.is_alive(member.machine):
+            with suppress(Exception):  # A silent member is taken to have the version of the monitors.
+                versions[member.name] = (await servers.fitness(member.machine, _ANSWER_S)).ceph
+    return versions
+
+
+async def _manifest(call: Call, name: str) -> bytes | None:
+    """Until the rollout, only the host through which a release was published has its manifest."""
+    hosts = [machine for machine, record in call.fleet.machines().items() if record.role != "agent"]
+    for machine in dict.fromkeys([call.host.machine, *filter(call.fleet.is_alive, hosts)]):
+        with suppress(Exception):  # It has no slots, lacks the manifest, or does not answer.
+            data: bytes = (await call.on(machine, CHUNKS_HERE(names=[name]), _ANSWER_S))["chunks"][name]
+            if release.digest(data) == name:
+                return data
+    return None

@@ -1,0 +1,92 @@
+"""Finds out whether a machine's previous system can use the present data: that on its disk, and that in the store."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from brain.store import prefix_end
+from fleet.records import ORDERS, UNITS, Orders, UnitRecord, name_in
+from fleet.storage.cluster import CLUSTER, StorageCluster
+from fleet.unitfile import first_versions
+from fleet.updates import rollbacks
+from fleet.version import KNOWS_SITES, RETIRES_MACHINES, VERSION, is_older
+from kernel.ports import Slots
+
+from ..local.store import PAGE_KEYS, PEER_S, StoreAccess
+from ..operator.verbs.release import PreviousSystem
+from ..pace import Pace
+from ..replica.messages import Range
+from ..store_client import StoreClient
+from .chunks import in_slots
+
+
+async def examine_previous(actor: StoreClient, slots: Slots, machine: str, is_forced: bool) -> PreviousSystem:
+    """Return this machine's previous system, with the objections that concern its own disk."""
+    storage = await _storage(actor)
+    is_member = storage is not None and storage.member(machine) is not None
+    return await in_slots(actor, slots, lambda: _examine(slots, is_member=is_member, is_forced=is_forced))
+
+
+def _examine(slots: Slots, is_member: bool, is_forced: bool) -> PreviousSystem:
+    record = slots.record()
+    if reason := rollbacks.why_no_previous(record, slots.running, slots.has_installed_slot):
+        return PreviousSystem(objections=(reason,))
+    try:
+        compared = slots.compare()
+    except (OSError, ValueError) as error:
+        return PreviousSystem(objections=(f"its previous system cannot be examined: {error}",))
+    return PreviousSystem(
+        version=record.image(record.other).version or compared.other.argosy,
+        argosy=compared.other.argosy,
+        objections=tuple(rollbacks.objections(compared, is_member=is_member, is_forced=is_forced)),
+    )
+
+
+async def unreadable_records(actor: StoreClient, argosy: str) -> list[str]:
+    """Return what a version of Argosy would misread in the store, one example of each kind. Agents cannot ask."""
+    if not argosy or not is_older(argosy, VERSION):
+        return []
+    found = []
+    if setting := await _newer_setting(actor, argosy):
+        found.append(f"cannot read {setting}; deploy it without that setting")
+    storage = await _storage(actor)
+    if is_older(argosy, KNOWS_SITES) and storage is not None and storage.is_spread:
+        found.append(f"cannot keep the storage spread over {storage.spread}; run 'argosy storage spread machines'")
+    retiring = [machine async for machine, value in _records(actor, ORDERS) if Orders.load(value).is_retiring]
+    if is_older(argosy, RETIRES_MACHINES) and retiring:
+        found.append("cannot continue 'machine retire'; let it finish, or cancel it")
+    return [f"its previous system has Argosy {argosy}, which {reason}" for reason in found]
+
+
+async def _newer_setting(actor: StoreClient, argosy: str) -> str:
+    pace = Pace(actor)
+    seen: set[str] = set()
+    async for unit, value in _records(actor, UNITS):
+        record = UnitRecord.load(value)
+        for file in (record, record.next):
+            if file is None or file.hash in seen:
+                continue
+            seen.add(file.hash)
+            await pace.spend(len(file.content))
+            for version, setting in first_versions.needs_of_file(unit, file.content):
+                if is_older(argosy, version):
+                    return f"{setting.key}= in {unit}"
+    return ""
+
+
+async def _storage(actor: StoreClient) -> StorageCluster | None:
+    item = await StoreAccess(actor, actor.raft_ref).get(CLUSTER)
+    return StorageCluster.load(item.value) if item is not None else None
+
+
+async def _records(actor: StoreClient, prefix: bytes) -> AsyncIterator[tuple[str, bytes]]:
+    """Yield the names and values below a prefix, page by page."""
+    start = prefix
+    while True:
+        request = Range(start, prefix_end(prefix), limit=PAGE_KEYS, linearizable=True)
+        _, page = await actor.ask(actor.raft_ref, request, PEER_S)
+        for key, item in page:
+            yield name_in(prefix, key), item.value
+            start = key + b"\0"
+        if len(page) < PAGE_KEYS:
+            return

@@ -1,0 +1,98 @@
+"""Reads what a system contains, without running any of it. Everything here blocks."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import islice
+from pathlib import Path
+
+from kernel.slot_contents import Programs, SlotComparison
+
+from .. import boot
+from . import verity
+
+_HOME = "usr/lib/argosy"
+_FOLDERS = ("home", "mnt", "opt", "root", "srv")
+_STORE = "var/lib/argosy-folders"
+_SHIPPED = f"{_HOME}/shipped.json"
+#: The output of ``dpkg-query --show``. A release that contains only Argosy lacks it.
+_PACKAGES = f"{_HOME}/packages"
+_VERSION_FILES = ("fleet/version.py", f"{_HOME}/lib/python3*/site-packages/fleet/version.py")
+#: The files that logins, cloud-init and containerd create by themselves.
+_INCIDENTAL = re.compile(
+    r"opt/containerd/.*|(root|home/[^/]+)/\."
+    r"(ssh/(authorized_keys|known_hosts.*)|cache/.*|bash\w+|\w+_history|profile|lesshst|sudo_\w+|cloud-[\w.-]+)"
+)
+#: The number of hidden files that are looked for.
+_HIDDEN_MAX = 3
+
+
+@contextmanager
+def mounted(source: str) -> Iterator[Path]:
+    """Mount the file system of a slot for reading. Raise ``OSError`` if that fails."""
+    with tempfile.TemporaryDirectory(prefix="argosy-") as name:
+        boot.run("mount", "-o", f"{boot.MOUNT_OPTIONS},noexec", source, name)
+        try:
+            yield Path(name)
+        finally:
+            boot.run("umount", name)
+
+
+def compare(running: Path, other: Path) -> SlotComparison:
+    """Compare the systems below two folders."""
+    hidden: tuple[str, ...] = ()
+    if (running / _SHIPPED).exists() and not (other / _SHIPPED).exists():
+        hidden = tuple(islice(_users_files(running), _HIDDEN_MAX))
+    return SlotComparison(_programs(running), _programs(other), hidden)
+
+
+def ceph_of(system: Path) -> int | None:
+    """Return the major version of Ceph in a tree or a system's file: 0 if it has none, None if that is not known."""
+    if system.is_dir():
+        return _programs(system).ceph
+    try:
+        verity.read(system)
+    except OSError:  # No machine boots from it.
+        return 0
+    try:
+        done = subprocess.run(["unsquashfs", "-cat", system.absolute(), _PACKAGES], capture_output=True, check=True)
+    except (OSError, subprocess.CalledProcessError):
+        return None
+    return _major(done.stdout.decode(errors="replace"), "ceph-osd")
+
+
+def _programs(root: Path) -> Programs:
+    packages = (root / _PACKAGES).read_text() if (root / _PACKAGES).exists() else ""
+    return Programs(_argosy(root, packages), ceph=_major(packages, "ceph-osd"), docker=_major(packages, "docker.io"))
+
+
+def _argosy(root: Path, packages: str) -> str:
+    """The image of 0.7.0 did not install Argosy as a package."""
+    found = re.search(r"^argosy\t(\d+\.\d+\.\d+)", packages, re.MULTILINE)
+    for path in (path for pattern in _VERSION_FILES for path in root.glob(pattern)):
+        found = found or re.search(r'^VERSION = "(\d+\.\d+\.\d+)"', path.read_text(), re.MULTILINE)
+    return found[1] if found else ""
+
+
+def _major(packages: str, name: str) -> int:
+    """A package's name may end with an architecture, and its version may begin with an epoch."""
+    found = re.search(rf"^{re.escape(name)}(?::\w+)?\t(?:\d+:)?(\d+)", packages, re.MULTILINE)
+    return int(found[1]) if found else 0
+
+
+def _users_files(root: Path) -> Iterator[str]:
+    """Yield the paths of the persistent files that no image has brought."""
+    store = root / _STORE
+    shipped = json.loads((root / _SHIPPED).read_bytes())
+    for top in _FOLDERS:
+        for folder, _, names in os.walk(store / top):
+            for name in sorted(names):
+                path = str(Path(folder, name).relative_to(store))
+                if path not in shipped and not _INCIDENTAL.fullmatch(path):
+                    yield "/" + os.fsencode(path).decode(errors="replace")
