@@ -120,26 +120,26 @@ def cluster_upgrade(
     except KeyboardInterrupt:
         warn(UNATTENDED)
         raise
-    rows = session.call(machine_verbs.LIST())
+    reply = session.fetch_reply(machine_verbs.LIST.query())
     summary = f"upgraded {', '.join(names)}" if names else "nothing to upgrade"
     if chosen.skipped:
         summary += (
             f"; skipped {', '.join(chosen.skipped)}: new features stay off until every machine is upgraded or removed"
         )
-    outcome = {"upgraded": names, "skipped": list(chosen.skipped), "snapshot": saved, "machines": rows}
-    return Answer(outcome, Table(rows, show.MACHINE_COLUMNS), summary)
+    outcome = {"upgraded": names, "skipped": list(chosen.skipped), "snapshot": saved, "machines": reply.plain}
+    return Answer(outcome, Table.of(reply.value, show.MACHINE_TABLE), summary)
 
 
 def _choose(session: ClientSession, user: str, skips_lost: bool) -> _Choice:
-    rows = [row for row in session.call(machine_verbs.LIST()) if not row["slot"]]
+    rows = [row for row in session.fetch(machine_verbs.LIST.query()) if not row.slot]
     if not rows:
         die("all machines have update slots; use 'argosy release rollout'", FAILED)
-    lost = {row["name"]: row.get("argosy") or UNNAMED for row in rows if row["state"] == "lost"}
+    lost = {row.name: row.argosy or UNNAMED for row in rows if row.state == "lost"}
     if lost:
         consequence = "they are skipped" if skips_lost else "--skip-lost upgrades the others without them"
         warn(f"these machines are lost: {', '.join(lost)}; {consequence}")
     skipped = lost if skips_lost else {}
-    addresses = [row["address"] for row in rows if row["name"] not in skipped]
+    addresses = [row.address for row in rows if row.name not in skipped]
     is_default = click.get_current_context().get_parameter_source("user") is ParameterSource.DEFAULT
     try:
         known = {at: (one if is_default else one.for_user(user)).destination for at, one in session.ssh().items()}

@@ -351,7 +351,7 @@ def volume_backup(
     if every:
         files[f"{backup.name}.timer"] = timer
     units = [UnitFile(unit, text, path=unit) for unit, text in files.items()]
-    print_warnings(session.call(unit_verbs.SUBMIT(files=units, replace=True))["warnings"])
+    print_warnings(session.fetch(unit_verbs.SUBMIT.query(files=units, replace=True)).warnings)
     if every:  # first, because the backup may outlast this command
         session.call(unit_verbs.START(units=[f"{backup.name}.timer"]))
     session.call(unit_verbs.RESTART(units=[backup.name], within=session.timeout - 1))

@@ -11,14 +11,18 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TypeVar
 
+from actors.lock_manager import HolderStatus
 from actors.operator.arguments import PAGE_MAX
-from actors.operator.command import Command
+from actors.operator.verb import Query
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.machine import MachineRow
+from actors.operator.verbs.rows import UnitRow
+from actors.operator.verbs.unit_status import PageRow
 from actors.update.releases import Subscription
 from brain.locks import GUARDED_VOTERS_MIN
 from fleet.records import Fitness
@@ -41,6 +45,7 @@ CHECK_S, AGAIN_S, ANSWER_S = 30.0, 0.5, 10.0
 #: The reason with which the reboot lock is held.
 REASON = "upgrade of Argosy"
 UNATTENDED = "a machine on trial rolls back by itself, and keeps the reboot lock until the next 'cluster upgrade'"
+_Answer = TypeVar("_Answer")
 _NO_ANSWER = (RemoteError, ClientTimeout, UnreachableError)
 #: The first version whose hosts list the units of one machine.
 _PAGES_SINCE = "0.3.0"
@@ -81,7 +86,7 @@ class Upgrade:
         self._report = report
         self._start_s = start_s
         self._accepts_problems = accepts_problems
-        self._rows: dict[str, dict[str, Any]] = {}  # the machines by id, as they were when the upgrade was planned
+        self._rows: dict[str, MachineRow] = {}  # the machines by id, as they were when the upgrade was planned
         self._singles: dict[str, bool] = {}  # by unit; see _is_single
 
     def inspect(self, trial: Trial, package_for: Callable[[str], Path]) -> Member:
@@ -114,14 +119,14 @@ class Upgrade:
 
     def plan(self, members: Sequence[Member], needs_rollback: bool = True) -> list[Member]:
         """The machines that need their package: voters before agents, and the leader as the last voter."""
-        rows = self._rows = {row["id"]: row for row in self._call(machine_verbs.LIST())}
+        rows = self._rows = {row.id: row for row in self._fetch(machine_verbs.LIST.query())}
         reasons = {one.trial.destination: _obstacle(one, rows, needs_rollback) for one in members}
         if obstacles := [f"{destination}: {why}" for destination, why in reasons.items() if why]:
             raise AddError("\n".join([*obstacles, "no machine was upgraded"]))
         by_id = {member.installed.machine: member for member in members}
-        self._unlock({rows[machine]["name"] for machine in by_id})  # after an interrupted upgrade
-        leader = self._call(cluster_verbs.STATUS())["leader"]
-        order = sorted(by_id, key=lambda one: (rows[one]["role"] == "agent", rows[one]["name"] == leader))
+        self._unlock({rows[machine].name for machine in by_id})  # after an interrupted upgrade
+        leader = self._fetch(cluster_verbs.STATUS.query()).leader
+        order = sorted(by_id, key=lambda one: (rows[one].role == "agent", rows[one].name == leader))
         return [by_id[machine] for machine in order if not by_id[machine].is_current]
 
     def risks(self, members: Sequence[Member], is_assembled: bool = False) -> Iterator[str]:
@@ -143,15 +148,15 @@ class Upgrade:
         for old, new in sorted({(member.installed.version, member.version) for member in members}):
             if old and is_older(new, old):
                 yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
-        rows = self._call(machine_verbs.LIST())
-        voters = {row["id"] for row in rows if row["voter"]}
+        rows = self._fetch(machine_verbs.LIST.query())
+        voters = {row.id for row in rows if row.voter}
         if len(rows) > 1 and len(voters) < GUARDED_VOTERS_MIN and voters & {one.installed.machine for one in members}:
             yield "with fewer than three voters, a restart loses the quorum: units on other machines may stop"
 
     def check_slots(self, members: Sequence[Member], parallel: int) -> None:
         """Refuse to take more agents at a time than their reboot locks allow; ``members`` are those of the plan."""
         groups = [self._group_of(member) for member in members if self._is_agent(member)]
-        known = {lock["group"]: lock["max"] for lock in self._call(lock_verbs.STATUS())}
+        known = {lock.group: lock.max for lock in self._fetch(lock_verbs.STATUS.query())}
         slots = {group: known.get(group, 1) for group in groups}
         if parallel > 1 and (total := sum(slots.values())) < min(parallel, len(groups)):
             group = max(slots, key=groups.count)
@@ -171,19 +176,19 @@ class Upgrade:
         return upgraded
 
     def _is_agent(self, member: Member) -> bool:
-        return bool(self._rows[member.installed.machine]["role"] == "agent")
+        return self._rows[member.installed.machine].role == "agent"
 
     def _group_of(self, member: Member) -> str:
-        return Subscription.of(self._rows[member.installed.machine]["metadata"]).group
+        return Subscription.of(self._rows[member.installed.machine].metadata).group
 
     def _next_wave(self, waiting: Sequence[Member], parallel: int) -> list[Member]:
         """The first agent, and those that may go with it as the units are placed now."""
         if not self._has_pages:
             return [waiting[0]]
-        wave = Wave({lock["group"]: lock["available"] for lock in self._call(lock_verbs.STATUS())}, self._dispensable)
+        wave = Wave({lock.group: lock.available for lock in self._fetch(lock_verbs.STATUS.query())}, self._dispensable)
         chosen, notes = list[Member](), list[str]()
         for member in waiting[: _CANDIDATES * parallel]:
-            name = self._rows[member.installed.machine]["name"]
+            name = self._rows[member.installed.machine].name
             if why := wave.add(self._agent(member, name)):
                 notes.append(f"{name} waits: {why}")
                 continue
@@ -196,35 +201,35 @@ class Upgrade:
 
     def _agent(self, member: Member, name: str) -> Agent:
         """Describe a machine by the units that run well there, and by the daemons of the storage in any state."""
-        rows = [row for row in self._units_on(name) if _runs_well(row) or row["unit"] in STORAGE_UNITS]
-        applications = {row["app"] for row in rows if row["app"] and self._is_single(row["unit"])}
-        return Agent(self._group_of(member), tuple(row["unit"] for row in rows), frozenset(applications))
+        rows = [row for row in self._units_on(name) if _runs_well(row) or row.unit in STORAGE_UNITS]
+        applications = {row.app for row in rows if row.app and self._is_single(row.unit)}
+        return Agent(self._group_of(member), tuple(row.unit for row in rows), frozenset(applications))
 
     def _is_single(self, unit: str) -> bool:
         """Whether a unit is neither an instance of a template nor a global unit with several copies."""
         if unit_names.parse(unit).template:
             return False
         if unit not in self._singles:
-            rows = self._call(unit_verbs.PAGE(unit=unit, limit=1))["rows"]
-            self._singles[unit] = all(row["copies"] == 1 for row in rows)
+            rows = self._fetch(unit_verbs.PAGE.query(unit=unit, limit=1)).rows
+            self._singles[unit] = all(row.copies == 1 for row in rows)
         return self._singles[unit]
 
     def _dispensable(self, unit: str) -> int:
         """How many more instances of a unit's template may be down; of a global unit, up to half of its copies."""
         template = unit_names.parse(unit).template
-        page = self._call(unit_verbs.PAGE(unit=template or unit, limit=1))
+        page = self._fetch(unit_verbs.PAGE.query(unit=template or unit, limit=1))
         if not template:
-            down = sum(not _runs_well(row) for row in page["rows"])  # these are the worst of its copies
-            return int(page["rows"][0]["copies"]) // 2 - down if down < len(page["rows"]) else 0
-        if not page["total"]:  # it has been destroyed meanwhile
+            down = sum(not _runs_well(row) for row in page.rows)  # these are the worst of its copies
+            return page.rows[0].copies // 2 - down if down < len(page.rows) else 0
+        if not page.total:  # it has been destroyed meanwhile
             return 0
-        down = sum(count for state, count in page["counts"].items() if state not in ("active", "inactive", "completed"))
+        down = sum(count for state, count in page.counts.items() if state not in ("active", "inactive", "completed"))
         try:
-            spec = parser.load(unit, self._call(unit_verbs.CAT(unit=page["rows"][0]["unit"])))[0]
-            allowed = spec.unavailable_of(page["counts"].get("active", 0) + down)
+            spec = parser.load(unit, self._fetch(unit_verbs.CAT.query(unit=page.rows[0].unit)))[0]
+            allowed = spec.unavailable_of(page.counts.get("active", 0) + down)
         except ValueError:  # only the hosts' version reads this file
             allowed = 1
-        return int(allowed - down)
+        return allowed - down
 
     def _run_together(self, wave: Sequence[Member]) -> list[str]:
         """Upgrade several machines at once.  If one fails, the others still end their trials."""
@@ -246,12 +251,12 @@ class Upgrade:
     def run(self, member: Member) -> str:
         """Upgrade one machine under the reboot lock; returns its name."""
         trial, machine = member.trial, member.installed.machine
-        row = self._call(machine_verbs.SHOW(machine=machine))
-        name: str = row["name"]
+        row = self._fetch(machine_verbs.SHOW.query(machine=machine))
+        name = row.name
         trial.install_programs(lambda text: self._report(f"{name}: {text}"))
         self._report(f"{name}: copying {member.package.name}")
         trial.copy(member.package)
-        self._lock(name, Subscription.of(row["metadata"]).group)
+        self._lock(name, Subscription.of(row.metadata).group)
         try:
             if why := _persistent(lambda: self._quorum_needs(machine)):
                 raise AddError(f"{name} cannot restart: {why}")
@@ -295,42 +300,43 @@ class Upgrade:
 
     def _quorum_needs(self, machine: str) -> str:
         """The lock counts leases, and that of a restart outlasts its host: ask the leader who answers."""
-        status = self._call(cluster_verbs.STATUS())
-        voters = [one["id"] for one in status["members"] if one["role"] != "learner"]
-        is_needed = machine in voters and len(voters) >= GUARDED_VOTERS_MIN and status["quorum_margin"] < 1
+        status = self._fetch(cluster_verbs.STATUS.query())
+        voters = [one.id for one in status.members if one.role != "learner"]
+        is_needed = machine in voters and len(voters) >= GUARDED_VOTERS_MIN and status.quorum_margin < 1
         return "the quorum needs it; 'argosy cluster status' shows the missing voters" if is_needed else ""
 
     def _observe(self, machine: str) -> tuple[list[str], bool, dict[str, bool]]:
-        row = self._call(machine_verbs.SHOW(machine=machine))
-        units = {unit["unit"]: unit["completed"] or _runs_well(unit) for unit in self._units_on(row["name"])}
-        return [] if self._accepts_problems else row["problems"], bool(row["engine"]), units
+        row = self._fetch(machine_verbs.SHOW.query(machine=machine))
+        units = {unit.unit: unit.completed or _runs_well(unit) for unit in self._units_on(row.name)}
+        problems = [] if self._accepts_problems else row.problems or []
+        return problems, bool(row.engine), units
 
     @property
     def _has_pages(self) -> bool:
-        versions = (row.get("argosy") or UNNAMED for row in self._rows.values() if row["role"] != "agent")
+        versions = (row.argosy or UNNAMED for row in self._rows.values() if row.role != "agent")
         return not any(is_older(version, _PAGES_SINCE) for version in versions)
 
-    def _units_on(self, name: str) -> list[dict[str, Any]]:
+    def _units_on(self, name: str) -> list[PageRow]:
         """The rows of the units that are to run on a machine."""
         if self._has_pages:
-            page = self._call(unit_verbs.PAGE(machine=name, limit=PAGE_MAX))
-            rows = page["rows"]
-            for offset in range(PAGE_MAX, page["total"], PAGE_MAX):
-                rows += self._call(unit_verbs.PAGE(machine=name, offset=offset, limit=PAGE_MAX))["rows"]
+            page = self._fetch(unit_verbs.PAGE.query(machine=name, limit=PAGE_MAX))
+            rows = page.rows
+            for offset in range(PAGE_MAX, page.total, PAGE_MAX):
+                rows += self._fetch(unit_verbs.PAGE.query(machine=name, offset=offset, limit=PAGE_MAX)).rows
         else:
-            rows = self._call(unit_verbs.LIST())
-        return [row for row in rows if row["machine"] == name and row["desired"] == "launched"]
+            rows = self._fetch(Query(unit_verbs.LIST(), list[PageRow]))
+        return [row for row in rows if row.machine == name and row.desired == "launched"]
 
     def _objection(self, machine: str, before: Fitness) -> str:
-        members = self._call(cluster_verbs.STATUS())["members"]
-        if any(one["id"] == machine and one["state"] != "active" for one in members):
+        members = self._fetch(cluster_verbs.STATUS.query()).members
+        if any(one.id == machine and one.state != "active" for one in members):
             return "it does not answer the leader"
         return regression(before, *self._observe(machine))
 
     def _lock(self, name: str, group: str) -> None:
         wait_s = self._session.timeout
-        if held := next((one for _, one in self._holders() if one["machine"] == name), None):
-            raise AddError(f"{name} holds the reboot lock ({held['reason']}); repeat the command when that is over")
+        if held := next((one for _, one in self._holders() if one.machine == name), None):
+            raise AddError(f"{name} holds the reboot lock ({held.reason}); repeat the command when that is over")
         try:
             self._session.try_call(
                 lock_verbs.ACQUIRE(machine=name, group=group, reason=REASON, wait=wait_s), wait_s + 10
@@ -340,21 +346,21 @@ class Upgrade:
 
     def _unlock(self, names: set[str]) -> None:
         for group, holder in self._holders():
-            if holder["machine"] in names and holder["reason"] == REASON:
-                self._call(lock_verbs.RELEASE(machine=holder["machine"], group=group, token=holder["token"]))
+            if holder.machine in names and holder.reason == REASON:
+                self._fetch(lock_verbs.RELEASE.query(machine=holder.machine, group=group, token=holder.token))
 
-    def _holders(self) -> list[tuple[str, dict[str, Any]]]:
-        return [(lock["group"], one) for lock in self._call(lock_verbs.STATUS()) for one in lock["holders"]]
+    def _holders(self) -> list[tuple[str, HolderStatus]]:
+        return [(lock.group, one) for lock in self._fetch(lock_verbs.STATUS.query()) for one in lock.holders]
 
-    def _call(self, command: Command) -> Any:
+    def _fetch(self, query: Query[_Answer]) -> _Answer:
         """Repeat a command that fails: the host that answers may be the one that restarts."""
         until = time.monotonic() + CHECK_S
         while True:
             try:
-                return self._session.try_call(command, ANSWER_S)
+                return self._session.try_fetch(query, ANSWER_S)
             except _NO_ANSWER as error:
                 if time.monotonic() > until:
-                    raise AddError(f"the cluster does not answer {command.verb}: {error}") from None
+                    raise AddError(f"the cluster does not answer {query.command.verb}: {error}") from None
             time.sleep(AGAIN_S)
 
 
@@ -373,11 +379,11 @@ def reinstall(session: ClientSession, trials: Sequence[Trial], package: Path, re
             upgrade.run(member)
 
 
-def _runs_well(row: dict[str, Any]) -> bool:
-    return bool(row["active"] == "active" and row["health"] != "failing")
+def _runs_well(row: UnitRow) -> bool:
+    return row.active == "active" and row.health != "failing"
 
 
-def _obstacle(member: Member, rows: dict[str, dict[str, Any]], needs_rollback: bool) -> str:
+def _obstacle(member: Member, rows: dict[str, MachineRow], needs_rollback: bool) -> str:
     """Why a machine cannot be upgraded; ``rows``: the cluster's machines by id."""
     installed = member.installed
     if installed.machine not in rows:
@@ -390,8 +396,8 @@ def _obstacle(member: Member, rows: dict[str, dict[str, Any]], needs_rollback: b
     return ""
 
 
-def _why_no_rollback(installed: Installation, row: dict[str, Any]) -> str:
-    if row["slot"]:
+def _why_no_rollback(installed: Installation, row: MachineRow) -> str:
+    if row.slot:
         return "its host runs from update slots, which only 'argosy release rollout' changes"
     if not installed.version:
         return "Argosy was not installed from a package there"

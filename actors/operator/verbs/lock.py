@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
 from ..arguments import Arguments
-from ..verb import Verb
+from ..verb import Deferred, Verb
+
+if TYPE_CHECKING:
+    from ...lock_manager import GroupStatus
 
 
 class GroupArguments(Arguments, frozen=True):
@@ -41,7 +48,27 @@ class MaxArguments(Arguments, frozen=True, kw_only=True):
     group: str = "default"
 
 
-STATUS = Verb("lock.status", GroupArguments)
-ACQUIRE = Verb("lock.acquire", AcquireArguments)
-RELEASE = Verb("lock.release", ReleaseArguments)
+class Grant(Struct):
+    """The outcome of a request for a slot.  A holder releases its slot with the token."""
+
+    granted: bool
+    token: int = 0
+
+
+class Released(Struct):
+    """The outcome of a release."""
+
+    released: bool
+
+
+@Deferred
+def _groups() -> type[list[GroupStatus]]:
+    from ...lock_manager import GroupStatus
+
+    return list[GroupStatus]
+
+
+STATUS = Verb("lock.status", GroupArguments).answering(_groups)
+ACQUIRE = Verb("lock.acquire", AcquireArguments).answering(Grant)
+RELEASE = Verb("lock.release", ReleaseArguments).answering(Released)
 SET_MAX = Verb("lock.set-max", MaxArguments)

@@ -12,7 +12,7 @@ from .logs import Logs
 
 if TYPE_CHECKING:
     from .rows import UnitRow
-    from .unit_status import Explanation, UnitDetails, UnitStatus
+    from .unit_status import Explanation, UnitDetails, UnitPage, UnitStatus
 
 
 class SubmitArguments(FilesArguments, frozen=True):
@@ -179,6 +179,13 @@ def _explanation() -> type[Explanation]:
     return Explanation
 
 
+@Deferred
+def _page() -> type[UnitPage]:
+    from .unit_status import UnitPage
+
+    return UnitPage
+
+
 SUBMIT = Verb("unit.submit", SubmitArguments).answering(Submitted)
 START = Verb("unit.start", ChangeArguments).answering(_rows)
 STOP = Verb("unit.stop", ChangeArguments)
@@ -189,8 +196,8 @@ RESTART_ROLLING = Verb("unit.restart-rolling", ChangeArguments)
 RELOAD = Verb("unit.reload", UnitsArguments)
 DESTROY = Verb("unit.destroy", ChangeArguments)
 RELOAD_HERE = Verb("host.reload", UnitArguments)
-LIST = Verb("unit.list", Arguments)
-PAGE = Verb("unit.page", UnitPageArguments)
+LIST = Verb("unit.list", Arguments).answering(_rows)
+PAGE = Verb("unit.page", UnitPageArguments).answering(_page)
 FILES = Verb("unit.files", Arguments)
 HISTORY = Verb("unit.history", UnitArguments)
 WHY = Verb("unit.why", ExplainArguments).answering(_explanation)

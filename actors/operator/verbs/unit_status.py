@@ -1,4 +1,4 @@
-"""The answers that describe one unit.  ``unit.py`` defers them, because the stored records are slow to import."""
+"""The answers that describe units.  ``unit.py`` defers them, because the stored records are slow to import."""
 
 from __future__ import annotations
 
@@ -69,3 +69,23 @@ class UnitStatus(Struct):
     history: list[UnitEvent]
     processes: list[dict[str, Any]]
     log: list[LogRow]
+
+
+class PageRow(UnitRow):
+    """A row of ``unit list``; ``state`` is one of ``UNIT_STATES``, and ``copies`` the number of its unit's rows."""
+
+    app: str = ""
+    state: str = ""
+    copies: int = 1
+
+
+class UnitPage(Struct):
+    """``total``: the units that match; ``counts``: the same by state, before the filter of states.
+
+    ``pending``: the units that these numbers do not cover yet; ask again.
+    """
+
+    rows: list[PageRow]
+    total: int
+    counts: dict[str, int]
+    pending: int

@@ -285,8 +285,8 @@ class _Attempt:
             wait(lambda: unit if read_task().state == "running" else "")
             task = read_task()
         if task.state == "failed":
-            logs = self._session.call(unit_verbs.LOGS([unit], lines=_LOG_LINES, since=began))
-            lines = [f"{stream['machine']}: {line[1]}" for stream in logs["streams"] for line in stream["lines"]]
+            logs = self._session.fetch(unit_verbs.LOGS.query([unit], lines=_LOG_LINES, since=began))
+            lines = [f"{stream.machine}: {line.text}" for stream in logs.streams for line in stream.lines]
             raise Failed("\n".join([f"no backup was made, because {unit} has failed ({task.reason})", *lines]))
 
     def _destroy_captures(self) -> None:

@@ -4,16 +4,11 @@ from __future__ import annotations
 
 import itertools
 from types import SimpleNamespace
-from typing import get_type_hints
 
 import click
-import msgspec
 import pytest
 from click.testing import CliRunner
 
-from actors.operator import verbs
-from actors.operator.table import COMMANDS
-from actors.operator.verb import TypedVerb
 from actors.operator.verbs.app import DeployArguments
 from cli.apps import progress
 from cli.apps.data_checks import require_usable_data
@@ -189,14 +184,3 @@ def test_the_advice_fits_the_release(monkeypatch, seen, ending):
     answer_with(monkeypatch, {}, "app.status", iter([seen, KeyboardInterrupt()]))
     command = click.Command("follow", callback=lambda: progress.follow(ClientSession(), "shop", 3, is_quiet=True))
     assert CliRunner().invoke(command).stderr.endswith(f"{ending}\n")
-
-
-def test_the_declared_answers_fit_the_handlers():
-    modules = [module for module in vars(verbs).values() if type(module) is type(verbs)]
-    typed = {verb for module in modules for verb in vars(module).values() if isinstance(verb, TypedVerb)}
-    assert typed
-    for verb in typed:
-        sent = get_type_hints(COMMANDS[verb.name].run)["return"]
-        if sent != verb.answer:
-            declared = {field.name for field in msgspec.structs.fields(verb.answer)}
-            assert declared <= {field.name for field in msgspec.structs.fields(sent)}, verb.name

@@ -21,6 +21,7 @@ from ...unit_index import PAGE_STATES, Entry, UnitIndex, shared_entry
 from ...verbs.machine import MachineRow
 from ...verbs.rows import UnitRow
 from ...verbs.unit import UnitPageArguments
+from ...verbs.unit_status import PageRow, UnitPage
 from ..machine import machines
 from ..unit import listings
 
@@ -32,26 +33,6 @@ TURN_ROWS, TURN_NAMES = 250, 50_000
 INDEXING_S = 1.0
 #: The states of machines, the most urgent first.
 MACHINE_STATES = ("lost", "unknown", "quarantined", "rebooting", "draining", "drained", "ready")
-
-
-class PageRow(UnitRow):
-    """A row of ``unit list``; ``state`` is one of ``UNIT_STATES``, and ``copies`` the number of its unit's rows."""
-
-    app: str = ""
-    state: str = ""
-    copies: int = 1
-
-
-class UnitPage(Struct):
-    """``total``: the units that match; ``counts``: the same by state, before the filter of states.
-
-    ``pending``: the units that these numbers do not cover yet; ask again.
-    """
-
-    rows: list[PageRow]
-    total: int
-    counts: dict[str, int]
-    pending: int
 
 
 async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:

@@ -11,7 +11,6 @@ No handler touches data. ``fleet/volumes/operations.py`` has the leader's steps,
 
 from __future__ import annotations
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet.apps.backups.parts import files_for
@@ -32,7 +31,7 @@ from ....leader import inventory, storage_ledger
 from ....repositories import open_repository
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ...verbs.volume import OperationRow, RestoreArguments
+from ...verbs.volume import OperationRow, RestoreArguments, RestoreSource
 from ..admission import cancellation_warnings
 from ..backup.volume_backups import read_snapshots, repository_of
 from .volume_operations import (
@@ -44,15 +43,6 @@ from .volume_operations import (
     second_copies,
 )
 from .volumes import all_copies, find_copy
-
-
-class RestoreSource(Struct, frozen=True):
-    """The backup or snapshot that a restore would take; ``time``: of its data, in seconds since 1970."""
-
-    snapshot: str
-    volume: str  # whose data it has
-    time: float
-    warnings: tuple[str, ...] = ()
 
 
 async def plan(call: Call, args: RestoreArguments) -> RestoreSource:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -28,7 +27,16 @@ from ....storage.messages import REPAIR_S, Repair
 from ....volume_worker import Workers
 from ...call import Call
 from ...fleet_view import view_of
-from ...verbs.volume import OperationRow, ReplicateArguments, ResizeArguments, SnapshotsArguments, VolumeArguments
+from ...verbs.volume import (
+    OperationRow,
+    Repaired,
+    ReplicateArguments,
+    ResizeArguments,
+    Resized,
+    SnapshotRow,
+    SnapshotsArguments,
+    VolumeArguments,
+)
 from ..admission import admit
 from ..app.app_records import held_snapshots
 from ..deployment.path_volumes import existing_volumes
@@ -39,33 +47,6 @@ from .volumes import all_copies, commit_change, find_copy
 
 #: Seconds for which a resize waits for its outcome.  A later failure is reported as a trouble.
 _GROW_S = 8.0
-
-
-class Resized(Struct):
-    """A volume with its new size, and the room that is left; in bytes."""
-
-    volume: str
-    size: int
-    free: int
-
-
-class Repaired(Struct):
-    """A volume, the snapshot with its state before the repair, and the end of e2fsck's report."""
-
-    volume: str
-    machine: str
-    snapshot: str
-    report: str
-
-
-class SnapshotRow(Struct):
-    """A snapshot.  ``size``: the bytes with which it counts against the room; times in seconds since 1970."""
-
-    snapshot: str
-    time: float
-    expires: float
-    size: int
-    is_held: bool = False  # it does not expire while the window of a failed migration is open
 
 
 async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, TypeVar
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -40,7 +39,7 @@ from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import volume as volume_verbs
-from ...verbs.volume import VolumeArguments
+from ...verbs.volume import CopyProgress, Forgotten, VolumeArguments, VolumeRow
 from ..admission import admit
 
 T = TypeVar("T")
@@ -103,34 +102,6 @@ def refuse_busy(operations: list[VolumeOperation]) -> None:
     """Raise :class:`Failed` if one of these operations prevents the maintenance of its volumes."""
     for operation in operations:
         conflicts.decide([claims.of_volume(operation)], Request(Kind.VOLUME_MAINTENANCE, volumes=operation.volumes))
-
-
-class CopyProgress(Struct):
-    """How far the copy of an operation's present phase is; ``rate``: in bytes per second."""
-
-    done_bytes: int
-    total_bytes: int
-    rate: int
-    seconds_left: float | None
-
-
-class VolumeRow(Struct):
-    """A volume on a machine.
-
-    ``state``: ready, old, lost, moving, converting, restoring, importing or missing; ``moving_to``: the name of its
-    next machine; ``operation``: a move or restore that is under way, or the last one if that has failed.
-    """
-
-    volume: str
-    machine: str
-    state: str
-    moving_to: str
-    units: list[str]
-    operation: str = ""
-    kind: str = "local"  # or block, or shared
-    size: int | None = None  # bytes, of a replicated one
-    used: int | None = None
-    copy: CopyProgress | None = None
 
 
 def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
@@ -278,14 +249,6 @@ def _has_disappeared(fleet: FleetMirror, volume: str, machine: str) -> bool:
     """Return whether a machine reports that a volume's directory is gone."""
     record = fleet.find(MachineRecord, MACHINES, machine)
     return record is not None and volume in presence.missing_in(record.problems)
-
-
-class Forgotten(Struct):
-    """The units that may start without the data."""
-
-    volume: str
-    machine: str
-    units: list[str]
 
 
 async def forget(call: Call, args: VolumeArguments) -> Forgotten:
