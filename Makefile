@@ -156,7 +156,7 @@ container: deb
 	docker build --tag argosy --file deploy/Dockerfile dist
 
 image: compiled
-	$(COMPILED)/.venv/bin/argosy os build --out dist/argosy.img
+	$(COMPILED)/.venv/bin/argosy os build $(if $(DEBIAN),--debian $(DEBIAN) )--out dist/argosy.img
 
 compiled: $(WHEEL)
 	mkdir -p $(COMPILED)

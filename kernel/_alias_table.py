@@ -625,6 +625,7 @@ NAMES = {
     "runners.logs:KEPT_MAX": "runners.units.kept_logs:KEPT_MAX",
     "runners.logs:keep": "runners.units.kept_logs:keep",
     "runners.logs:prune": "runners.units.kept_logs:prune",
+    "runners.os_image.debian:PYTHON": "cli.provision.runtime:PYTHON",
     "runners.priority:calm": "runners.machine.priority:reset",
     "runners.sessions:ContainerSession": "runners.containers.session:ContainerSession",
     "runners.sessions:ProcessSession": "runners.processes.session:ProcessSession",

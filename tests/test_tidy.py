@@ -281,6 +281,7 @@ def test_no_file_is_unused() -> None:
         "argosy.__main__",
         "cli.main",
         "cli.etcd",
+        "cli.provision.image_package",
         "cli.apps.backups.__main__",
         "fleet.apps._retired",
         "host.backup",

@@ -15,14 +15,14 @@ from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from host.config import name_problems
 from runners.os_image import build as image
-from runners.os_image import installer
+from runners.os_image import installer, mirrors
 from runners.os_image.debian import Additions
 from runners.os_image.disk import Sizes
 from runners.os_image.tools import ImageError
 from runners.slots import verity
 
 from ..output.show import Answer
-from ..session import FAILED, USAGE, die
+from ..session import FAILED, USAGE, die, warn
 from ..usage.help import Group
 from .options import answers
 
@@ -45,6 +45,11 @@ def os_group() -> None:
     type=click.Choice(["raw", "qcow2", "iso", "pxe"]),
     help="The image format; by default, it is inferred from the file name.",
 )
+@click.option(
+    "--debian",
+    type=click.Choice([str(release) for release in mirrors.SUITES]),
+    help="The release of Debian; by default 12 if apt offers it on this machine, and otherwise 13.",
+)
 @click.option("--package", "packages", multiple=True, help="A Debian package to add; repeatable.")
 @click.option(
     "--files",
@@ -63,6 +68,7 @@ def os_build(
     system: Path | None,
     system_size: str,
     data_size: str,
+    debian: str | None = None,
 ) -> Answer:
     """Build a bootable image of Debian and this version of Argosy.
 
@@ -71,9 +77,12 @@ def os_build(
     """
     if system is not None and (packages or files):
         die("--system: a system that is already built takes neither --package nor --files", USAGE)
+    if system is not None and debian:
+        die("--system: a system that is already built keeps its release; leave out --debian", USAGE)
+    source = system or Additions(packages, files, release=int(debian) if debian else None)
     sizes = Sizes(_size("--system-size", system_size), _size("--data-size", data_size))
     with _reported(out):
-        system = image.build(out, kind or image.format_of(out), system or Additions(packages, files), sizes, _report)
+        system = image.build(out, kind or image.format_of(out), source, sizes, _report)
         tree = verity.read(system)
     return Answer(
         {"image": str(out), "system": str(system), "system_bytes": tree.end, "hash": tree.root},
@@ -121,13 +130,20 @@ def os_install(
         die("--user-data is empty; 'argosy cluster user-data' prints it", USAGE)
     if network_config is not None:
         seed["network-config"] = network_config.read()
+    hint = "Next: remove the installation medium, and reboot"
+    if not installer.FIRMWARE.exists():
+        warn(
+            f"{device} will not boot on this machine as it is set up: the system needs UEFI, "
+            f"and this machine was started without it ({installer.FIRMWARE} is missing)"
+        )
+        hint = "Next: switch the firmware to UEFI before you reboot, or move the disk to a machine that has it"
     _report(f"installing on {device}")
     with _reported(device):
         installer.install(device, system or installer.RUNNING_SYSTEM, sizes, seed, wipe)
     return Answer(
         {"device": str(device), "name": name},
         f"{device}: installed and verified; the machine's name is {name}",
-        hint="Next: remove the installation medium, and reboot",
+        hint=hint,
     )
 
 

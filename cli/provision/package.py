@@ -92,7 +92,9 @@ def sources_of(program: Tree, architecture: str) -> list[downloads.Source]:
     return downloads.pinned(program[f"{_DEPLOY}/debian/sources.lock"].content.decode(), architecture)
 
 
-def assemble(program: Tree, architecture: str, report: Callable[[str], None], extra: Tree | None = None) -> bytes:
+def assemble(
+    program: Tree, architecture: str, report: Callable[[str], None], extra: Tree | None = None, may_compile: bool = True
+) -> bytes:
     """The package of a :func:`runnable` program, with ``extra`` files by their path from the root."""
     sources = sources_of(program, architecture)
     downloads.fetch(sources, report)
@@ -103,7 +105,7 @@ def assemble(program: Tree, architecture: str, report: Callable[[str], None], ex
     for name, function in _COMMANDS.items():
         script = f"#!{runtime.HOME}/bin/python3\nfrom argosy._commands import {function}\n\n{function}()\n"
         home[f"bin/{name}"] = File(script.encode(), 0o755)
-    if runtime.can_compile():  # otherwise postinst does it
+    if may_compile and runtime.can_compile():  # otherwise postinst does it
         home |= runtime.byte_code(home) | {"has-byte-code": File()}
     data = {f"{runtime.HOME[1:]}/{name}": file for name, file in home.items()} | _system_files(program) | (extra or {})
     return deb.pack(_control_files(program, architecture, data), data)

@@ -63,6 +63,7 @@ def obtain(account: Account, account_url: str, host: str, key: bytes, settings: 
         chain = folder / "certificates" / f"{host.replace('*', '_')}.crt"
         if "unrecognized DNS provider" in log:
             remedy = "Debian's package lacks some, such as Cloudflare; install lego 4 from its makers in /usr/local/bin"
+            remedy += " (on the system image, with 'argosy os build --files')"
             raise AcmeError(f"this machine's lego has no DNS provider {config.acme_dns}: {remedy}", False)
         if not chain.exists():
             raise AcmeError(f"lego failed: {_last_message(log, variables)}", is_refusal=True)

@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from . import debian, disk, installer
+from . import debian, disk, installer, mirrors
 from .tools import DISK_TOOLS, FORMAT_TOOLS, SYSTEM_TOOLS, ImageError, require, run
 
 #: The format of an image by the suffix of its name.
@@ -43,7 +43,7 @@ def build(
         folder = Path(name).absolute()
         folder.chmod(0o755)  # mmdebstrap reads files here as another user
         if isinstance(source, debian.Additions):
-            tell(f"installing Debian {debian.SUITE} and Argosy; this takes a few minutes")
+            _announce(debian.release_of(source), tell)
             debian.build(folder, source, epoch)
             tell("compressing the system")
             built = debian.squash(folder, epoch)
@@ -52,6 +52,15 @@ def build(
         tell(f"writing {out}")
         shutil.move(_image(folder, kind, system, sizes, epoch), out)
     return system
+
+
+def _announce(release: int, tell: Callable[[str], None]) -> None:
+    if not mirrors.has_security_updates(mirrors.of_release(release, mirrors.offered())):
+        tell(
+            "warning: the image will lack Debian's latest security updates, because apt has no source for them: "
+            f"add {mirrors.SUITES[release]}-security to /etc/apt, and run apt-get update"
+        )
+    tell(f"installing Debian {release} and Argosy; this takes a few minutes")
 
 
 def _image(folder: Path, kind: str, system: Path, sizes: disk.Sizes, epoch: int) -> Path:

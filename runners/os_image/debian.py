@@ -10,35 +10,41 @@ from pathlib import Path
 
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES
 from fleet.storage.packages import CLIENT_PACKAGES, SERVER_PACKAGES
+from kernel._aliases import keep_old_names
 
-from . import payload
+from . import accounts, mirrors, payload, persistence
 from .tools import DISK_TOOLS, ImageError, run
 
-#: The release of Debian that images contain, and its version of Python.
-SUITE, PYTHON = "bookworm", (3, 11)
+#: The oldest release of Debian that an image can be.
+SUITE = mirrors.SUITES[12]
 PACKAGES = (
     "linux-image-amd64 initramfs-tools zstd systemd-sysv systemd-boot-efi systemd-resolved systemd-timesyncd "
     "udev dbus procps python3 cloud-init cloud-guest-utils ca-certificates curl openssh-server sudo "
-    "libnss-myhostname docker.io apparmor dmsetup"
+    "libnss-myhostname docker.io apparmor dmsetup login tzdata lego rclone nfs-common cifs-utils"
 ).split() + sorted({*DISK_TOOLS.values(), *RECOMMENDED_PACKAGES, *SERVER_PACKAGES, *CLIENT_PACKAGES})
-#: Documentation, and drivers that servers do not need.
+#: What a release has split off from those packages.
+_SPLIT_OFF = {12: (), 13: ("docker-cli", "linux-sysctl-defaults")}
+#: Documentation, and drivers that servers do not need.  Those are in /lib on Debian 12, and in /usr/lib on 13.
 LEFT_OUT = (
     *(f"/usr/share/{name}/*" for name in ("doc", "man", "locale", "info", "i18n")),
-    *(f"/lib/modules/*/kernel/{name}/*" for name in ("sound", "net/bluetooth", "net/wireless", "net/mac80211")),
+    *(f"*/lib/modules/*/kernel/{name}/*" for name in ("sound", "net/bluetooth", "net/wireless", "net/mac80211")),
     *(
-        f"/lib/modules/*/kernel/drivers/{name}/*"
+        f"*/lib/modules/*/kernel/drivers/{name}/*"
         for name in ("gpu", "media", "net/wireless", "bluetooth", "staging", "iio", "comedi", "isdn")
     ),
 )
 #: The updater decides whether a boot was good; packages never change on a machine; there is no LVM to scrub;
-#: Argosy starts Ceph itself.
+#: Argosy starts Ceph itself; nobody is at the console to answer questions.
 MASKED = (
     "systemd-bless-boot.service ldconfig.service apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer "
-    "e2scrub_reap.service e2scrub_all.timer ceph.target ceph-crash.service"
+    "e2scrub_reap.service e2scrub_all.timer ceph.target ceph-crash.service systemd-firstboot.service"
 )
+#: These would listen on every address.  A mount of NFS version 3 starts them.
+_DISABLED = "rpcbind.service rpcbind.socket"
 #: Files that describe the machine or the time of the build.
 REMOVED = (
-    "etc/apt/sources.list etc/hostname etc/ssh/ssh_host_* var/cache/ldconfig/* var/log/*.log var/lib/dbus/machine-id"
+    "etc/apt/sources.list etc/hostname etc/ssh/ssh_host_* etc/nvme/host* "
+    "var/cache/ldconfig/* var/log/*.log var/lib/dbus/machine-id"
 )
 SERVICES = (
     "argosy.service",
@@ -47,9 +53,12 @@ SERVICES = (
     "argosy-verify.timer",
     "systemd-networkd.service",
     "systemd-resolved.service",
+    *(f"{folder}.mount" for folder in persistence.FOLDERS),
 )
 #: The boot loader, in the system's packages.
 LOADER = "usr/lib/systemd/boot/efi/systemd-bootx64.efi"
+#: The date of the system's newest Debian package, in seconds since 1970.
+PACKAGES_DATE = f"{payload.HOME}/packages-date"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +67,7 @@ class Additions:
 
     packages: tuple[str, ...] = ()
     files: Path | None = None
+    release: int | None = None  # of Debian, to which they are added; None for the default
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,56 +79,74 @@ class BootFiles:
     initrd: Path
 
 
-def sources() -> list[str]:
-    """The lines of ``sources.list`` by which apt gets Debian on this machine."""
-    line = "deb $(REPO_URI) $(RELEASE) $(COMPONENT)"
-    found = run("apt-get", "indextargets", "--format", line, "Created-By: Packages", "Origin: Debian")
-    lines = sorted({line for line in found.splitlines() if line.split()[2].startswith(SUITE)})
-    if not any(line.split()[2] == SUITE for line in lines):
-        raise ImageError(
-            f"apt on this machine has no packages of Debian {SUITE}: add them to /etc/apt and run apt-get update"
-        )
-    return lines
+def sources(release: int = 12) -> list[str]:
+    """The lines of ``sources.list`` by which this machine gets a release of Debian."""
+    return [f"deb {' '.join(source)}" for source in mirrors.of_release(release, mirrors.offered())]
+
+
+def release_of(additions: Additions) -> int:
+    """The release of Debian that a new system gets."""
+    return additions.release or mirrors.default_release(mirrors.offered())
 
 
 def build(folder: Path, additions: Additions, epoch: int) -> None:
     """Build the system as ``system.tar`` in ``folder``; ``epoch`` is the latest time of a file in it."""
-    if sys.version_info[:2] != PYTHON:
-        raise ImageError(
-            f"Argosy runs with Python {sys.version_info.major}.{sys.version_info.minor} here, "
-            f"but Debian {SUITE} has {PYTHON[0]}.{PYTHON[1]}: install Argosy with that version to build images"
-        )
-    added = folder / "argosy.tar"
-    payload.write(added, epoch)
+    release = release_of(additions)
+    package = folder / "argosy.deb"
+    run(sys.executable, "-P", "-m", "cli.provision.image_package", package)
+    tree = folder / "tree.tar"
+    payload.write(tree, epoch)
+    first_steps = [f"tar-in {shlex.quote(str(tree))} /", *accounts.steps(release)]  # The initrd needs the tree.
+    steps = [*_installation(package), *_configuration(additions)]
+    if additions.files is not None:
+        payload.write_folder(folder / "files.tar", additions.files, epoch)
+        steps.append(f"tar-in {shlex.quote(str(folder / 'files.tar'))} /")
+    steps.append(f'chroot "$1" /{payload.HOME}/bin/python3 -IB -m {persistence.__name__} record')
+    run(
+        "mmdebstrap",
+        "--variant=minbase",
+        f"--include={','.join([*PACKAGES, *_SPLIT_OFF[release], *additions.packages])}",
+        *(f"--dpkgopt=path-exclude={path}" for path in LEFT_OUT),
+        *(f"--essential-hook={step}" for step in first_steps),
+        *(f"--customize-hook={step}" for step in steps),
+        mirrors.SUITES[release],
+        str(folder / "system.tar"),
+        "-",
+        stdin="\n".join(sources(release)) + "\n",
+        epoch=epoch,
+    )
+
+
+def _installation(package: Path) -> list[str]:
+    """The steps that install Argosy, and move it out of ``/opt``, which is not in the slot once the system runs."""
+    return [
+        f"upload {shlex.quote(str(package))} /tmp/argosy.deb",
+        'chroot "$1" dpkg-divert --quiet --no-rename /usr/bin/argosy',  # The tree has its own.
+        'chroot "$1" env PYTHONHASHSEED=0 dpkg --force-unsafe-io --install /tmp/argosy.deb',
+        'cd "$1" && rm tmp/argosy.deb usr/bin/argosy.distrib etc/argosy/host.toml',
+        f'cd "$1" && mv -T opt/argosy {payload.HOME} && ln -s ../{payload.HOME} opt/argosy',
+        f'chroot "$1" /{payload.HOME}/bin/python3 -IBc "import host.process"',  # This fails if a library is missing.
+    ]
+
+
+def _configuration(additions: Additions) -> list[str]:
+    """The steps that turn an installation of Debian into a system that is the same on every machine."""
     steps = [
-        f'chroot "$1" python3 -m venv --without-pip /{payload.HOME}',
-        'chroot "$1" env PYTHONHASHSEED=0 python3 -m compileall -qf --invalidation-mode unchecked-hash '
-        f"/{payload.HOME} /usr/lib/python3 /usr/lib/python{PYTHON[0]}.{PYTHON[1]}",
-        f'chroot "$1" /{payload.HOME}/bin/python3 -c "import host.process"',  # fails if a package is missing
+        """chroot "$1" sh -c 'PYTHONHASHSEED=0 python3 -m compileall -qf --invalidation-mode unchecked-hash """
+        "/usr/lib/python3*'",
         f'chroot "$1" systemctl --quiet enable {" ".join(SERVICES)}',
+        f'chroot "$1" systemctl --quiet disable {_DISABLED}',
         f'chroot "$1" systemctl --quiet mask {MASKED}',
         f'chroot "$1" dpkg-query --show > "$1/{payload.HOME}/packages"',
         f'cd "$1" && mkdir efi && touch etc/.updated && rm -rf {REMOVED}',
         'ln -sf ../run/systemd/resolve/stub-resolv.conf "$1/etc/resolv.conf"',
+        # The control files keep the date of their package.  That of the mirror would change the image every day.
+        'cd "$1" && grep -lE " usr/share/doc/.*/changelog.Debian.gz$" var/lib/dpkg/info/*.md5sums '
+        f"| xargs stat --format=%Y | sort -n | tail -n 1 > {PACKAGES_DATE}",
     ]
     if "haproxy" not in additions.packages:  # the ingress starts an HAProxy of its own
         steps.append('chroot "$1" systemctl --quiet mask haproxy.service')
-    if additions.files is not None:
-        payload.write_folder(folder / "files.tar", additions.files, epoch)
-        steps.append(f"tar-in {shlex.quote(str(folder / 'files.tar'))} /")
-    run(
-        "mmdebstrap",
-        "--variant=minbase",
-        f"--include={','.join([*PACKAGES, *additions.packages])}",
-        *(f"--dpkgopt=path-exclude={path}" for path in LEFT_OUT),
-        f"--essential-hook=tar-in {shlex.quote(str(added))} /",  # before the kernel, whose package makes the initrd
-        *(f"--customize-hook={step}" for step in steps),
-        SUITE,
-        str(folder / "system.tar"),
-        "-",
-        stdin="\n".join(sources()) + "\n",
-        epoch=epoch,
-    )
+    return steps
 
 
 def squash(folder: Path, epoch: int) -> Path:
@@ -147,3 +175,6 @@ def boot_files(system: Path, folder: Path) -> BootFiles:
             raise ImageError(f"the system has {len(paths)} files /{pattern}; it needs exactly one")
         found += paths
     return BootFiles(*found)
+
+
+keep_old_names(globals())

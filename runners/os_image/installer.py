@@ -18,6 +18,8 @@ from .tools import DISK_TOOLS, ImageError, require, run
 
 #: The running system; the initrd creates this link.
 RUNNING_SYSTEM = Path("/run/argosy-system")
+#: Linux has this directory if it was started by UEFI.
+FIRMWARE = Path("/sys/firmware/efi")
 #: The installer mounts no disk, and has a root shell on each console.
 _OPTIONS = (
     "fstab=no systemd.mask=getty.target "

@@ -41,7 +41,7 @@ def build(folder: Path) -> Path:
     search_path = f"[Service]\nEnvironment=PATH=/{ENGINE_PROGRAMS}:/usr/sbin:/usr/bin\n"
     for name in ("docker.service", "containerd.service"):
         (units / f"{name}.d" / "path.conf").write_text(search_path)
-    argosy("os", "build", "--out", folder / "argosy.img", "--files", folder / "files")
+    argosy("os", "build", "--debian=13", "--out", folder / "argosy.img", "--files", folder / "files")
     return folder / "argosy.img"
 
 

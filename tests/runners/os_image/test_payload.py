@@ -6,29 +6,29 @@ import tarfile
 import tomllib
 from pathlib import Path
 
-import pytest
-
-from runners.os_image import payload
+from runners.os_image import payload, persistence
 from tests.test_tidy import ROOT
 
 
-@pytest.mark.thorough
-def test_an_image_has_argosy_and_what_it_requires(tmp_path: Path) -> None:
-    """It has no development tools and no paths of this machine, and the archive is reproducible."""
-    first, second = tmp_path / "first", tmp_path / "second"
-    payload.write(first, 1767225600)
-    payload.write(second, 1767225600)
-    assert first.read_bytes() == second.read_bytes()
-    with tarfile.open(first) as archive:
-        entries = {entry.name: entry for entry in archive}
-    assert entries["usr/bin/argosy"].mode == 0o755
-    packages = {name.partition("site-packages/")[2].partition("/")[0] for name in entries}
-    assert packages >= {"cli", "runners", "pykka", "cryptography", "click"}
-    assert any(name.endswith("site-packages/cli/example_files/hello/hello@.service") for name in entries)
-    of_plotly = {name.partition("site-packages/plotly/")[2] for name in entries} - {""}
-    assert of_plotly == {"__init__.py", "package_data/plotly.min.js"}
-    assert not packages & {"narwhals", "pytest", "mypy", "ruff", "tests"}
-    assert not [name for name in entries if name.endswith(("direct_url.json", ".pyc", ".pth"))]
+def test_the_tree_is_archived_reproducibly_with_a_mount_for_each_folder(tmp_path: Path) -> None:
+    for name in ("first", "second"):
+        payload.write(tmp_path / name, 1767225600)
+    assert (tmp_path / "first").read_bytes() == (tmp_path / "second").read_bytes()
+    with tarfile.open(tmp_path / "first") as archive:
+        for program in ("usr/bin/argosy", "etc/shadow-maint/useradd-post.d/argosy"):
+            assert archive.getmember(program).mode == 0o755
+        for folder in persistence.FOLDERS:
+            unit = archive.extractfile(f"usr/lib/systemd/system/{folder}.mount")
+            assert unit is not None
+            assert f"What=/{persistence.STORE}/{folder}\nWhere=/{folder}\n" in unit.read().decode()
+
+
+def test_argosys_files_have_no_tests_and_no_paths_of_this_machine() -> None:
+    names = dict(payload.own_files()).keys()
+    assert names >= {"cli/main.py", "cli/example_files/hello/hello@.service"}
+    assert not [
+        name for name in names if name.startswith("tests/") or name.endswith(("direct_url.json", ".pyc", ".pth"))
+    ]
 
 
 def test_all_packages_of_a_source_tree_are_known() -> None:
