@@ -100,7 +100,7 @@ async def _waiting(call: Call, name: str) -> tuple[Contents, list[Choice], Remem
     remembered = await remembered_of(call, name)
     if remembered is not None and remembered.contents.parts and not Remembered(live).has_decisions:
         return remembered.contents, remembered.choices, remembered
-    return live, [one for one in choices.suspended(live.texts()) if one.kind != choices.FILE_ROUTE], None
+    return live, [choice for choice in choices.suspended(live.texts()) if choice.kind != choices.FILE_ROUTE], None
 
 
 def _is_other_project(args: WaitingArguments, remembered: Remembered | None) -> bool:
@@ -129,7 +129,7 @@ async def _transfer(
 ) -> Transfer:
     services = await _services(call, name, present)
     versions = {version for file in services.values() for version in file.spec.secret_versions.values()}
-    lost = await call.read(lambda store: {one for one in versions if key_of(SECRETS, one) not in store.live})
+    lost = await call.read(lambda store: {needed for needed in versions if key_of(SECRETS, needed) not in store.live})
     return Transfer(
         name,
         occasion,

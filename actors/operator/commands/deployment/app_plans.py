@@ -40,12 +40,14 @@ async def plan_of(
     pace = Pace(call.actor)
     rows = {}
     for name in sorted({*draft.new.parts, *draft.changes}):
-        part, change, stored = draft.new.parts.get(name), draft.changes.get(name), fleet.unit(name)
+        part = draft.new.parts.get(name)
+        change = draft.changes.get(name)
+        stored = fleet.unit(name)
         rows[name] = row = PlanRow(name, change or "none")
         if part is not None and change is not None:
             row.reason = _usual_reason(draft, name, is_rollback)
             if change is Change.UPDATE and stored is not None:
-                reread = [f"! {one}" for one in partitions.changes(name, stored.content, part.content)]
+                reread = [f"! {line}" for line in partitions.changes(name, stored.content, part.content)]
                 row.diff = [*reread, *diff.lines(unmarked(stored.content), unmarked(part.content))][:DIFF_LINES_MAX]
                 await pace.spend(len(part.content))
     evictions: list[str] = []
@@ -60,10 +62,10 @@ async def plan_of(
             draft.data.homes,
             {draft.name: draft.platforms},
         )
-        for one in placed:
-            row = rows[owner[one.unit]]
-            row.machine = ",".join(sorted({*row.machine.split(","), one.machine} - {""}))
-            row.reason = one.reason or row.reason
+        for placement in placed:
+            row = rows[owner[placement.unit]]
+            row.machine = ",".join(sorted({*row.machine.split(","), placement.machine} - {""}))
+            row.reason = placement.reason or row.reason
     warnings = [
         f"{job} runs before {', '.join(services[:5])} {'is' if len(services) == 1 else 'are'} updated, so that its "
         "failure changes no service; if it needs the new version, deploy that first"

@@ -34,8 +34,9 @@ async def retire_for(call: Call, draft: Draft, commit: Callable[[], Awaitable[in
     if not pending and not draft.data.retired:
         return await commit()
     try:
-        for problem in await _switch(call, [*pending, *draft.data.retired], False, draft.revision):
-            raise Failed(f"Compose's containers cannot be kept from restarting {problem}; nothing was deployed")
+        problems = await _switch(call, [*pending, *draft.data.retired], is_on=False, revision=draft.revision)
+        if problems:
+            raise Failed(f"Compose's containers cannot be kept from restarting {problems[0]}; nothing was deployed")
         revision = await commit()
     except Failed:
         await _put_back(call, draft)
@@ -50,11 +51,11 @@ async def _put_back(call: Call, draft: Draft) -> None:
     await catch_up(call, draft.name)
     stored = call.fleet.items(APPS).get(key_of(APPS, draft.name))
     if (stored.mod if stored is not None else 0) == draft.revision:
-        await _switch(call, draft.data.retired, True, draft.revision + 1)
+        await _switch(call, draft.data.retired, is_on=True, revision=draft.revision + 1)
 
 
 async def _switch(call: Call, containers: Iterable[RetiredContainer], is_on: bool, revision: int) -> list[str]:
-    """Return the errors of the machines."""
+    """Switch the containers' restart policies on or off, and return the errors of their machines."""
     policies = old_containers.policies_by_machine(containers)
     requests = [(machine, volume_verbs.RESTARTS_HERE(own, is_on, revision)) for machine, own in policies.items()]
     answers = zip(policies, await call.on_all(requests, RESTARTS_S) if requests else (), strict=True)

@@ -32,7 +32,7 @@ ADOPTED_MAX = 50
 
 
 def existing_volumes(fleet: FleetMirror) -> set[str]:
-    """The volumes of all applications that have replaced a path."""
+    """Return the volumes, of all applications, that have replaced a host path."""
     local = (names_in(VOLUMES, key)[1] for key in fleet.items(VOLUMES) if b".path." in key)
     stored = (key.removeprefix(REPLICATED).decode() for key in fleet.items(REPLICATED) if b".path." in key)
     found = {*local, *(volume for volume in stored if is_replicated(fleet, volume))}
@@ -40,14 +40,14 @@ def existing_volumes(fleet: FleetMirror) -> set[str]:
 
 
 def converted_paths(fleet: FleetMirror, application: str) -> set[str]:
-    """The paths that have a volume.  One that the live release mounts counts even if no machine has it."""
+    """Return the paths that have a volume. One that the live release mounts counts even if no machine has it."""
     volumes = existing_volumes(fleet)
     volumes.update(volume for spec in _live_specs(fleet, application, ".path.") for volume in spec.volumes)
     return path_volumes.paths_of(application, volumes)
 
 
 def _live_specs(fleet: FleetMirror, application: str, containing: str) -> Iterator[UnitSpec]:
-    """The services of the live release whose files contain a text."""
+    """Yield the services of the live release whose files contain a text."""
     record = fleet.find(AppRecord, APPS, application)
     for name, part in contents(fleet, application, record.current if record is not None else 0).parts.items():
         if containing in part.content and name.endswith(".service"):
@@ -55,7 +55,7 @@ def _live_specs(fleet: FleetMirror, application: str, containing: str) -> Iterat
 
 
 def adopted_paths(call: Call, application: str, given: Collection[str]) -> set[str]:
-    """The paths of ``--adopt-path`` that have no volume yet; raises an error if one cannot get one."""
+    """Return the paths of ``--adopt-path`` that have no volume yet. Raise an error if one cannot become a volume."""
     if len(given) > ADOPTED_MAX:
         raise BadRequest(f"adopted_paths_max: a deployment adopts at most {ADOPTED_MAX} paths")
     for path in given:
@@ -70,29 +70,36 @@ def adopted_paths(call: Call, application: str, given: Collection[str]) -> set[s
         raise Forbidden("only administrators can turn a host path into a volume")
     call.fleet.require(CONVERTS_PATHS)
     for path in sorted(paths):
-        if why := host_paths.refusal(application, path):
-            raise BadRequest(why)
+        refusal = host_paths.refusal(application, path)
+        if refusal:
+            raise BadRequest(refusal)
         refuse_converted_part(path, converted)
     for spec in _live_specs(call.fleet, application, "Volume=/"):
-        for path in (path for path in host_paths.mounted_by(spec) if host_paths.holder_of(path, paths)):
+        in_use = [path for path in host_paths.mounted_by(spec) if host_paths.holder_of(path, paths)]
+        if in_use:
+            path = in_use[0]
             raise Failed(f"--adopt-path: {spec.name.full} uses {path} already; run 'argosy volume replicate {path}'")
     return paths
 
 
 def refuse_converted_part(path: str, converted: Collection[str]) -> None:
     """Raise :class:`Failed` if a copy of a directory would include one whose data has moved into a volume."""
-    if stale := [other for other in converted if other.startswith(f"{path}/")]:
+    stale = [other for other in converted if other.startswith(f"{path}/")]
+    if stale:
         raise Failed(f"{path} cannot become a volume, because {some(stale)} inside it is one already")
 
 
 async def with_volumes(call: Call, application: str, files: list[UnitFile], paths: Collection[str]) -> list[UnitFile]:
-    """The files with volumes in place of these paths."""
+    """Return the unit files with volumes in place of these paths."""
     if not paths:
         return files
     texts = [part.content for file in files for part in _parts(file)]
-    if excess := limits.of_command(len(files), sum(map(len, texts))):
+    excess = limits.of_command(len(files), sum(map(len, texts)))
+    if excess:
         raise BadRequest(excess)
-    rewriter, pace, changed = PathRewriter(application, paths, texts), Pace(call.actor), []
+    rewriter = PathRewriter(application, paths, texts)
+    pace = Pace(call.actor)
+    changed = []
 
     def rewritten(dropins: list[DropIn]) -> list[DropIn]:
         return [replace(dropin, content=rewriter.rewrite(dropin.content)) for dropin in dropins]
@@ -111,14 +118,16 @@ def _parts(file: UnitFile) -> list[UnitFile | DropIn]:
 
 async def refuse_other_units(call: Call, application: str, path: str, machine: str) -> None:
     """Raise :class:`Failed` if a unit outside the application uses a directory of a machine, or may do so later."""
-    pace, users = Pace(call.actor), []
+    pace = Pace(call.actor)
+    users = []
     async with view_of(call) as view:
         for unit, spec in list(view.state.units.items()):
             await pace.count()
             is_there = machine in view.state.where.get(unit, ()) or not view.state.where.get(unit)
             if spec.application == application or not is_there or names.parse(unit).is_template:
                 continue
-            if (record := call.fleet.unit(unit)) is not None and path_volumes.uses_path(spec, record.content, path):
+            record = call.fleet.unit(unit)
+            if record is not None and path_volumes.uses_path(spec, record.content, path):
                 users.append(unit)
     if users:
         raise Failed(

@@ -52,34 +52,35 @@ class _Choice:
 
 
 async def plan(call: Call, args: PinArguments) -> str:
-    """The version that :func:`pin` would return."""
+    """Return the version that :func:`pin` would return, without storing anything."""
     await _check(call, args)
     return (await _choose(call, args, await call.read(lambda store: _read(store, args.name)))).version
 
 
 async def pin(call: Call, args: PinArguments) -> str:
-    """Set a secret if a value is given, and keep its value as a version; returns that version."""
+    """Set a secret if a value is given, and keep its value as a version, in one transaction. Return that version."""
     await _check(call, args)
     key = key_of(SECRETS, args.name)
     for _ in range(ATTEMPTS_MAX):
         stored = await call.read(lambda store: _read(store, args.name))
         choice = await _choose(call, args, stored)
-        offer, offer_key = stored.offers.get(choice.version), key_of(SECRET_VERSIONS, choice.version)
-        steps: list[Operation] = []
+        offer = stored.offers.get(choice.version)
+        offer_key = key_of(SECRET_VERSIONS, choice.version)
+        writes: list[Operation] = []
         if not choice.is_current:
-            steps.append(await encrypted_put(call, args.name, choice.value))
+            writes.append(await encrypted_put(call, args.name, choice.value))
         if not choice.is_stored:
             await _check_room(call, args.name, stored, len(choice.value))
-            steps.append(await encrypted_put(call, choice.version, choice.value))
+            writes.append(await encrypted_put(call, choice.version, choice.value))
         wanted = SecretOffer(round(call.wall(), 3), is_derived=args.value is not None)
         known = SecretOffer.load(offer.value) if offer is not None else None
-        if not steps and known is not None and known.is_fresh(call.wall()) and known.is_derived == wanted.is_derived:
+        if not writes and known is not None and known.is_fresh(call.wall()) and known.is_derived == wanted.is_derived:
             return choice.version
         guards = [
-            commands.modified_at(one, item.mod if item is not None else 0)
-            for one, item in ((key, stored.current), (offer_key, offer))
+            commands.modified_at(guarded_key, item.mod if item is not None else 0)
+            for guarded_key, item in ((key, stored.current), (offer_key, offer))
         ]
-        if await call.transaction(guards, [*steps, commands.put(offer_key, wanted.dump())]):
+        if await call.transaction(guards, [*writes, commands.put(offer_key, wanted.dump())]):
             return choice.version
     raise Failed(f"the secret {args.name} is being changed right now; try again")
 
@@ -106,13 +107,16 @@ def _read(store: Store, name: str) -> _Stored:
 
 
 async def _choose(call: Call, args: PinArguments, stored: _Stored) -> _Choice:
-    name, value = args.name, args.value
+    """Find the stored version that has the wanted value, or else name a new one."""
+    name = args.name
+    value = args.value
     if value is not None:
         is_current = await _has_value(call, name, stored.current, value)
         if call.keeps_rights and not is_current:
             await check_secret(call, args.application, name)
     elif stored.current is not None:
-        value, is_current = await _decrypt(call, name, stored.current), True
+        value = await _decrypt(call, name, stored.current)
+        is_current = True
     else:
         raise Missing(f"secret {name} is not kept in the cluster; argosy secret set {name}")
     version = secrets.version_of(name, await call.ask(keys_actor(call), Fingerprint(name, value), KEYS_S))
@@ -135,10 +139,12 @@ async def _has_value(call: Call, name: str, item: Item | None, value: bytes) -> 
 
 
 async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None:
+    """Raise :class:`Failed` if another version would exceed the limit of its secret or of the cluster."""
+
     def used(store: Store) -> int:
-        found = store.range(SECRETS, prefix_end(SECRETS))
-        sizes = (len(item.value) for key, item in found if secrets.is_version(name_in(SECRETS, key)))
-        return sum(max(one, COUNTED_BYTES_MIN) for one in sizes)
+        items = store.range(SECRETS, prefix_end(SECRETS))
+        sizes = (len(item.value) for key, item in items if secrets.is_version(name_in(SECRETS, key)))
+        return sum(max(version_size, COUNTED_BYTES_MIN) for version_size in sizes)
 
     remedy = f"those that no release names are removed within {GRACE_S / 60 + 1:.0f} minutes"
     if len(stored.versions) >= VERSIONS_MAX:

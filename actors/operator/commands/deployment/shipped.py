@@ -1,4 +1,12 @@
-"""Stores the files that are shipped with units, and checks the versions that unit files name."""
+"""Stores the files that are shipped with units, and checks the versions that unit files name.
+
+1. :func:`offer` reserves room for an archive, and tells the client which pieces are missing.
+2. :func:`put` stores each of them.
+3. :func:`require_stored` lets a unit file name the archive only if it is complete.
+
+A crash leaves an archive that no unit names. A repeated command sends only the rest, and otherwise the archive is
+removed after ``GRACE_S``.
+"""
 
 from __future__ import annotations
 
@@ -44,32 +52,36 @@ ATTEMPTS_MAX = 20
 
 
 async def offer(call: Call, args: OfferArguments) -> list[int]:
-    """Reserve room for an archive, and keep it for a while; returns the numbers of the pieces that are missing."""
+    """Reserve room for an archive and keep it for a while. Return the numbers of the pieces that are missing."""
     await _check_owner(call, args.owner)
     if not 0 < args.size <= ARCHIVE_BYTES_MAX:
         raise BadRequest(f"archive_bytes_max: a shipped file or folder has at most {format_size(ARCHIVE_BYTES_MAX)}")
     is_whole = len(args.hashes) == args.size // PIECE_BYTES + 1
-    if not is_whole or not all(re.fullmatch("[0-9a-f]{64}", one) for one in args.hashes):
+    if not is_whole or not all(re.fullmatch("[0-9a-f]{64}", piece_hash) for piece_hash in args.hashes):
         raise BadRequest(f"hashes: expected the SHA-256 of each piece of {PIECE_BYTES} bytes, and of the rest")
     version = f"{args.owner}/{archive.digest_of(args.size, args.hashes)}"
-    key, record = key_of(ARCHIVES, version), ArchiveRecord(round(call.wall(), 3), args.size, tuple(args.hashes))
+    key = key_of(ARCHIVES, version)
+    record = ArchiveRecord(round(call.wall(), 3), args.size, tuple(args.hashes))
 
     keys = [piece_key(version, number) for number in range(len(args.hashes))]
 
     def read(store: Store) -> tuple[Item | None, int, list[Item | None]]:
-        item, last = store.live.get(key), store.live.get(LAST_OFFER)
+        item = store.live.get(key)
+        last_offer = store.live.get(LAST_OFFER)
         if item is None:
             _check_room(store, args.owner, args.size)
-        return item, last.mod if last is not None else 0, [store.live.get(one) for one in keys]
+        return item, last_offer.mod if last_offer is not None else 0, [store.live.get(place) for place in keys]
 
     if args.is_private and not call.fleet.lacking(ENCRYPTS_FILES):
         await _encrypt_stored(call, args.owner, {f"{args.owner}/{digest}" for digest in args.public})
     for _ in range(ATTEMPTS_MAX):
-        item, last, pieces = await call.read(read)
+        item, last_offer, pieces = await call.read(read)
         missing = [n for n, piece in enumerate(pieces) if not await _is_kept(call, keys[n], piece, args.is_private)]
         if item is not None and ArchiveRecord.load(item.value).is_fresh(call.wall()):
             return missing
-        guard = commands.modified_at(key, item.mod) if item is not None else commands.modified_at(LAST_OFFER, last)
+        guard = (
+            commands.modified_at(key, item.mod) if item is not None else commands.modified_at(LAST_OFFER, last_offer)
+        )
         if await call.transaction([guard], [commands.put(key, record.dump()), commands.put(LAST_OFFER, b"")]):
             return missing
     raise Failed("too many files are being shipped right now; try again")
@@ -99,33 +111,36 @@ async def _is_kept(call: Call, key: bytes, piece: Item | None, is_private: bool)
 
 async def put(call: Call, args: PutArguments) -> None:
     """Store a piece of an archive that was offered."""
+    expired = "the upload is unknown or has expired; repeat the command"
     version = f"{args.owner}/{args.digest}"
-    key = key_of(ARCHIVES, version)
-    item = await call.read(lambda store: store.live.get(key))
-    if item is not None:
-        record = ArchiveRecord.load(item.value)
-        size = min(PIECE_BYTES, record.size - args.number * PIECE_BYTES)
-        is_expected = 0 <= args.number < len(record.hashes) and len(args.data) == size
-        if not is_expected or archive.hash_of(args.data) != record.hashes[args.number]:
-            raise BadRequest(f"chunk {args.number} of the upload does not match its announced checksum")
-        place, value = piece_key(version, args.number), args.data
-        # data that looks encrypted is encrypted too, so that no reader has to guess
-        if (args.is_private or key_of_piece(value)) and not call.fleet.lacking(ENCRYPTS_FILES):
-            value = await call.ask(keys_actor(call), EncryptPiece(place, value), KEYS_S)
-        step = commands.put(place, value)
-        if await call.transaction([commands.created_at(key, item.create)], [step]):
-            return
-    raise Failed("the upload is unknown or has expired; repeat the command")
+    archive_key = key_of(ARCHIVES, version)
+    item = await call.read(lambda store: store.live.get(archive_key))
+    if item is None:
+        raise Failed(expired)
+    record = ArchiveRecord.load(item.value)
+    size = min(PIECE_BYTES, record.size - args.number * PIECE_BYTES)
+    is_expected = 0 <= args.number < len(record.hashes) and len(args.data) == size
+    if not is_expected or archive.hash_of(args.data) != record.hashes[args.number]:
+        raise BadRequest(f"chunk {args.number} of the upload does not match its announced checksum")
+    key = piece_key(version, args.number)
+    value = args.data
+    # Data that looks encrypted is encrypted too, so that no reader has to guess.
+    if (args.is_private or key_of_piece(value)) and not call.fleet.lacking(ENCRYPTS_FILES):
+        value = await call.ask(keys_actor(call), EncryptPiece(key, value), KEYS_S)
+    if not await call.transaction([commands.created_at(archive_key, item.create)], [commands.put(key, value)]):
+        raise Failed(expired)
 
 
 async def refuse_older_machines(call: Call, what: str) -> None:
     """Raise :class:`Failed` while a machine has a version that knows neither shipped files nor versions of secrets."""
     await call.fleet.wait_until_ready()
-    if older := call.fleet.lacking(SHIPS_FILES):
+    older = call.fleet.lacking(SHIPS_FILES)
+    if older:
         raise Failed(f"{what}: {refusal(SHIPS_FILES, older)}")
 
 
 async def _check_owner(call: Call, owner: str) -> None:
+    """Raise an error unless ``owner`` names an application, or a unit for which the caller may ship files."""
     await refuse_older_machines(call, "File=")
     if "." not in owner:
         try:
@@ -143,12 +158,13 @@ def _missing(store: Store, version: str, record: ArchiveRecord) -> list[int]:
 
 
 def _check_room(store: Store, owner: str, size: int) -> None:
+    """Raise :class:`Failed` if another archive of this size would exceed the limit of its owner or of the cluster."""
     for prefix, limit, text in (
         (key_of(ARCHIVES, owner, ""), OWNER_BYTES_MAX, f"owner_bytes_max: the shipped files of {owner}"),
         (ARCHIVES, CLUSTER_BYTES_MAX, "cluster_bytes_max: the shipped files of a cluster"),
     ):
         sizes = [size, *(ArchiveRecord.load(item.value).size for _, item in store.range(prefix, prefix_end(prefix)))]
-        if sum(max(one, COUNTED_BYTES_MIN) for one in sizes) > limit:
+        if sum(max(archive_size, COUNTED_BYTES_MIN) for archive_size in sizes) > limit:
             raise Failed(
                 f"{text} have at most {format_size(limit)} in all kept versions; put large files into an image, or "
                 f"destroy units (what no unit names is removed within {GRACE_S / 60 + 1:.0f} minutes)"
@@ -157,7 +173,8 @@ def _check_room(store: Store, owner: str, size: int) -> None:
 
 async def check_versions(call: Call, texts: Mapping[str, str], is_plan: bool) -> None:
     """Refuse unit files whose ``File=`` have no content, or the content of somebody else."""
-    pace, pinned = Pace(call.actor), []
+    pace = Pace(call.actor)
+    pinned = []
     for unit, text in texts.items():
         if not pins.may_have(text):
             continue
@@ -176,6 +193,7 @@ async def check_versions(call: Call, texts: Mapping[str, str], is_plan: bool) ->
 
 
 def _check_own(call: Call, unit: str, wanted: pins.Pins) -> None:
+    """Raise :class:`Forbidden` if a unit newly names the files or the secrets of somebody else."""
     known = call.fleet.stored_units()
     source = known.source(unit)
     given = pins.of_unit(known[source].record.content) if source else pins.Pins()
@@ -190,12 +208,13 @@ def _check_own(call: Call, unit: str, wanted: pins.Pins) -> None:
 
 async def require_stored(call: Call, texts: Iterable[str]) -> None:
     """Raise :class:`Failed` unless the store has the files and the versions of secrets that these unit files name."""
-    pace, wanted = Pace(call.actor), []
+    pace = Pace(call.actor)
+    wanted = []
     for text in filter(pins.may_have, dict.fromkeys(texts)):
         wanted.append(pins.of_unit(text))
         await pace.spend(len(text))
-    if any(one.files or one.secrets for one in wanted):
-        await call.read(lambda store: [_require(store, one) for one in wanted])
+    if any(pinned.files or pinned.secrets for pinned in wanted):
+        await call.read(lambda store: [_require(store, pinned) for pinned in wanted])
 
 
 def _require(store: Store, wanted: pins.Pins) -> bool:

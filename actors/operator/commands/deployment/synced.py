@@ -26,13 +26,14 @@ MACHINES_MAX = 16
 
 
 async def compare(call: Call, args: CompareArguments) -> list[Report]:
-    """The different results for the copies of a volume; none if it does not exist yet."""
+    """Compare a tree with the copies of a volume, and return the distinct reports. A new volume has none."""
     if call.keeps_rights and not args.volume.startswith(scoped(args.application, "")):
         raise Forbidden(f"the volume {args.volume} does not belong to {args.application}")
     fleet = call.fleet
     await fleet.wait_until_ready()
     volumes = known_volumes(fleet)
-    record, holders = volumes.replicated.get(args.volume), list(volumes.copies(args.volume))
+    record = volumes.replicated.get(args.volume)
+    holders = list(volumes.copies(args.volume))
     if record is None and not holders:
         return []
     command = file_verbs.COMPARE_HERE(args.volume, record.name if record is not None else "", args.tree)
@@ -47,7 +48,7 @@ async def compare(call: Call, args: CompareArguments) -> list[Report]:
 
 
 async def compare_here(call: Call, args: CompareHereArguments) -> bytes:
-    """The report about this machine's copy, in JSON."""
+    """Return the report about this machine's copy, in JSON."""
     if "/" in args.volume + args.stored:
         raise BadRequest("expected the name of a container's volume")
     check_name(args.volume)
@@ -57,7 +58,10 @@ async def compare_here(call: Call, args: CompareHereArguments) -> bytes:
 
 
 async def written(call: Call, args: WrittenArguments) -> dict[str, list[Written] | None]:
-    """The written copies by name of machine, also where the application no longer runs; None if one does not answer."""
+    """Return the shipped files that containers have written to, by machine, or None for one that does not answer.
+
+    That includes the machines on which the application no longer runs.
+    """
     fleet = call.fleet
     await fleet.wait_until_ready()
     names = {key: record.name for key, record in fleet.machines().items() if record.engine and fleet.is_alive(key)}
@@ -70,8 +74,9 @@ async def written(call: Call, args: WrittenArguments) -> dict[str, list[Written]
 
 
 async def written_here(call: Call, args: WrittenArguments) -> list[Written]:
-    """Those of this machine."""
-    if (folders := call.host.ports.files) is None:
+    """Return the shipped files that containers have written to on this machine."""
+    folders = call.host.ports.files
+    if folders is None:
         return []
     found: list[Written] = await call.actor.outcome(partial(folders.written, args.application, args.digests))
     return found
