@@ -1,8 +1,13 @@
-"""Executes the steps of moves and restores on this machine's volumes, for the leader.
+"""The volume worker executes the steps of moves and restores on this machine's volumes, for the leader.
 
-A step may take hours: the leader repeats its request until the answer says that the step has ended, and so does the
-next leader.  Every request carries the volume's latest ticket.  The leader gets a ticket first, and then confirms with
-a quorum that the step is still due, so a request that was delayed or comes from a former leader is refused.
+1. The leader gets a *ticket* for a volume, which invalidates all earlier ones.
+2. It confirms with a quorum that the step is still due, and requests it with that ticket. So a request that was
+   delayed, or comes from a former leader, is refused.
+3. The worker begins a *job*, which may take hours. The leader repeats its request until the job has ended.
+
+If the leader crashes, the job goes on. The next leader waits for it if it requests the same step, but opens a stream
+anew. If this host crashes, its tickets and jobs are gone, and the leader begins again with a new ticket. The staging
+directory shows how far the work had come (see ``runners/volumes/staging.py``).
 """
 
 from __future__ import annotations
@@ -39,8 +44,10 @@ from .volume_pauses import Quiesce, Resume
 T = TypeVar("T")
 #: The name of the actor on every machine.
 WORKER = "volumes"
-#: Seconds for which a request waits for the end of its step, and between two checks of it.
-POLL_S, _CHECK_S = 1.0, 0.02
+#: Seconds for which a request waits for the end of its step.
+POLL_S = 1.0
+#: Seconds between two checks during that wait.
+_CHECK_S = 0.02
 #: Seconds for which a ticket stays valid after its last use.
 TICKET_S = 150.0
 #: Seconds to wait for an answer about a repository, or about the snapshots of a volume.
@@ -207,6 +214,8 @@ class Progress(Struct, frozen=True):
 
 @dataclass(slots=True)
 class _Job:
+    """A step that was begun. Requests with the same ``key`` share it. Its ``outcome`` is None while it runs."""
+
     key: tuple[str, ...]
     outcome: Progress | BaseException | None = None
 
@@ -230,7 +239,7 @@ class Workers:
         self._here = here
 
     async def ask(self, machine: str, request: Request, kind: type[T], seconds: float) -> T:
-        """The answer of a machine's worker."""
+        """Send a request to a machine's worker, and return its answer as the type ``kind``."""
         answer = await self._actor.ask(self._ref(machine, WORKER), _command(request), seconds)
         return msgspec.convert(answer, kind, builtin_types=(bytes,))
 
@@ -241,7 +250,7 @@ class Workers:
         return [(machine, answer) for (machine, _), answer in answers if isinstance(answer, BaseException)]
 
     async def backups(self, machine: str, repository: Repository, create: bool = False) -> list[Snapshot]:
-        """The snapshots in a repository, as a machine sees them; only for a small one."""
+        """Return the snapshots that a machine sees in a repository, which must be small enough for one answer."""
         return await self.ask(machine, ListBackups(repository, create), list[Snapshot], LIST_S)
 
     async def follow_listing(
@@ -267,11 +276,11 @@ class Workers:
         return {snapshot.id for snapshot in await self.ask(through or machine, request, list[Snapshot], 2 * LIST_S)}
 
     async def snapshots(self, machine: str, volume: Stored, take: str = "", delete: Iterable[str] = ()) -> Snapshots:
-        """The snapshots of a replicated volume, after a machine has taken and deleted some."""
+        """Have a machine take and delete snapshots of a replicated volume, and return those that it has then."""
         return await self.ask(machine, ChangeSnapshots(volume, take, tuple(delete)), Snapshots, LIST_S)
 
     async def inspect(self, machine: str, volume: str, operation: str = "") -> Inspection:
-        """The disk of a volume on a machine."""
+        """Return the space on a volume's disk, and whether it still has the data that ``operation`` has replaced."""
         return await self.ask(machine, Inspect(volume, operation), Inspection, LIST_S)
 
     def streams(self, machine: str, ticket: str) -> RemoteStore:
@@ -334,11 +343,13 @@ class VolumeWorker(Actor):
         self._volumes = volumes
         self._replicated = replicated
         self._pauses = pauses
-        self._holding: set[str] = set()  # the operations whose volumes are mounted
+        #: The operations whose replicated volumes are mounted here.
+        self._holding: set[str] = set()
         self._rng = rng
         self._others = Workers(self, router, machine)
         self._accesses: dict[str, _Access] = {}
-        self._opening: set[str] = set()  # repositories
+        #: The addresses of the repositories for which a request is being forwarded.
+        self._opening: set[str] = set()
         self._listings = Listings(volumes)
 
     @handles(Command)
@@ -379,6 +390,7 @@ class VolumeWorker(Actor):
         return await self._call(lambda: self._volumes.snapshots(request.repository, request.create))
 
     async def _forward(self, request: ListBackups) -> list[Snapshot]:
+        """Pass a request on to its machine, one at a time for each repository, so that only one can create that."""
         address = request.repository.address
         while address in self._opening:
             await self.sleep(_CHECK_S)
@@ -389,12 +401,14 @@ class VolumeWorker(Actor):
             self._opening.discard(address)
 
     def _new_ticket(self, volume: str) -> str:
+        """Replace a volume's ticket. A running job goes on, but the outcome of a finished one is forgotten."""
         job = self._accesses.get(volume, _Access()).job
         running = job if job is not None and job.outcome is None else None
         self._accesses[volume] = _Access(self._rng.token(), self.now(), job=running)
         return self._accesses[volume].ticket
 
     def _access(self, volume: str, ticket: str) -> _Access:
+        """Renew a ticket and return its access. Raise :class:`NotNow` if it was replaced or has expired."""
         access = self._accesses.get(volume)
         if access is None or access.ticket != ticket or self.now() - access.used > TICKET_S:
             raise NotNow(f"the request about {volume} is out of date")
@@ -402,6 +416,10 @@ class VolumeWorker(Actor):
         return access
 
     async def _step(self, step: Step) -> Progress:
+        """Begin a step unless it has begun. Return its result, or its progress if it has not ended within ``POLL_S``.
+
+        Any other job on the volume is interrupted, and must end first.
+        """
         key = (step.operation, step.action, step.ticket if step.action in _OF_STREAM else "")
         answer_at = self.now() + POLL_S
         while True:
@@ -422,6 +440,7 @@ class VolumeWorker(Actor):
             await self.sleep(_CHECK_S)
 
     def _begin(self, step: Step, key: tuple[str, ...]) -> _Job:
+        """Start the job of a step. Raise :class:`NotNow` if a unit is in its way, or its mount is gone."""
         running = [unit for unit in step.units if self.system.find(f"units/{unit}") is not None]
         if running and step.action in _EXCLUSIVE:
             raise NotNow(f"{running[0]} has not ended")
@@ -441,6 +460,7 @@ class VolumeWorker(Actor):
         return job
 
     async def _run_on_mount(self, job: _Job, step: Step, mounted: Mounted) -> None:
+        """Run a job on a replicated volume: first the mounter's part of it, and then the blocking part."""
         try:
             if step.action == "mount":
                 await self.ask(self.system.find(MOUNTER), Hold(mounted.volume, step.operation), HOLD_S)
@@ -471,16 +491,20 @@ class VolumeWorker(Actor):
             await self.ask(self.system.find(MOUNTER), Release(step.copy_of, step.operation, step.snapshot), HOLD_S)
 
     async def _on_storage(self, work: Callable[[Replicated], T]) -> T:
-        if (port := self._replicated) is None:
+        """Run blocking work on the replicated storage, outside the actor's thread."""
+        port = self._replicated
+        if port is None:
             raise VolumeError("this host cannot use replicated storage")
         done: T = await self.outcome(lambda done: port.call(lambda: work(port), done))
         return done
 
     async def _piece(self, piece: StreamPiece) -> bytes:
-        access, data = self._access(piece.volume, piece.ticket), piece.data
+        """Write the next piece of a stream or, if the request has no data, read and return it."""
+        access = self._access(piece.volume, piece.ticket)
+        data = piece.data
         if piece.offset != access.offset:
             raise NotNow(f"a piece of {piece.volume} is out of order")
-        access.offset = -1
+        access.offset = -1  # No other piece is accepted meanwhile, nor after a failure.
         if data is None:
             data = answer = await self._call(lambda: self._volumes.read(piece.ticket))
         else:
@@ -490,13 +514,15 @@ class VolumeWorker(Actor):
         return answer
 
     async def _call(self, work: Callable[[], T]) -> T:
+        """Run blocking work on the local volumes, outside the actor's thread."""
         done: T = await self.outcome(lambda done: self._volumes.call(work, done))
         return done
 
 
 def _execute(volumes: Volumes, step: Step) -> Progress:
     """Execute a step.  It blocks, so it runs outside the actor's thread."""
-    volume, operation = step.volume, step.operation
+    volume = step.volume
+    operation = step.operation
     match step.action:
         case "measure" if host_paths.is_copy_of_path(volume, step.copy_of):
             return Progress(size=volumes.measure_path(step.copy_of))
@@ -546,6 +572,7 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
 
 
 def _execute_on_mount(volumes: Volumes, storage: Replicated, step: Step, mounted: Mounted) -> Progress:
+    """Execute a step on a replicated volume. It blocks, so it runs outside the actor's thread."""
     stored = mounted.stored
 
     def roll_back(name: str) -> None:
@@ -575,7 +602,7 @@ def _execute_on_mount(volumes: Volumes, storage: Replicated, step: Step, mounted
             storage.abandon(Stored(mounted.clone))
         case "roll-back":
             roll_back(step.snapshot)
-        case "put-back" if mounted.kept_as in dict(storage.snapshots(stored)):  # else it is unchanged
+        case "put-back" if mounted.kept_as in dict(storage.snapshots(stored)):  # Without it, nothing was written.
             roll_back(mounted.kept_as)
     return Progress()
 

@@ -15,13 +15,16 @@ from .volume_work import VolumeWork
 
 class _ReplicatedWork(VolumeWork):
     async def _here(self, action: Action, room: Room = Room(0)) -> Progress:
-        """A step on the local data, or on the mount."""
+        """Take an action on the target, on the local data or on the mount."""
         operation = self._operation
         volume = operation.volume if operation.conversion else conversions.incoming(operation)
         return await self._step(operation.target, volume, action, room)
 
     async def _mounted(self, *actions: Action) -> None:
-        """The steps are confirmed after the mount, so a machine that is replaced later is also fenced."""
+        """Mount the volume, and take these actions on it.
+
+        Each is confirmed after the mount, so a machine that is replaced later is also fenced.
+        """
         await self._here("mount")
         for action in actions:
             await self._here(action)
@@ -33,7 +36,7 @@ class Replicating(_ReplicatedWork):
     async def do(self, work: Work) -> VolumeOperation:
         """Do the work; returns the operation with the results."""
         if work is Work.CHECK:
-            await self._here("create")  # its unit may never have started
+            await self._here("create")  # Its unit may never have started.
             return replace(self._operation, total_bytes=(await self._here("measure")).size)
         if work is Work.COPY:
             await self._mounted("copy-live")
@@ -65,14 +68,19 @@ class Localizing(_ReplicatedWork):
 
 
 class Filling(_ReplicatedWork):
-    """Gives a replicated volume the files of a backup, of an import, or of one of its snapshots."""
+    """Gives a replicated volume the files of a backup, of an import, or of one of its snapshots.
+
+    A backup or an import is first staged on the target's disk. The switch snapshots the present data, if there is any,
+    and then writes into the volume. A crash then leaves a mixture, which no unit may mount until the switch has been
+    repeated, or undone from that snapshot.
+    """
 
     async def do(self, work: Work) -> VolumeOperation:
         """Do the work; returns the operation with the results."""
         operation = self._operation
         is_snapshot = operation.kind == "restore" and not operation.repository
         if work is Work.CHECK and operation.creates is None:
-            await self._mounted("unmount")  # a volume that cannot be mounted could not be rolled back either
+            await self._mounted("unmount")  # A volume that cannot be mounted could not be rolled back either.
         if work is Work.CHECK and is_snapshot:
             return replace(operation, snapshot_id=operation.snapshot)
         if work is Work.CHECK:
@@ -84,7 +92,7 @@ class Filling(_ReplicatedWork):
         elif work is Work.SWITCH and operation.creates is not None:
             await self._mounted("copy-staged", "unmount")
         elif work is Work.SWITCH:
-            await self._mounted("unmount")  # what the units have not synced belongs in the snapshot
+            await self._mounted("unmount")  # What the units have not synced belongs in the snapshot.
             await self._mounted("keep", "roll-back" if is_snapshot else "copy-staged", "unmount")
         elif work is Work.UNDO:
             await self._mounted("put-back", "unmount")
@@ -96,7 +104,11 @@ class Filling(_ReplicatedWork):
 
 
 class Cloning(_ReplicatedWork):
-    """Returns a block volume to a snapshot.  It writes to neither: the record changes to the name of a clone."""
+    """Returns a block volume to a snapshot, by giving its record the name of a clone of that snapshot.
+
+    That happens in the transaction that ends the operation, so after a crash the volume has either all of its old data
+    or all of the snapshot's.
+    """
 
     async def do(self, work: Work) -> VolumeOperation:
         """Do the work; returns the operation with the results."""
@@ -137,7 +149,7 @@ class _CopyingPath(VolumeWork):
 
 
 def work_of(operation: VolumeOperation) -> type[VolumeWork]:
-    """What carries an operation out."""
+    """Return the class that does the work of an operation."""
     if copies_path(operation):
         return _CopyingPath
     if operation.conversion:

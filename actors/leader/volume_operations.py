@@ -1,7 +1,14 @@
-"""Moves and restores volumes, on the Raft leader.
+"""The actor that carries out the operations on volumes, such as moves and restores, on the Raft leader.
 
-``fleet/volumes/operations.py`` decides the next step.  This actor reads the facts, has the machines do the work, and
-stores the result.  Every phase can be repeated, so the next leader continues from what is stored.
+For each unfinished operation it repeats these steps:
+
+1. Read the operation and its facts, with the confirmation of a quorum.
+2. Let ``fleet/volumes/operations.py`` decide what is next. That module describes the phases.
+3. If that is work, have the machines do it (``volume_work.py``), and then check that it is still due.
+4. Store the outcome, provided that the records have not changed and this host still leads.
+
+Only step 4 advances an operation. After a crash before it, the machines may have done some or all of the work. The next
+leader reads the same phase and asks for the same work, which is safe to repeat.
 """
 
 from __future__ import annotations
@@ -15,7 +22,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of, name_in
+from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of, name_in
 from fleet.storage import conversions
 from fleet.volumes import operations
 from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
@@ -40,10 +47,14 @@ from .volume_work import VolumeWork
 
 logger = logging.getLogger("argosy.volumes")
 
-#: Seconds between two polls of a waiting operation, and between two records of its progress.
-POLL_S, PROGRESS_S = 0.25, 1.0
-#: Attempts at the work of a phase that may end without an answer, and seconds between them.
-ATTEMPTS_MAX, RETRY_S = 12, 2.0
+#: Seconds between two polls of an operation that is expected to go on soon.
+POLL_S = 0.25
+#: The minimum seconds between two records of an operation's progress.
+PROGRESS_S = 1.0
+#: How many times the work of a phase is attempted if its outcome stays unknown.
+ATTEMPTS_MAX = 12
+#: Seconds between two such attempts.
+RETRY_S = 2.0
 #: Seconds between two searches for expired operations.
 FORGET_S = 600.0
 
@@ -71,7 +82,7 @@ class VolumeOperations(LeaderActor):
         self._kept.poll()
 
     def on_lead(self) -> None:
-        """The tasks of another term end by themselves."""
+        """Forget the tasks of an earlier term, which then end by themselves."""
         self._runs = {}
 
     def on_mirror_ready(self) -> None:
@@ -90,6 +101,11 @@ class VolumeOperations(LeaderActor):
             elif operation.id not in self._runs:
                 self._runs[operation.id] = _Run(self, operation.id)
                 self.start_task(self._runs[operation.id].carry_out())
+        self._forget_expired(finished)
+        return Round(again_s=FORGET_S)
+
+    def _forget_expired(self, finished: list[VolumeOperation]) -> None:
+        """End the tasks of finished operations, and delete old records unless kept data or waiting units need them."""
         newest = {operation.volume: operation for operation in stored_operations(self.items)}
         for number, operation in enumerate(reversed(finished)):
             self._runs.pop(operation.id, None)
@@ -97,10 +113,9 @@ class VolumeOperations(LeaderActor):
             is_needed = operation.kept_until or (is_awaited(operation) and newest[operation.volume].id == operation.id)
             if is_old and not is_needed:
                 self.propose(commands.delete(key_of(VOLUME_OPERATIONS, operation.id)), term=self.term)
-        return Round(again_s=FORGET_S)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """An operation may have begun or ended."""
+        """React to a change of a volume or an operation, or to the loss of a machine."""
         self._kept.note(key)
         if key.startswith(VOLUMES):
             self._old_copies.note(key, item)
@@ -121,11 +136,11 @@ class VolumeOperations(LeaderActor):
                 self.wake()
 
     def is_current(self, run: _Run) -> bool:
-        """Whether a task should continue."""
+        """Return whether a task should continue."""
         return self._runs.get(run.id) is run
 
     def wall(self) -> float:
-        """Seconds since 1970."""
+        """Return the time in seconds since 1970."""
         return self._ports.clock.wall()
 
 
@@ -136,9 +151,13 @@ class _Run:
         self.id = operation_id
         self._actor = actor
         self._term = actor.term
+        #: The operation's live machines at the last read, and since when they have been the same.
         self._alive: frozenset[str] | None = None
         self._alive_since = 0.0
-        self._attempts = self._effort = 0
+        #: The number of failed attempts at the present work.
+        self._attempts = 0
+        #: The machine's effort when progress was last stored, and the time of that.
+        self._effort = 0
         self._reported = actor.now()
 
     async def carry_out(self) -> None:
@@ -151,29 +170,35 @@ class _Run:
                 await self._actor.sleep(pause)
 
     async def _take_step(self) -> float:
-        """Take one step; returns the seconds to wait before the next."""
+        """Take steps 1 to 4 once, and return the seconds to wait before doing so again."""
         stored = await self._read()
-        decision = operations.decide(stored.operation, stored.facts)
+        operation = stored.operation
+        decision = operations.decide(operation, stored.facts)
         if decision is Work.WAIT:
-            is_for_units = stored.operation.phase is VolumePhase.STOPPING
-            return (
-                POLL_S
-                if is_for_units or stored.operation.release or operations.awaits_client(stored.operation)
-                else RETRY_S
+            is_urgent = (
+                operation.phase is VolumePhase.STOPPING or operation.release or operations.awaits_client(operation)
             )
-        update = await self._attempt(stored, decision) if isinstance(decision, Work) else (stored, decision)
-        if update is None:
-            return RETRY_S
-        if decision is Work.SWITCH and update[1].operation.phase is VolumePhase.DONE:
-            await self._complete(*update)
+            return POLL_S if is_urgent else RETRY_S
+        if isinstance(decision, Work):
+            outcome = await self._attempt(stored, decision)
+            if outcome is None:
+                return RETRY_S
+            stored, update = outcome
         else:
-            await self._write(*update)
+            update = decision
+        if decision is Work.SWITCH and update.operation.phase is VolumePhase.DONE:
+            await self._complete(stored, update)
+        else:
+            await self._write(stored, update)
         self._attempts = 0
-        logger.info("volume %s: %s", stored.operation.volume, operations.summary(update[1].operation))
+        logger.info("volume %s: %s", operation.volume, operations.summary(update.operation))
         return 0.0
 
     async def _complete(self, stored: Stored, update: Update) -> None:
-        """The restores of one application end together and get in each other's way.  That must not repeat a copy."""
+        """Store that the operation is done, retrying the write without repeating the switch.
+
+        The restores of one application end together, so their writes often conflict, and a switch may be a long copy.
+        """
         for _ in range(ATTEMPTS_MAX):
             with suppress(NotWritten):
                 await self._write(stored, update)
@@ -183,45 +208,53 @@ class _Run:
         await self._write(stored, update)
 
     async def _attempt(self, stored: Stored, work: Work) -> tuple[Stored, Update] | None:
-        """Have the machines work; returns what follows from it, or None if it is to be tried again."""
-        operation, problem = stored.operation, ""
+        """Take step 3. Return the records as they are afterwards and the update for them, or None to try again."""
+        operation = stored.operation
+        problem = ""
         try:
-            reads_backup = operation.repository and work in (Work.CHECK, Work.COPY)
-            repository = await open_repository(self._actor, operation.repository) if reads_backup else None
-            self._effort = 0
-            attempt: VolumeWork = work_of(operation)(
-                operation,
-                self._actor.workers,
-                lambda size: self._report(work, size, attempt.effort),
-                repository,
-                stored.room.ledger,
-            )
-            learned = await attempt.do(work)
+            with_results = await self._do_work(stored, work)
         except (NotWritten, _Outdated):
             raise
         except Exception as error:
             logger.warning("volume %s: could not %s: %s", operation.volume, work.value, error)
             self._attempts += 1
+            # After any other error, such as a timeout, the work may yet succeed. A cleanup is always retried.
             is_final = isinstance(error, VolumeError | Missing) and not operation.phase.is_over
             if not is_final and self._attempts < ATTEMPTS_MAX:
                 return None
             problem = str(error) or type(error).__name__
+
         stored = await self._still_due(work)
         if operation.phase.is_over:
-            machine = operation.target if work is Work.TIDY_TARGET else operation.source
-            machine = operation.leftovers[0] if work is Work.TIDY_FORMER else machine
-            return stored, operations.tidied(stored.operation, machine, problem)
+            return stored, operations.tidied(stored.operation, _tidied_machine(operation, work), problem)
         if work is Work.CHECK and not problem:
-            problem = conversions.refusal(learned, stored.room.ledger)
+            problem = conversions.refusal(with_results, stored.room.ledger)
         if problem:
             failure = operations.fail(stored.operation, stored.facts, problem)
             return (stored, failure) if failure is not None else None
-        return stored, operations.advance(learned if work is Work.CHECK else stored.operation, stored.facts)
+        return stored, operations.advance(with_results if work is Work.CHECK else stored.operation, stored.facts)
+
+    async def _do_work(self, stored: Stored, work: Work) -> VolumeOperation:
+        """Have the machines do the work, and return the operation with what a check has measured."""
+        operation = stored.operation
+        repository = None
+        if operation.repository and work in (Work.CHECK, Work.COPY):
+            repository = await open_repository(self._actor, operation.repository)
+        self._effort = 0
+        attempt: VolumeWork = work_of(operation)(
+            operation=operation,
+            workers=self._actor.workers,
+            confirm=lambda size: self._report(work, size, attempt.effort),
+            repository=repository,
+            ledger=stored.room.ledger,
+        )
+        return await attempt.do(work)
 
     async def _report(self, work: Work, size: int, effort: int) -> None:
         """Confirm that the work is due, and store its progress from time to time."""
         stored = await self._still_due(work)
-        operation, silent_s = stored.operation, self._actor.now() - self._reported
+        operation = stored.operation
+        silent_s = self._actor.now() - self._reported
         size = size if size and operations.is_copying(operation) else operation.done_bytes
         if operation.phase.is_over or silent_s < PROGRESS_S:
             return
@@ -231,19 +264,22 @@ class _Run:
             operation = replace(operation, rate=0)
         else:
             return
-        self._reported, self._effort = self._actor.now(), effort
+        self._reported = self._actor.now()
+        self._effort = effort
         with suppress(NotWritten):
             await self._write(stored, Update(operation))
 
     async def _still_due(self, work: Work) -> Stored:
+        """Read the operation again, and raise :class:`_Outdated` unless this work is still its next step."""
         stored = await self._read()
         if operations.decide(stored.operation, stored.facts) is not work:
             raise _Outdated
         return stored
 
     async def _read(self) -> Stored:
-        """The operation, from a linearizable read."""
-        actor, now = self._actor, self._actor.wall()
+        """Read the operation and its facts linearizably, and add for how long its machines have been absent."""
+        actor = self._actor
+        now = self._actor.wall()
         query = Query(lambda store: volume_records.read(store, self.id, now), True)
         try:
             stored: Stored | None = await actor.ask(actor.raft_ref, query, WRITE_S)
@@ -252,11 +288,13 @@ class _Run:
         if stored is None or not actor.is_current(self):
             raise _Outdated
         if stored.facts.alive != self._alive:
-            self._alive, self._alive_since = stored.facts.alive, actor.now()
+            self._alive = stored.facts.alive
+            self._alive_since = actor.now()
         facts = dataclasses.replace(stored.facts, absent_s=actor.now() - self._alive_since)
         return dataclasses.replace(stored, facts=facts)
 
     async def _write(self, stored: Stored, update: Update) -> None:
+        """Store an update. Raise :class:`NotWritten` if the records have changed, or the outcome is unknown."""
         try:
             result: dict[str, Any] = await self._actor.change(
                 commands.txn(*stored.transaction(update)), term=self._term
@@ -265,3 +303,10 @@ class _Run:
             raise NotWritten(str(error)) from None
         if not result["succeeded"]:
             raise NotWritten("the operation or its volumes have changed")
+
+
+def _tidied_machine(operation: VolumeOperation, work: Work) -> str:
+    """Return the machine on which a cleanup takes place."""
+    if work is Work.TIDY_FORMER:
+        return operation.leftovers[0]
+    return operation.target if work is Work.TIDY_TARGET else operation.source

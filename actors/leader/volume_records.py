@@ -52,7 +52,7 @@ class Stored:
     room: storage_ledger.StoredLedger = field(default_factory=lambda: storage_ledger.StoredLedger(Ledger(), []))
 
     def transaction(self, update: Update) -> Transaction:
-        """Store an update, unless any of these keys has changed."""
+        """Return the transaction that stores an update and its effects, unless a key has changed since the read."""
         guards = [commands.modified_at(key, item.mod if item is not None else 0) for key, item in self.items.items()]
         changes = [commands.put(key_of(VOLUME_OPERATIONS, self.operation.id), update.operation.dump())]
         for (machine, volume), copy in update.copies.items():
@@ -61,7 +61,8 @@ class Stored:
         if update.operation.phase is VolumePhase.DONE and not self.operation.phase.is_over:
             changes += [commands.put(key, record.dump()) for key, record in self._relocated_backups().items()]
             changes += self._restarts()
-            if (replaced := conversions.record_of(self.operation, self.room.ledger)) is not None:
+            replaced = conversions.record_of(self.operation, self.room.ledger)
+            if replaced is not None:
                 changes += self._inheritance(replaced)
         record = conversions.record_after(self.operation, update.operation, self.room.ledger)
         if record is not None and record != conversions.record_of(self.operation, self.room.ledger):
@@ -70,70 +71,85 @@ class Stored:
         return guards, changes
 
     def _restarts(self) -> list[Operation]:
-        """New runs of the dependents that are to run."""
+        """Return the writes that restart those of the operation's dependents that should be running."""
         keys = (key_of(UNITS, unit) for unit in self.operation.dependents)
         records = {key: UnitRecord.load(item.value) for key in keys if (item := self.items.get(key)) is not None}
         launched = {key: record for key, record in records.items() if record.desired is Desired.LAUNCHED}
         return [commands.put(key, replace(record, run=record.run + 1).dump()) for key, record in launched.items()]
 
     def _inheritance(self, replaced: ReplicatedVolume) -> list[Operation]:
-        """Record the snapshot of the replaced data.  A clone also gets the clients that must still be fenced."""
-        operation, ledger = self.operation, self.room.ledger
-        name, known, changes = operation.clone or replaced.name, Snapshots(ledger.snapshots_of(replaced)), []
+        """Return the writes that record the snapshot of the replaced data, and hand the volume's records to a clone.
+
+        Those include the clients that must still be fenced.
+        """
+        operation = self.operation
+        ledger = self.room.ledger
+        name = operation.clone or replaced.name
+        snapshots = Snapshots(ledger.snapshots_of(replaced))
+        changes = []
         if conversions.keeps_snapshot(operation):
-            known = known.with_new(conversions.safety_snapshot(operation), ledger.used(replaced))
+            snapshots = snapshots.with_new(conversions.safety_snapshot(operation), ledger.used(replaced))
         if operation.clone:
             clients = self.items.get(key_of(CLIENTS, replaced.name))
             changes.append(commands.put(key_of(CLIENTS, name), clients.value if clients else Clients().dump()))
             changes += [commands.delete(key_of(prefix, replaced.name)) for prefix in (CLIENTS, USAGE, SNAPSHOTS)]
-            if (usage := ledger.usage.get(replaced.name)) is not None:
+            usage = ledger.usage.get(replaced.name)
+            if usage is not None:
                 changes.append(commands.put(key_of(USAGE, name), usage.dump()))
-        return [*changes, commands.put(key_of(SNAPSHOTS, name), known.dump())] if known.entries else changes
+        return [*changes, commands.put(key_of(SNAPSHOTS, name), snapshots.dump())] if snapshots.entries else changes
 
     def _relocated_backups(self) -> dict[bytes, UnitRecord]:
-        """The services that back the volumes up, where the target's engine keeps its data at another path."""
-        found = {}
+        """Return new records for the volumes' backup services, if the target's engine has the data at another path."""
+        services = {}
         for volume, path in self.operation.paths.items():
             item = self.items.get(_backup_key(volume))
             if item is not None:
                 record = UnitRecord.load(item.value)
                 content = backups.relocated(record.content, path)
                 if content != record.content:
-                    found[_backup_key(volume)] = replace(record, content=content, hash=parser.content_hash(content))
-        return found
+                    services[_backup_key(volume)] = replace(record, content=content, hash=parser.content_hash(content))
+        return services
 
 
 def read(store: Store, operation_id: str, now: float) -> Stored | None:
-    """An operation; None if it is gone."""
-    own = key_of(VOLUME_OPERATIONS, operation_id)
-    if own not in store.live:
+    """Return an operation with its facts, or None if it is gone."""
+    operation_key = key_of(VOLUME_OPERATIONS, operation_id)
+    if operation_key not in store.live:
         return None
-    operation = VolumeOperation.load(store.live[own].value)
+    operation = VolumeOperation.load(store.live[operation_key].value)
     machines = sorted({operation.source, operation.target, *operation.leftovers} - {""})
-    keys = {(machine, volume): key_of(VOLUMES, machine, volume) for machine in machines for volume in operation.volumes}
+    copy_keys = {
+        (machine, volume): key_of(VOLUMES, machine, volume) for machine in machines for volume in operation.volumes
+    }
     related = [*map(_backup_key, operation.copied), *(key_of(UNITS, unit) for unit in operation.dependents)]
     related += [key_of(CLIENTS, operation.stored)] if operation.clone else []
-    items = {key: store.live.get(key) for key in (own, *keys.values(), *related)}
-    copies = {names: VolumeCopy.load(item.value) for names, key in keys.items() if (item := items[key]) is not None}
+    items = {key: store.live.get(key) for key in (operation_key, *copy_keys.values(), *related)}
+    copies = {
+        names: VolumeCopy.load(item.value) for names, key in copy_keys.items() if (item := items[key]) is not None
+    }
     alive = frozenset(machine for machine in machines if key_of(ALIVE, machine) in store.live)
     is_stopping = operation.phase is VolumePhase.STOPPING and operation.source in alive
-    room, mirrors = storage_ledger.read(store), storage_ledger.items_in(store)
+    room = storage_ledger.read(store)
+    mirrors = storage_ledger.items_in(store)
     record = conversions.record_of(operation, room.ledger)
     is_shared = record is not None and record.kind == "shared"
-    known = {unit for copy in copies.values() for unit in copy.units}.union(operation.units if is_shared else ())
-    places = [name_in(ALIVE, key) for key in mirrors(ALIVE)] if is_shared and is_stopping else [operation.source]
-    others = storage_ledger.mounters(mirrors) if record is not None and operation.target not in alive else {}
+    known_units = {unit for copy in copies.values() for unit in copy.units}.union(operation.units if is_shared else ())
+    users = []
+    if is_stopping:
+        places = [name_in(ALIVE, key) for key in mirrors(ALIVE)] if is_shared else [operation.source]
+        users = [unit for machine in places for unit in _users(store, operation, known_units, machine)]
+    substitutes = storage_ledger.mounters(mirrors) if record is not None and operation.target not in alive else {}
     facts = Facts(
-        now,
-        alive,
-        frozenset(machine for machine in machines if key_of(MACHINES, machine) in store.live),
-        copies,
-        tuple(unit for machine in places for unit in _users(store, operation, known, machine)) if is_stopping else (),
-        _is_held_by_other(store, operation),
+        now=now,
+        alive=alive,
+        known=frozenset(machine for machine in machines if key_of(MACHINES, machine) in store.live),
+        copies=copies,
+        users=tuple(users),
+        is_held_by_other=_is_held_by_other(store, operation),
         is_shared=is_shared,
-        substitute=next(iter(others.items()), None),
+        substitute=next(iter(substitutes.items()), None),
         is_abandoned=_is_abandoned(store, operation),
-        grace_s=_grace_periods(store, {*known, *operation.units, *operation.dependents}) if is_stopping else 0.0,
+        grace_s=_grace_periods(store, {*known_units, *operation.units, *operation.dependents}) if is_stopping else 0.0,
     )
     return Stored(operation, facts, items, room)
 
@@ -145,6 +161,7 @@ def _grace_periods(store: Store, units: set[str]) -> float:
 
 
 def _is_abandoned(store: Store, operation: VolumeOperation) -> bool:
+    """Return whether a held operation belongs to a release that will never let it proceed."""
     if not operation.release or not operation.is_held:
         return False
     item = store.live.get(key_of(APPS, operation.application))
@@ -163,19 +180,19 @@ def _below(store: Store, prefix: bytes) -> list[tuple[bytes, Item]]:
 
 
 def _users(store: Store, operation: VolumeOperation, known: set[str], machine: str) -> tuple[str, ...]:
-    """Units that are placed on a machine with its volumes, or that had them (``known``) and are still ending."""
+    """Return the units that are placed on a machine with the volumes, and the ``known`` ones that are still ending."""
     places = {
         names_in(PLACES, key)[1]: PlaceRecord.load(item.value)
         for key, item in _below(store, key_of(PLACES, machine, ""))
     }
-    found = {unit for unit, place in places.items() if operation.volume in dict(place.mounts)}
+    users = {unit for unit, place in places.items() if operation.volume in dict(place.mounts)}
     if key_of(VOLUMES, machine, operation.volume) in store.live or not operation.stored:
-        found |= {unit for unit, place in places.items() if _uses(unit, place.content, operation.volumes)}
+        users |= {unit for unit, place in places.items() if _uses(unit, place.content, operation.volumes)}
     for key, item in _below(store, key_of(STATES, machine, "")):
         unit = names_in(STATES, key)[1]
         if unit in known and (unit not in places or places[unit].hash != StateRecord.load(item.value).hash):
-            found.add(unit)
-    return tuple(sorted(found))
+            users.add(unit)
+    return tuple(sorted(users))
 
 
 def _uses(unit: str, content: str, volumes: tuple[str, ...]) -> bool:
@@ -186,6 +203,7 @@ def _uses(unit: str, content: str, volumes: tuple[str, ...]) -> bool:
 
 
 def _is_held_by_other(store: Store, operation: VolumeOperation) -> bool:
+    """Return whether another operation bars units from one of the same volumes on the same source."""
     others = (VolumeOperation.load(item.value) for _, item in _below(store, VOLUME_OPERATIONS))
     return any(
         holds(other) and other.source == operation.source and not set(other.volumes).isdisjoint(operation.volumes)

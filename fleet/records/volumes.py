@@ -81,56 +81,129 @@ class StorageChoice(Record, frozen=True):
 
 
 class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """A move, restore or import; see ``fleet/volumes/operations.py``.  Machines by id, times in seconds since 1970."""
+    """A move, restore, import or conversion of volumes. ``fleet/volumes/operations.py`` describes its phases.
+
+    Machines are given by their ids, and times in seconds since 1970. These combinations of fields occur::
+
+        what it does                             kind      fields that are set
+        move volumes to another machine          move      source != target
+        restore a local volume from a backup     restore   repository, snapshot
+        bring a local volume's kept data back    restore   returns, snapshot
+        restore a replicated volume's backup     restore   stored, repository, snapshot; creates if the volume is new
+        write a snapshot back into its volume    restore   stored, snapshot
+        switch to the clone of a snapshot        restore   stored, snapshot, clone
+        replicate a local volume                 restore   stored, conversion="replicate", creates
+        make a replicated volume local           restore   stored, conversion="localize"
+        fill a new volume from a client          import    no source; stored and creates if it is replicated
+        fill it from a volume or a host path     import    the same, and copy_of
+    """
+
+    # -- what it concerns --------------------------------------------------------------------------
 
     id: str
     kind: Literal["move", "restore", "import"]
-    volume: str  # the one that the operator named
-    volumes: tuple[str, ...]  # all that no unit may use meanwhile
-    copied: tuple[str, ...]  # those whose data is written; a state directory brings the ones inside it
+    #: The volume that the operator has named.
+    volume: str
+    #: All volumes from which units are barred while the data is replaced.
+    volumes: tuple[str, ...]
+    #: The volumes whose data is written. A state directory brings along the ones inside it.
+    copied: tuple[str, ...]
+    #: The state directories of units with ``DynamicUser=``.
+    private: tuple[str, ...] = ()
     units: tuple[str, ...]
-    placed: tuple[str, ...] = ()  # those that were placed: their capacity stays reserved
-    source: str  # empty if a volume is restored that no machine has
+    #: The units that were placed when it began. Their capacity stays reserved.
+    placed: tuple[str, ...] = ()
+    #: The machine that has the volumes. It is empty if none has them.
+    source: str
     source_name: str
     target: str
     target_name: str
+
+    # -- how far it is -----------------------------------------------------------------------------
+
     phase: VolumePhase
     began: float
-    since: float  # in this phase
-    repository: str = ""
-    snapshot: str = ""  # as it was asked for
-    snapshot_id: str = ""  # as the check has found it
-    replaces: bool = False  # data on the target is replaced
-    private: tuple[str, ...] = ()  # state directories of units with DynamicUser=
-    shared: tuple[str, ...] = ()  # volumes that are the same directory on both machines
-    paths: dict[str, str] = {}  # of the engine's volumes on the target
+    #: When this phase, or the present wait within it, began.
+    since: float
     done_bytes: int = 0
     total_bytes: int = 0
+    #: The recent speed of the copy, in bytes per second.
+    rate: int = 0
+    #: When its machine last did some work, even if ``done_bytes`` did not grow.
+    advanced: float = 0.0
     canceled: bool = False
-    awaited: bool = False  # no machine has the volume, and no unit may create it, not even after a failure
-    reason: str = ""  # why it failed
-    leftovers: tuple[str, ...] = ()  # machines with files that are still to be deleted
-    notes: tuple[str, ...] = ()  # what stays behind
-    copy_of: str = ""  # of an import: the volume on the target that it copies, instead of a client's data,
-    stamp: str = ""  # and the state in which that was found
-    is_automatic: bool = False  # the scheduler has begun it, for a unit with MovableVolumes=
-    sets_aside: bool = False  # the volumes are movable: data that stays on the source becomes an old copy
-    application: str = ""  # whose restore it is a part of
-    is_held: bool = False  # it stops no unit until that restore lets it proceed,
-    is_staged: bool = False  # although its data has arrived
-    stored: str = ""  # the name in the replicated storage of the volume that it reads or writes
-    #: a restore in place that takes the volume's own data from one kind of storage to the other
-    conversion: Literal["", "replicate", "localize"] = ""
-    creates: StorageChoice | None = None  # the replicated volume is new
-    clone: str = ""  # the name in the storage of a snapshot's clone, which takes the place of ``stored``
-    discards: bool = False  # the data that the clone replaces gets no snapshot
-    keeps: bool = False  # the local data that it replaces stays for some days; see ``fleet/volumes/kept.py``
+    #: Why it has failed, or is being undone.
+    reason: str = ""
+    #: The machines with files that are still to be deleted.
+    leftovers: tuple[str, ...] = ()
+    #: Messages for the operator, for example about data that stays behind.
+    notes: tuple[str, ...] = ()
+
+    # -- if the volumes change machines ------------------------------------------------------------
+
+    #: The volumes that need no copy, because both machines reach the same data.
+    shared: tuple[str, ...] = ()
+    #: The directories of the engine's volumes on the target.
+    paths: dict[str, str] = {}
+    #: The volumes that only stand for host paths, and move without the paths' data.
+    pins: tuple[str, ...] = ()
+    #: Whether the cluster has begun it by itself, for a unit with ``MovableVolumes=``.
+    is_automatic: bool = False
+    #: Whether data that stays on the source becomes an old copy, because the volumes are movable.
+    sets_aside: bool = False
+
+    # -- of a restore ------------------------------------------------------------------------------
+
+    repository: str = ""
+    #: The backup or snapshot as it was asked for, such as ``latest``.
+    snapshot: str = ""
+    #: The backup or snapshot that the check has found for that.
+    snapshot_id: str = ""
+    #: Whether local data on the target may be replaced.
+    replaces: bool = False
+    #: Whether units must wait for a volume that no machine has, even after a failure, instead of creating it.
+    awaited: bool = False
+    #: The services that are restarted when it is done, because they may have cached the old data.
+    dependents: tuple[str, ...] = ()
+
+    # -- about kept local data; see ``fleet/volumes/kept.py`` --------------------------------------
+
+    #: Whether the local data that it replaces stays for some days.
+    keeps: bool = False
     kept_bytes: int = 0
-    kept_until: float = 0.0  # 0 before it is done, and once that data is given up
-    spares: bool = False  # it must not fill the target's disk so far that kept data would be deleted
-    returns: str = ""  # the earlier restore whose kept data it brings back
-    dependents: tuple[str, ...] = ()  # services that are restarted when it is done, lest they keep stale caches
-    release: int = 0  # of ``application``: the rollback that it is a part of
-    rate: int = 0  # bytes per second, lately
-    advanced: float = 0.0  # when its machine last did some work, even if ``done_bytes`` did not grow
-    pins: tuple[str, ...] = ()  # volumes that only stand for host paths, and move without the paths' data
+    #: When that data expires. It is 0 before the operation is done, and once the data is given up.
+    kept_until: float = 0.0
+    #: Whether it must leave enough room on the target's disk that no kept data is deleted.
+    spares: bool = False
+    #: The id of the earlier restore whose kept data it brings back.
+    returns: str = ""
+
+    # -- of an import ------------------------------------------------------------------------------
+
+    #: The volume or directory on the target that it copies instead of a client's data.
+    copy_of: str = ""
+    #: The state in which ``copy_of`` was found.
+    stamp: str = ""
+
+    # -- if the volume is or becomes a replicated one ----------------------------------------------
+
+    #: The volume's name in the storage.
+    stored: str = ""
+    #: The direction, if it takes the volume's own data from one kind of storage to the other.
+    conversion: Literal["", "replicate", "localize"] = ""
+    #: The settings of the replicated volume, if that is new.
+    creates: StorageChoice | None = None
+    #: The name in the storage of a snapshot's clone, which takes the place of ``stored``.
+    clone: str = ""
+    #: Whether the data that the clone replaces is given up without a snapshot.
+    discards: bool = False
+
+    # -- if it is a part of an application's restore, data rollback or path conversion -------------
+
+    application: str = ""
+    #: The release that it belongs to. It is 0 for ``app restore``, whose release begins afterwards.
+    release: int = 0
+    #: Whether it must wait at the end of ``copying`` until the whole application is ready and stopped.
+    is_held: bool = False
+    #: Whether it has reached that point, and is waiting.
+    is_staged: bool = False

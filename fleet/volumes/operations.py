@@ -1,15 +1,34 @@
-"""Moves and restores of volumes: what to do next, given the stored operation and the state of the cluster.  Pure.
+"""The pure decision logic of an *operation*, which moves, restores, imports or converts volumes.
 
-    move:     checking -> stopping -> copying  -> switching -> done
-    restore:  checking -> copying  -> stopping -> switching -> done
-    import:   as a restore of a volume that no machine has, but from a client, or from a volume or path of the target
-    replicate, localize:  restores in place from one kind of storage to the other; the second in the order of a move
+:func:`decide` takes a stored operation and the state of the cluster, and returns the next step. The leader carries that
+out and stores the result (``actors/leader/volume_operations.py``). The *source* is the machine that has the volumes,
+and the *target* the one that will have them. If they are the same, the operation is *in place*. Its phases are::
 
-New data is written to a staging directory or a clone, and old data is deleted only after ``done``, or kept.  Every
-phase before may end in ``failed``, which releases the volumes on the machine that had them, so that their units start
-there again.  Only a restore in place without a clone touches the old data, in ``switching``: it waits for a machine
-that is lost then, and reaches ``failed`` through ``undoing``.  See
-docs/decisions/volumes.md#the-leader-moves-and-restores-volumes.
+    restore, import, replicate:  checking -> copying  -> stopping -> switching -> done
+    move, localize:              checking -> stopping -> copying  -> switching -> done
+
+- ``checking`` measures the data, and makes sure that it fits.
+- ``copying`` *stages* the new data in a directory, a clone or a new volume. The old data is not changed. An operation
+  that belongs to an application is *held* at the end of this phase, until :func:`proceed` is applied to it.
+- ``stopping`` bars units from the volumes, and waits until they have ended.
+- ``switching`` puts the new data in place. From here on, the operation cannot be canceled.
+- ``done`` lets the units use the new data. Only now is the old data deleted, unless it is kept (see ``kept.py``).
+
+Each phase is stored before its work begins, and all work can be repeated. So after a crash of the leader, or a brief
+one of a machine, the operation continues in the same phase. If the work fails, or a machine that it needs has no lease
+for ``MACHINE_WAIT_S``, the outcome depends on the phase:
+
+- Before ``switching``, the operation becomes ``failed``. The old data is intact, and the units may use it again. The
+  staged data is deleted as soon as the target is up. If a restore fails and no machine has the volume, its units
+  keep waiting instead of creating an empty one.
+- In ``switching`` the same holds, unless the operation :func:`overwrites` the old data, as most restores in place do.
+- If it does, the volume may be incomplete, so its units stay stopped. After an error, ``undoing`` puts the old data
+  back, and leads to ``failed``. After a power cut, an operation on a local volume waits for as long as its machine
+  belongs to the cluster, and then completes the switch (see ``runners/volumes/staging.py``). For a replicated volume,
+  another machine takes over at once if one can, and puts the old data back from a snapshot.
+- In ``done`` and ``failed``, only the deletion of leftovers is delayed.
+
+The reasons are in docs/decisions/volumes.md#the-leader-moves-and-restores-volumes.
 """
 
 from __future__ import annotations
@@ -26,12 +45,18 @@ from ..storage import snapshots
 from . import host_paths, old_copies
 from .usage import contains
 
-#: The maximum number of concurrent operations, and of volumes in one operation.
-RUNNING_MAX, VOLUMES_MAX = 4, 16
-#: How many finished operations are kept, and for how many seconds.
-KEPT_MAX, KEPT_S = 100, 7 * 24 * 3600.0
-#: Seconds for which an operation waits for a machine without a lease, and for units to stop.
-MACHINE_WAIT_S, STOP_WAIT_S = 15.0, 900.0
+#: The maximum number of concurrent operations.
+RUNNING_MAX = 4
+#: The maximum number of volumes in one operation.
+VOLUMES_MAX = 16
+#: How many records of finished operations are kept.
+KEPT_MAX = 100
+#: Seconds for which the record of a finished operation is kept.
+KEPT_S = 7 * 24 * 3600.0
+#: Seconds for which an operation waits for a machine without a lease.
+MACHINE_WAIT_S = 15.0
+#: Seconds for which an operation waits for units to stop.
+STOP_WAIT_S = 900.0
 #: Seconds for which an import waits for the next piece.
 CLIENT_WAIT_S = 90.0
 #: Seconds for which a staged restore waits for the rest of its application.
@@ -41,33 +66,45 @@ CANCELED = "it was canceled"
 RATE_S = 10.0
 
 CHECKING, STOPPING, COPYING, SWITCHING, UNDOING, DONE, FAILED = VolumePhase
-_ORDER = {"move": (CHECKING, STOPPING, COPYING, SWITCHING), "restore": (CHECKING, COPYING, STOPPING, SWITCHING)}
-_ORDER |= {"import": _ORDER["restore"], "replicate": _ORDER["restore"], "localize": _ORDER["move"]}
+_STOP_FIRST = (CHECKING, STOPPING, COPYING, SWITCHING)
+_COPY_FIRST = (CHECKING, COPYING, STOPPING, SWITCHING)
+#: The order of the phases, by the operation's :func:`title`.
+_ORDER = {
+    "move": _STOP_FIRST,
+    "localize": _STOP_FIRST,
+    "restore": _COPY_FIRST,
+    "import": _COPY_FIRST,
+    "replicate": _COPY_FIRST,
+}
+
+#: Changes to the records of volumes, by machine and volume. None deletes a record.
+_CopyChanges = dict[tuple[str, str], VolumeCopy | None]
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The stored facts about the machines and volumes of an operation."""
+    """What the store says about the machines and volumes of an operation."""
 
     now: float
-    #: those of its machines that hold a lease, and those that belong to the cluster
+    #: The operation's machines that hold a lease.
     alive: frozenset[str]
+    #: The operation's machines that still belong to the cluster.
     known: frozenset[str]
-    #: the copies of its volumes on its machines, by machine and volume
+    #: The records of its volumes on its machines, by machine and volume.
     copies: dict[tuple[str, str], VolumeCopy]
-    #: units that still use its volumes on the source
+    #: The units that still use its volumes on the source.
     users: tuple[str, ...] = ()
-    #: whether another operation holds them there as well
+    #: Whether another operation also bars units from those volumes.
     is_held_by_other: bool = False
-    #: seconds for which the same machines have been without a lease
+    #: Seconds for which the same machines have been without a lease.
     absent_s: float = 0.0
-    #: whether its replicated volume is a shared one, which no machine has
+    #: Whether its replicated volume is a shared one, which no machine has.
     is_shared: bool = False
-    #: the id and name of a machine that can mount it instead of a lost target
+    #: The id and name of a machine that can mount its replicated volume instead of a lost target.
     substitute: tuple[str, str] | None = None
-    #: whether the rollback that it is a part of has failed or ended
+    #: Whether the release that it is a part of has failed or ended.
     is_abandoned: bool = False
-    #: seconds by which the long grace periods of its units extend ``STOP_WAIT_S``
+    #: Seconds by which the long grace periods of its units extend ``STOP_WAIT_S``.
     grace_s: float = 0.0
 
 
@@ -93,17 +130,17 @@ class Work(Enum):
 
 
 def title(operation: VolumeOperation) -> str:
-    """What an operation does, as the name of its command."""
+    """Return the name of the command that an operation carries out, such as ``move`` or ``replicate``."""
     return operation.conversion or operation.kind
 
 
 def overwrites(operation: VolumeOperation) -> bool:
-    """Whether it changes the data that is in use, which must be put back after a failure."""
+    """Return whether an operation's switch changes the old data, which must then be put back after a failure."""
     return is_in_place(operation) and not operation.conversion and not operation.clone
 
 
 def holds(operation: VolumeOperation) -> bool:
-    """Whether an operation prevents units from using its volumes on the source."""
+    """Return whether an operation bars units from its volumes on the source. This is unrelated to ``is_held``."""
     order = _ORDER[title(operation)]
     if operation.is_automatic and not operation.placed:
         return not operation.phase.is_over
@@ -111,56 +148,57 @@ def holds(operation: VolumeOperation) -> bool:
 
 
 def is_in_place(operation: VolumeOperation) -> bool:
-    """Whether it restores a volume on the machine that has it."""
+    """Return whether the volume stays on the machine that has it."""
     return operation.source == operation.target
 
 
 def may_cancel(operation: VolumeOperation) -> bool:
-    """Whether it has not begun to put the new data in place."""
+    """Return whether an operation has not yet begun to put the new data in place."""
     return operation.phase in (CHECKING, STOPPING, COPYING)
 
 
 def awaits_client(operation: VolumeOperation) -> bool:
-    """Whether it is an import that takes data."""
+    """Return whether an operation is an import that is ready for its client's data."""
     return operation.kind == "import" and operation.phase is COPYING and not operation.copy_of
 
 
 def copies_path(operation: VolumeOperation) -> bool:
-    """Whether it is an import from a directory of its machine."""
+    """Return whether an operation is an import from a directory of its machine."""
     return host_paths.is_copy_of_path(operation.volume, operation.copy_of)
 
 
 def is_waiting(operation: VolumeOperation) -> bool:
-    """Whether its data is staged, and waits for the other volumes of its application."""
+    """Return whether a held operation has staged its data, and waits for the rest of its application."""
     return operation.is_staged and operation.phase is COPYING
 
 
 def proceed(operation: VolumeOperation) -> VolumeOperation:
-    """A restore that no longer waits.  It repeats its copy, which only confirms that the data is staged.
+    """Return a held operation without its hold.
 
-    The copy of a directory goes on to its last pass instead, because its units are stopped by now.
+    A restore then repeats its copy, which only confirms that the data is staged. The import of a directory goes on to
+    its last pass instead, because its units are stopped by now.
     """
     phase = STOPPING if copies_path(operation) else operation.phase
     return replace(operation, phase=phase, is_held=False, is_staged=False)
 
 
 def received(operation: VolumeOperation, size: int, is_staged: bool, now: float) -> VolumeOperation:
-    """An import after a sign of life from its client; ``is_staged``: all data is on the target's disk."""
+    """Return an import after a sign of life from its client. ``is_staged`` says that all data is on the disk."""
     return replace(progressed(operation, size, now), phase=STOPPING if is_staged else COPYING, since=now)
 
 
 def progressed(operation: VolumeOperation, size: int, now: float) -> VolumeOperation:
-    """An operation whose machine is at work, and has copied so many bytes in this phase."""
+    """Return an operation that has now copied ``size`` bytes in this phase, with its average rate updated."""
     seconds = now - max(operation.advanced, operation.since)
     rate = float(operation.rate)
     if seconds > 0 and size >= operation.done_bytes:
-        latest = (size - operation.done_bytes) / seconds
-        rate += (latest - rate) * (min(1.0, seconds / RATE_S) if rate else 1.0)
+        latest_rate = (size - operation.done_bytes) / seconds
+        rate += (latest_rate - rate) * (min(1.0, seconds / RATE_S) if rate else 1.0)
     return replace(operation, done_bytes=size, rate=round(rate), advanced=round(now, 3))
 
 
 def is_copying(operation: VolumeOperation) -> bool:
-    """Whether its phase moves bytes.  Staged data goes into a replicated volume only once the units have stopped."""
+    """Return whether this phase moves bytes. Staged data goes into a replicated volume only in ``switching``."""
     if operation.clone or operation.returns or is_waiting(operation):
         return False
     writes_late = bool(operation.stored) and operation.conversion != "localize"
@@ -168,20 +206,22 @@ def is_copying(operation: VolumeOperation) -> bool:
 
 
 def seconds_left(operation: VolumeOperation) -> float | None:
-    """How long the copy of this phase will take at its present rate; None if that is not known."""
+    """Return how long the copy of this phase will take at its present rate, or None if that is not known."""
     left = operation.total_bytes - operation.done_bytes
     return round(left / operation.rate, 1) if is_copying(operation) and operation.rate and left >= 0 else None
 
 
 def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
-    """The next step of an operation."""
+    """Return an operation's next step: either an update to store, or work for its machines."""
     if operation.phase.is_over:
         return _tidy(operation, facts)
-    if takeover := _take_over(operation, facts):
+    takeover = _take_over(operation, facts)
+    if takeover:
         return takeover
-    if reason := _obstacle(operation, facts):
-        return _end(operation, facts, reason)
-    if _absent(operation, facts) or awaits_client(operation) or is_waiting(operation):
+    reason = _obstacle(operation, facts)
+    if reason:
+        return _give_up(operation, facts, reason)
+    if _absent_machine(operation, facts) or awaits_client(operation) or is_waiting(operation):
         return Work.WAIT
     if operation.phase is STOPPING:
         return Work.WAIT if facts.users else advance(operation, facts)
@@ -189,101 +229,144 @@ def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
 
 
 def advance(operation: VolumeOperation, facts: Facts) -> Update:
-    """The update after the work of a phase has succeeded."""
+    """Return the update to store once the work of a phase has succeeded."""
     if operation.phase is UNDOING:
-        return _end(operation, facts, operation.reason)
+        return _give_up(operation, facts, operation.reason)
     if operation.phase is SWITCHING:
         return _complete(operation, facts)
     if operation.phase is COPYING and operation.is_held:
         return Update(replace(operation, is_staged=True, since=facts.now, done_bytes=operation.total_bytes))
     order = _ORDER[title(operation)]
-    following = replace(operation, phase=order[order.index(operation.phase) + 1], since=facts.now, rate=0)
-    if is_copying(following):
-        following = replace(following, done_bytes=0)
+    next_phase = order[order.index(operation.phase) + 1]
+    advanced = replace(operation, phase=next_phase, since=facts.now, rate=0)
+    if is_copying(advanced):
+        advanced = replace(advanced, done_bytes=0)
     elif operation.phase is COPYING:
-        following = replace(following, done_bytes=operation.total_bytes)
-    if following.phase is not STOPPING:
-        return Update(following)
-    return Update(
-        following, {key: replace(copy, target=operation.target_name) for key, copy in _sources(operation, facts)}
-    )
+        advanced = replace(advanced, done_bytes=operation.total_bytes)
+    if next_phase is not STOPPING:
+        return Update(advanced)
+    # No unit may use a volume whose record names a target, so this is what stops the units.
+    barred: _CopyChanges = {
+        key: replace(copy, target=operation.target_name) for key, copy in _source_copies(operation, facts)
+    }
+    return Update(advanced, barred)
 
 
 def fail(operation: VolumeOperation, facts: Facts, reason: str) -> Update | None:
-    """The update after the work of a phase has failed.  None: retry it, since no unit can run until it is done."""
+    """Return the update to store once the work of a phase has failed, or None if the work must be retried.
+
+    Undoing is never given up, because no unit can run until the old data is back.
+    """
     if operation.phase is UNDOING:
         return None
     if operation.phase is SWITCHING and overwrites(operation):
         return Update(replace(operation, phase=UNDOING, since=facts.now, reason=reason))
-    return _end(operation, facts, reason)
+    return _give_up(operation, facts, reason)
 
 
 def tidied(operation: VolumeOperation, machine: str, problem: str = "") -> Update:
-    """The update after a machine's cleanup has ended; ``problem``: why files remain there."""
-    name = operation.target_name if machine == operation.target else operation.source_name
-    notes = (*operation.notes, f"old files stay on {name}: {problem}") if problem else operation.notes
-    return Update(replace(operation, leftovers=tuple(m for m in operation.leftovers if m != machine), notes=notes))
+    """Return the update that ends the cleanup on a machine. If files remain there, ``problem`` says why."""
+    notes = operation.notes
+    if problem:
+        name = operation.target_name if machine == operation.target else operation.source_name
+        notes += (f"old files stay on {name}: {problem}",)
+    leftovers = tuple(other for other in operation.leftovers if other != machine)
+    return Update(replace(operation, leftovers=leftovers, notes=notes))
 
 
-def _sources(operation: VolumeOperation, facts: Facts) -> list[tuple[tuple[str, str], VolumeCopy]]:
+def _source_copies(operation: VolumeOperation, facts: Facts) -> list[tuple[tuple[str, str], VolumeCopy]]:
+    """Return the records of the volumes on the source, each with its key in ``facts.copies``."""
     return [(key, copy) for key, copy in facts.copies.items() if key[0] == operation.source]
 
 
-def _absent(operation: VolumeOperation, facts: Facts) -> str:
-    """The name of a machine that this phase needs, and that has no lease."""
+def _absent_machine(operation: VolumeOperation, facts: Facts) -> str:
+    """Return the name of a machine that this phase needs and that has no lease, or an empty string."""
     if operation.target not in facts.alive:
         return operation.target_name
     needs_source = operation.kind == "move" and operation.phase is not SWITCHING
     return operation.source_name if needs_source and operation.source not in facts.alive else ""
 
 
+def _may_be_half_written(operation: VolumeOperation) -> bool:
+    """Return whether an unfinished operation may have left its volume with neither the old nor the new data."""
+    return overwrites(operation) and not may_cancel(operation)
+
+
 def _take_over(operation: VolumeOperation, facts: Facts) -> Update | None:
-    """Another machine puts back what a lost one may have half overwritten in a replicated volume."""
-    is_stuck = overwrites(operation) and not may_cancel(operation) and operation.target not in facts.alive
+    """Have another machine undo what a lost one may have half written to a replicated volume, if that is needed."""
+    is_stuck = _may_be_half_written(operation) and operation.target not in facts.alive
     if not is_stuck or facts.substitute is None:
         return None
     machine, name = facts.substitute
-    copies: dict[tuple[str, str], VolumeCopy | None] = {}
-    for key, copy in _sources(operation, facts):
-        copies |= {key: None, (machine, key[1]): replace(copy, machine=name, target=name)}
-    moved = replace(operation, source=machine, source_name=name, target=machine, target_name=name)
-    reason = operation.reason or f"{operation.target_name} was lost"
-    former = tuple(one for one in (*operation.leftovers, operation.target) if one != machine)
-    return Update(replace(moved, phase=UNDOING, since=facts.now, reason=reason, leftovers=former), copies)
+    copies: _CopyChanges = {}
+    for (lost_machine, volume), copy in _source_copies(operation, facts):
+        copies[lost_machine, volume] = None
+        copies[machine, volume] = replace(copy, machine=name, target=name)
+    undoing = replace(
+        operation,
+        source=machine,
+        source_name=name,
+        target=machine,
+        target_name=name,
+        phase=UNDOING,
+        since=facts.now,
+        reason=operation.reason or f"{operation.target_name} was lost",
+        leftovers=tuple(former for former in (*operation.leftovers, operation.target) if former != machine),
+    )
+    return Update(undoing, copies)
 
 
 def _obstacle(operation: VolumeOperation, facts: Facts) -> str:
-    """Why an operation has to end; empty if it can go on."""
+    """Return why an operation must fail now, or an empty string if it can go on or wait."""
     if (operation.canceled and may_cancel(operation)) or (facts.is_abandoned and operation.is_held):
         return CANCELED
-    for volume in () if facts.is_shared and not operation.creates else operation.volumes:
+    interference = _interference(operation, facts)
+    if interference:
+        return interference
+    absent_machine = _absent_machine(operation, facts)
+    if not absent_machine:
+        return _timeout(operation, facts)
+    can_be_repaired = operation.target in facts.known or bool(operation.stored)
+    if _may_be_half_written(operation) and can_be_repaired:
+        return ""  # Failing would let the units start on incomplete data.
+    return f"{absent_machine} was lost" if facts.absent_s >= MACHINE_WAIT_S else ""
+
+
+def _interference(operation: VolumeOperation, facts: Facts) -> str:
+    """Describe a change that something else has made to the records of the volumes, if there is one."""
+    if facts.is_shared and not operation.creates:  # No machine has a record of a shared volume.
+        return ""
+    for volume in operation.volumes:
         copy = facts.copies.get((operation.source, volume))
         if operation.source and (copy is None or (holds(operation) and not copy.target)):
             return f"{volume} on {operation.source_name} was changed by another command"
         if not is_in_place(operation) and (operation.target, volume) in facts.copies:
             return f"a unit has begun to use {volume} on {operation.target_name}"
-    if absent := _absent(operation, facts):
-        can_return = operation.target in facts.known or bool(operation.stored)
-        must_wait = overwrites(operation) and not may_cancel(operation) and can_return
-        return f"{absent} was lost" if facts.absent_s >= MACHINE_WAIT_S and not must_wait else ""
-    if awaits_client(operation) and facts.now - operation.since >= CLIENT_WAIT_S:
+    return ""
+
+
+def _timeout(operation: VolumeOperation, facts: Facts) -> str:
+    """Describe what an operation has waited too long for, if anything: its client, its application or its units."""
+    waited_s = facts.now - operation.since
+    if awaits_client(operation) and waited_s >= CLIENT_WAIT_S:
         return f"the client has sent nothing for {CLIENT_WAIT_S:.0f} s"
-    if is_waiting(operation) and facts.now - operation.since >= HELD_S:
+    if is_waiting(operation) and waited_s >= HELD_S:
         return f"the restore of {operation.application} has not continued for {HELD_S / 3600:g} hours"
     stop_s = STOP_WAIT_S + facts.grace_s
-    if operation.phase is STOPPING and facts.users and facts.now - operation.since >= stop_s:
+    if operation.phase is STOPPING and facts.users and waited_s >= stop_s:
         return f"{', '.join(facts.users[:3])} did not stop within {stop_s / 60:.0f} minutes"
     return ""
 
 
-def _released(operation: VolumeOperation, facts: Facts) -> dict[tuple[str, str], VolumeCopy | None]:
-    """The copies on the source, once this operation does not hold them."""
+def _released(operation: VolumeOperation, facts: Facts) -> _CopyChanges:
+    """Return the changes that let units use the volumes on the source again, unless another operation bars them."""
     if facts.is_held_by_other or not holds(operation):
         return {}
-    return {key: replace(copy, target="") for key, copy in _sources(operation, facts)}
+    return {key: replace(copy, target="") for key, copy in _source_copies(operation, facts)}
 
 
-def _end(operation: VolumeOperation, facts: Facts, reason: str) -> Update:
+def _give_up(operation: VolumeOperation, facts: Facts, reason: str) -> Update:
+    """Return the update that fails an operation, releases the old data, and marks the target for cleanup."""
     failed = replace(
         operation, phase=FAILED, since=facts.now, reason=reason, leftovers=(operation.target, *operation.leftovers)
     )
@@ -291,39 +374,51 @@ def _end(operation: VolumeOperation, facts: Facts, reason: str) -> Update:
 
 
 def _complete(operation: VolumeOperation, facts: Facts) -> Update:
-    """The volumes belong to the target.  A restore on another machine deletes nothing: the source may be newer."""
-    done = replace(operation, phase=DONE, since=facts.now, leftovers=(operation.target,))
-    kept_until = facts.now + snapshots.KEPT_S if done.keeps else 0.0
-    done = replace(done, done_bytes=done.total_bytes, kept_until=kept_until)
-    copies = _released(operation, facts)
+    """Return the update that makes an operation ``done``, and gives its volumes to the target."""
+    kept_until = facts.now + snapshots.KEPT_S if operation.keeps else 0.0
+    done = replace(
+        operation,
+        phase=DONE,
+        since=facts.now,
+        leftovers=(operation.target,),
+        done_bytes=operation.total_bytes,
+        kept_until=kept_until,
+    )
     if facts.is_shared:
         local = VolumeCopy(operation.target_name, operation.units[-VOLUME_UNITS_MAX:])
         return Update(done, {(operation.target, operation.volume): local if done.conversion == "localize" else None})
+    copies = _released(operation, facts)
     if is_in_place(operation):
         return Update(done, copies)
+    copies |= _handed_over(operation, facts)
+    if operation.kind == "move":
+        return Update(replace(done, leftovers=(operation.source, operation.target)), copies)
+
+    # A restore on another machine deletes nothing on the source, whose data may be newer than the backup.
+    notes = list(operation.notes)
+    if operation.sets_aside:
+        set_aside = _old_copies(operation)
+        copies |= set_aside
+        notes += [f"{operation.source_name} keeps the old data as {name}" for _, name in set_aside]
+    elif operation.source and not operation.replaces:  # A directory that was overwritten may be the source's too.
+        notes.append(f"the old data on {operation.source_name} is not deleted, and no unit uses it")
+    return Update(replace(done, notes=tuple(notes)), copies)
+
+
+def _handed_over(operation: VolumeOperation, facts: Facts) -> _CopyChanges:
+    """Return the changes that move the records of the copied volumes, and of those inside them, to the target."""
+    copies: _CopyChanges = {}
     for volume in operation.volumes:
         if any(contains(outer, volume) for outer in operation.copied):
             before = facts.copies.get((operation.source, volume))
             copies[operation.target, volume] = VolumeCopy(operation.target_name, before.units if before else ())
             if before is not None:
                 copies[operation.source, volume] = None
-    if operation.kind == "move":
-        done = replace(done, leftovers=(operation.source, operation.target))
-    elif operation.sets_aside:
-        old = _old_copies(operation)
-        copies |= old
-        done = replace(
-            done, notes=(*done.notes, *(f"{operation.source_name} keeps the old data as {name}" for _, name in old))
-        )
-    elif operation.source and not operation.replaces:  # what is overwritten may be shared with the source
-        done = replace(
-            done, notes=(*done.notes, f"the old data on {operation.source_name} is not deleted, and no unit uses it")
-        )
-    return Update(done, copies)
+    return copies
 
 
-def _old_copies(operation: VolumeOperation) -> dict[tuple[str, str], VolumeCopy | None]:
-    """The records of what stays on the source: a movable volume may return there, and must not find it."""
+def _old_copies(operation: VolumeOperation) -> _CopyChanges:
+    """Return records that set the source's data aside. A movable volume may return there, and must not find it."""
     left = VolumeCopy(operation.source_name, operation.units)
     named = (
         old_copies.of(volume, left, operation.began, was_restored=True)
@@ -334,7 +429,7 @@ def _old_copies(operation: VolumeOperation) -> dict[tuple[str, str], VolumeCopy 
 
 
 def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
-    """Delete leftovers, but never what a unit may use, nor what may be the last copy."""
+    """Return the next step of the cleanup. It never deletes what a unit may use, or what may be the last copy."""
     for machine in operation.leftovers:
         if machine not in facts.known:
             return tidied(operation, machine)
@@ -357,7 +452,7 @@ def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
 
 
 def deadline(operation: VolumeOperation) -> float | None:
-    """When an operation fails if it still waits for its client, its application or its units."""
+    """Return when an operation fails if it still waits for its client, its application or its units."""
     if awaits_client(operation):
         return operation.since + CLIENT_WAIT_S
     if is_waiting(operation):
@@ -366,7 +461,7 @@ def deadline(operation: VolumeOperation) -> float | None:
 
 
 def summary(operation: VolumeOperation) -> str:
-    """One line about an operation, without its repository: every role may read it."""
+    """Describe an operation in one line. Every role may read that, so it does not name the repository."""
     what = f"{title(operation)} {'to' if operation.kind == 'move' else 'on'} {operation.target_name}"
     if operation.phase is FAILED:
         return f"{what} failed: {operation.reason}"
@@ -374,7 +469,7 @@ def summary(operation: VolumeOperation) -> str:
 
 
 def activity(operation: VolumeOperation) -> str:
-    """A description of an operation's current phase."""
+    """Describe an operation's current phase."""
     if is_waiting(operation):
         return f"waiting for the rest of {operation.application}"
     if operation.phase is SWITCHING and (operation.conversion == "replicate" or copies_path(operation)):
@@ -389,10 +484,12 @@ def activity(operation: VolumeOperation) -> str:
 
 
 def _progress(operation: VolumeOperation) -> str:
+    """Return the end of the summary during a copy: the bytes and, if they are known, the rate and the time left."""
     if not is_copying(operation):
         return ""
     done = min(operation.done_bytes, operation.total_bytes)
     text = f", {format_size(done)} of {format_size(operation.total_bytes)}"
-    if (left := seconds_left(operation)) is not None:
+    left = seconds_left(operation)
+    if left is not None:
         text += f", {format_size(operation.rate)}/s, {timedelta(seconds=round(left))} left"
     return text

@@ -1,4 +1,16 @@
-"""One run of a backup's service: dumps, the capture, and the upload."""
+"""Backs up the volumes of one machine, for ``volume backup`` or as a *capture* of an application's backup.
+
+1. Save the output of the units' dump commands.
+2. Snapshot the replicated volumes in the storage, unless the application's backup has done that.
+3. Copy the local volumes into scratch directories, pausing their units for the last changes (see ``capture.py``).
+4. Upload those copies. A volume that could not be copied is read while it is in use, and marked unsafe if it changes.
+5. Upload the snapshots of step 2, and delete them.
+6. Check the repository and delete expired backups, unless the application's backup does that.
+
+No step changes a volume's data. After a crash, the repository has a snapshot for each upload that had ended, and none
+for the others. A pause ends with this process. Scratch directories stay until ``scratch.sweep`` finds them, and the
+snapshots in the storage until the host or the leader deletes them.
+"""
 
 from __future__ import annotations
 
@@ -75,8 +87,10 @@ class BackupRun:
         self._locator = locator
         self._host = host
         self._snapshots = snapshots
-        self._replicated: dict[str, int] = {}  # their sizes
-        self._moment = ""  # the snapshots that they are read from, if those were taken for the whole application
+        #: The sizes of the job's replicated volumes.
+        self._replicated: dict[str, int] = {}
+        #: The name of the snapshots that they are read from, if those were taken for the whole application.
+        self._moment = ""
         self._id = uuid4().hex
         self._writers: dict[str, list[Writer]] = {}
         self._unsafe: list[Unsafe] = []
@@ -84,28 +98,41 @@ class BackupRun:
         self._has_saved = False
 
     def run(self) -> int:
-        """Returns the service's exit status; raises :class:`VolumeError`."""
-        job, flaw = self._job, None
+        """Take all steps, and return the service's exit status or raise :class:`VolumeError`."""
         repository.ensure()
         self._save()
-        if not catalog.application_of(job.series):  # an application's own service does the rest
-            if was_damaged := upkeep.repairs_cause(job.rules, " ".join(self._failed.values())):
-                self._save()
-            flaw = upkeep.after_backup(job.rules, self._is_own, self._save) if self._has_saved else None
-            flaw = Flaw.REPAIRED if was_damaged and flaw is not Flaw.DAMAGED else flaw
-        return 1 if self._failed else exit_status(next(iter(self._unsafe), None), flaw)
+        is_capture = bool(catalog.application_of(self._job.series))
+        flaw = None if is_capture else self._tend_repository()
+        if self._failed:
+            return 1
+        return exit_status(next(iter(self._unsafe), None), flaw)
+
+    def _tend_repository(self) -> Flaw | None:
+        """Take step 6, and return the worst flaw. The backup is repeated after a repair of the repository."""
+        rules = self._job.rules
+        was_repaired = upkeep.repairs_cause(rules, " ".join(self._failed.values()))
+        if was_repaired:
+            self._save()
+        flaw = upkeep.after_backup(rules, self._is_own, self._save) if self._has_saved else None
+        return Flaw.REPAIRED if was_repaired and flaw is not Flaw.DAMAGED else flaw
 
     def _is_own(self, snapshot: Snapshot) -> bool:
         return snapshot.volume in self._job.volumes and snapshot.series == self._job.series
 
     def _save(self) -> None:
-        job, self._id = self._job, uuid4().hex
+        """Take steps 1 to 5, and note which volumes have failed or are unsafe."""
+        job = self._job
+        self._id = uuid4().hex
         self._unsafe.clear()
         self._failed.clear()
         self._writers = self._host.writers(job.volumes, HOST_S)
         self._replicated = self._snapshots.sizes(job.volumes) if self._snapshots else {}
-        self._moment = self._adopt_moment()  # first, because the dumps may take hours
-        volumes = [volume for volume in job.volumes if not self._save_dumps(volume) or job.with_files]
+        self._moment = self._adopt_moment()  # This comes first, because the dumps may take hours.
+        volumes = []
+        for volume in job.volumes:
+            dumps_suffice = self._save_dumps(volume)
+            if job.with_files or not dumps_suffice:
+                volumes.append(volume)
         with self._saving_snapshots([volume for volume in volumes if volume in self._replicated]):
             self._save_files([volume for volume in volumes if volume not in self._replicated])
 
@@ -132,12 +159,14 @@ class BackupRun:
         return bool(writers) and all(writer.dump for writer in writers) and volume not in self._failed
 
     def _dump(self, volume: str, writer: Writer) -> Iterator[bytes]:
+        """Yield the output of a unit's dump command, and fail if it is implausibly large for its volume."""
         with ExitStack() as cleanup:
-            left = DUMP_BYTES + DUMP_FACTOR * (
+            bytes_left = DUMP_BYTES + DUMP_FACTOR * (
                 self._replicated.get(volume) or size_of(self._open(volume, cleanup).folder)
             )
         for piece in self._host.dump(writer):
-            if (left := left - len(piece)) < 0:
+            bytes_left -= len(piece)
+            if bytes_left < 0:
                 raise VolumeError(f"the dump of {writer.unit} is over {DUMP_FACTOR} times as large as the volume")
             if self._moment and self._snapshots is not None:
                 self._snapshots.check_room()
@@ -164,38 +193,45 @@ class BackupRun:
                 self._snapshots.release(volumes)
 
     def _save_snapshot(
-        self, volume: str, folder: str, why: NotCaptured | None, taken: float, check: Callable[[], None]
+        self, volume: str, folder: str, why_apart: NotCaptured | None, taken: float, check: Callable[[], None]
     ) -> None:
+        """Upload a mounted snapshot. ``why_apart`` is set if it was not taken in one pause with the others."""
         if os.path.islink(folder):  # the guard below a mount
             raise VolumeError("this service does not see new mounts; run 'mount --make-rshared /', as systemd does")
-        if not self._upload(volume, folder, UNSAFE_TAG + why.cause.name if why else SAFE_TAG, True, taken, check):
+        tag = UNSAFE_TAG + why_apart.cause.name if why_apart else SAFE_TAG
+        if not self._upload(volume, folder, tag, reads_all=True, instant=taken, check=check):
             return
         logger.info("%s: saved a snapshot", volume)
-        if why:
-            self._unsafe.append(why.cause)
-            logger.warning("%s: it may not fit the other volumes of its units, because %s", volume, why)
+        if why_apart:
+            self._unsafe.append(why_apart.cause)
+            logger.warning("%s: it may not fit the other volumes of its units, because %s", volume, why_apart)
 
     def _save_files(self, volumes: list[str]) -> None:
+        """Copy local volumes and upload them (steps 3 and 4)."""
         with ExitStack() as cleanup:
             opened: dict[str, VolumeDirectory] = {}
             for volume in volumes:
                 with self._reporting(volume):
                     opened[volume] = self._open(volume, cleanup)
-            before = {volume: _fingerprint(directory) for volume, directory in opened.items()}
+            fingerprints = {volume: _fingerprint(directory) for volume, directory in opened.items()}
             copies = capture(self._base, opened, self._find_writers, self._job.max_pause, cleanup)
             for volume, why in self._save_copies(copies).items():
                 with self._reporting(volume):
-                    self._save_live(volume, opened[volume], why, before[volume])
+                    self._save_live(volume, opened[volume], why, fingerprints[volume])
 
     def _find_writers(self, volumes: list[str]) -> Callable[[], set[int]]:
+        """Return a function that finds the current processes of the units that write to these volumes."""
         with suppress(VolumeError):  # a backup outlives its host process
             self._writers = self._host.writers(self._job.volumes, HOST_AGAIN_S)
         units = {writer.unit for volume in volumes for writer in self._writers[volume]}
         return partial(processes.of_units, self._base, units)
 
     def _save_copies(self, copies: dict[str, Scratch | NotCaptured]) -> dict[str, NotCaptured]:
-        """Save and delete the copies, but give them up if their units need the space; returns what is not saved."""
-        left = {volume: copy for volume, copy in copies.items() if isinstance(copy, NotCaptured)}
+        """Upload and delete the copies, and return the volumes that must be read live instead, with the reasons.
+
+        A copy is given up if the disk runs short of space, which the units may need.
+        """
+        without_copy = {volume: copy for volume, copy in copies.items() if isinstance(copy, NotCaptured)}
         waiting = {volume: copy for volume, copy in copies.items() if isinstance(copy, Scratch)}
 
         def check_room() -> None:
@@ -205,19 +241,21 @@ class BackupRun:
         for volume, copy in list(waiting.items()):
             try:
                 with self._reporting(volume):
-                    if self._upload(volume, f"{path_of(copy.folder)}/{TREE}", SAFE_TAG, True, copy.instant, check_room):
+                    folder = f"{path_of(copy.folder)}/{TREE}"
+                    if self._upload(volume, folder, SAFE_TAG, reads_all=True, instant=copy.instant, check=check_room):
                         logger.info("%s: saved one instant", volume)
             except NotCaptured as error:
-                left[volume] = error
+                without_copy[volume] = error
             waiting.pop(volume).close()
-        return left
+        return without_copy
 
     def _save_live(self, volume: str, directory: VolumeDirectory, why: NotCaptured, before: bytes | None) -> None:
         """Save the files as they are found.  That is safe only if none has changed since before the capture."""
         logger.warning("%s: reading live files, because %s", volume, why)
         tag = UNSAFE_TAG + why.cause.name
         may_be_safe = before is not None and before == _fingerprint(directory)
-        if not (snapshot := self._upload(volume, path_of(directory.folder), tag, may_be_safe, time.time())):
+        snapshot = self._upload(volume, path_of(directory.folder), tag, may_be_safe, time.time())
+        if not snapshot:
             return
         if may_be_safe and before == _fingerprint(directory):
             repository.note_fact(snapshot, Fact.SAFE)
@@ -235,25 +273,31 @@ class BackupRun:
         instant: float,
         check: Callable[[], None] = lambda: None,
     ) -> str:
-        """Returns the backup's id, if one is made.  Unless it ``reads_all``, restic trusts the times of files."""
+        """Upload a folder, and return the id of its snapshot, or an empty string if the volume has no data yet.
+
+        Unless ``reads_all`` is set, restic skips the files whose times have not changed.
+        """
         info = os.stat(folder)
         root = f"{backups.ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
         options = [*self._options(volume, tag, root, *_layout_tags(folder)), repository.time_option(instant)]
         if reads_all:
             options.append("--force")
         if any(not name.startswith(backups.STAGING_PREFIX) for name in os.listdir(folder)):
-            snapshot, self._has_saved = repository.save_files(folder, options, check), True
+            snapshot = repository.save_files(folder, options, check)
+            self._has_saved = True
             return snapshot
-        if self._job.series:  # it needs every volume; restic refuses an empty directory, and restores skip this name
+        if self._job.series:
+            # A series needs every volume, but restic refuses an empty directory. Restores skip this file.
             with tempfile.TemporaryDirectory() as other:
                 Path(other, f"{backups.STAGING_PREFIX}empty").touch()
                 return repository.save_files(other, options, check)
-        if any(one.volume == volume and not one.series for one in repository.snapshots()):
+        if any(earlier.volume == volume and not earlier.series for earlier in repository.snapshots()):
             raise VolumeError("it is empty, but has had data; its backups are kept")
         logger.info("%s: the volume has no data yet", volume)
         return ""
 
     def _options(self, volume: str, *tags: str, is_dump: bool = False) -> list[str]:
+        """Return the options with which restic labels a snapshot of a volume."""
         host = host_name(volume, self._job.series, is_dump)
         tags += (RUN_TAG + self._id, f"{POLICY_TAG}{self._job.rules}", *self._job.tags)
         migration = max((writer.failed_migration for writer in self._writers[volume]), default=0)
@@ -264,10 +308,11 @@ class BackupRun:
         return [f"--host={host}", *(f"--tag={tag}" for tag in tags)]
 
     def _open(self, volume: str, cleanup: ExitStack) -> VolumeDirectory:
+        """Open a volume's directory until ``cleanup`` ends."""
         if has_disappeared(self._base, volume):  # an empty one in its place must not become the latest backup
             raise VolumeError(f"it has disappeared from this machine; {presence.remedy(volume)}")
         if not volume.startswith("/") and (path := Path(self._locator.path(volume))).is_mount():  # also by a driver
-            folder, parent = (os.open(one, os.O_DIRECTORY) for one in (path, path.parent))
+            folder, parent = (os.open(directory, os.O_DIRECTORY) for directory in (path, path.parent))
             cleanup.callback(os.close, folder)
             cleanup.callback(os.close, parent)
             return VolumeDirectory(folder, parent, path.name, is_new=False)
@@ -278,6 +323,7 @@ class BackupRun:
 
     @contextmanager
     def _reporting(self, volume: str) -> Iterator[None]:
+        """Record an error in the block as the failure of one volume, so that the others are still saved."""
         try:
             yield
         except (VolumeError, OSError) as error:

@@ -87,7 +87,18 @@ class RunningContainer(msgspec.Struct, frozen=True):
         labels |= {STORAGE_LABEL: self.follows} if self.follows else {}
         labels |= {SEAL: self.seal} if self.seal is not None else {}
         return ContainerState(
-            self.id, "", labels, True, True, self.pid, 0, False, "", "", self.stop_signal, self.exposed
+            id=self.id,
+            name="",
+            labels=labels,
+            running=True,
+            started=True,
+            pid=self.pid,
+            code=0,
+            oom=False,
+            health="",
+            health_detail="",
+            stop_signal=self.stop_signal,
+            exposed=self.exposed,
         )
 
     @property
