@@ -1,4 +1,13 @@
-"""Commands that begin and list backups of applications, and begin restores; services carry them out."""
+"""The handlers that list an application's backups, and begin a backup or a restore.
+
+To begin either, a handler takes these steps:
+
+1. Check the arguments, and that the machines concerned see the same repository. A backup creates it if necessary.
+2. Launch a service, in one transaction with the timer of a backup or the request for a restore.
+
+A crash before that transaction leaves at most an empty repository. After it, the service runs without the client. Its
+steps are in ``cli/apps/backups/backup.py`` and ``cli/apps/backups/restore.py``.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +51,8 @@ CHECKED_MAX = 16
 
 async def back_up(call: Call, args: BackupArguments) -> Task:
     """Check that a backup can be made, create the repository if needed, and begin one."""
-    fleet, name = call.fleet, args.name
+    fleet = call.fleet
+    name = args.name
     address = await repository_of(call, args)
     if args.policy != PolicyChange():
         fleet.require(HAS_BACKUP_POLICIES)
@@ -50,22 +60,24 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     stored_timer = fleet.unit(tasks.backup_timer(name))
     timer_text = stored_timer.content if stored_timer is not None else ""
 
-    async def files(earlier: list[Snapshot]) -> dict[str, str]:
+    async def unit_files(manifests: list[Snapshot]) -> dict[str, str]:
         try:
-            task = _changed_task(call, args, address, before, earlier)
+            task = _changed_task(call, args, address, before, manifests)
             timer = {tasks.backup_timer(name): task.timer(args.every, timer_text)} if args.every else {}
         except ValueError as error:
             raise BadRequest(str(error)) from None
         return await app_tasks.checked(call, {tasks.backup_unit(name, is_extra): task.unit(), **timer})
 
-    await files([])  # before a repository is created
+    await unit_files([])  # Invalid arguments are refused before a repository is created for them.
     inventory = await live_inventory(call, name)
     leader = (await call.status()).leader
-    listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
-    texts = await files(_manifests(listed, name))
+    live_leader = leader if fleet.is_alive(leader) else ""
+    snapshots = await read_snapshots(call, call.host.machine, address, create=True, through=live_leader)
+    manifests = _manifests(snapshots, name)
+    texts = await unit_files(manifests)
     if args.spares_existing:
-        rules = _changed_task(call, args, address, before, _manifests(listed, name)).rules
-        refuse_deletions(catalog.takeover(listed, name, rules, call.wall()))
+        rules = _changed_task(call, args, address, before, manifests).rules
+        refuse_deletions(catalog.takeover(snapshots, name, rules, call.wall()))
     await check_others(call, address, map(fleet.find_machine, inventory.volumes))
     begun = await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
     return replace(begun, warnings=await volatile_paths.warnings(call, texts))
@@ -83,145 +95,195 @@ def refuse_deletions(outcome: Takeover) -> None:
 async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
     """Count the backups that ``app.backup`` would delete with these arguments."""
     address = await repository_of(call, args)
-    listed = await read_snapshots(call, call.host.machine, address, False)
+    snapshots = await read_snapshots(call, call.host.machine, address, False)
     before, _ = _task_before(call.fleet, args, address)
     try:
-        task = _changed_task(call, args, address, before, _manifests(listed, args.name))
+        task = _changed_task(call, args, address, before, _manifests(snapshots, args.name))
     except ValueError as error:
         raise BadRequest(str(error)) from None
-    return catalog.takeover(listed, args.name, task.rules, call.wall())
+    return catalog.takeover(snapshots, args.name, task.rules, call.wall())
 
 
 def _manifests(snapshots: list[Snapshot], name: str) -> list[Snapshot]:
-    return [one for one in snapshots if (one.series, one.volume) == (catalog.series_of(name), MANIFEST)]
+    """Return the snapshots that are manifests of an application's backups."""
+    series = catalog.series_of(name)
+    return [snapshot for snapshot in snapshots if snapshot.series == series and snapshot.volume == MANIFEST]
 
 
 def _task_before(fleet: FleetMirror, args: BackupArguments, address: str) -> tuple[BackupTask | None, bool]:
-    """The settings that a command starts from, and whether its backup is an extra one beside the schedule."""
+    """Return the settings that a command starts from, and whether its backup is an extra one beside the schedule."""
     stored = _stored_task(fleet, args.name)
     is_scheduled = fleet.unit(tasks.backup_timer(args.name)) is not None
     is_extra = stored is not None and is_scheduled and stored.repository != address and not args.every
-    extra = _stored_task(fleet, args.name, is_extra=True) if is_extra else None
-    return extra if extra is not None and extra.repository == address else stored, is_extra
+    if is_extra:
+        last_extra = _stored_task(fleet, args.name, is_extra=True)
+        if last_extra is not None and last_extra.repository == address:
+            return last_extra, True
+    return stored, is_extra
 
 
 def _changed_task(
-    call: Call, args: BackupArguments, address: str, before: BackupTask | None, earlier: list[Snapshot]
+    call: Call, args: BackupArguments, address: str, before: BackupTask | None, manifests: list[Snapshot]
 ) -> BackupTask:
-    """The settings after a command.  The rules of ``earlier`` backups outlast their service; raises ``ValueError``."""
-    is_new, before = before is None or before.repository != address, before or BackupTask(args.name, address)
+    """Return the settings after a command, or raise ``ValueError`` if they are invalid.
+
+    The ``manifests`` of earlier backups record their rules of retention, which so outlast the service that had them.
+    """
+    is_new_repository = before is None or before.repository != address
+    before = before or BackupTask(args.name, address)
     if args.keep is not None and args.keep < 1:
         raise ValueError(f"at least 1 backup must be kept, not {args.keep}")
-    rules = replace(before.rules, taken_over=0) if is_new else before.rules
-    rules = rules.continuing(earlier, is_new, args.policy.take_over)
+    rules = replace(before.rules, taken_over=0) if is_new_repository else before.rules
+    rules = rules.continuing(manifests, is_new_repository, args.policy.take_over)
     change = args.policy if args.keep is None else replace(args.policy, keep=args.keep)
-    if is_new and not change.has_retention and not any(manifest.is_own for manifest in earlier):
-        rules = rules.continuing(_restored_from(call.fleet, args.name, earlier), is_new, takes_over=True)
+    if is_new_repository and not change.has_retention and not any(manifest.is_own for manifest in manifests):
+        rules = rules.continuing(_restored_from(call.fleet, args.name, manifests), is_new_repository, takes_over=True)
     rules = rules.changed(change, call.wall())
-    return BackupTask(
-        args.name, address, rules.keep, before.max_pause if args.max_pause is None else args.max_pause, rules
-    )
+    max_pause = before.max_pause if args.max_pause is None else args.max_pause
+    return BackupTask(args.name, address, keep=rules.keep, max_pause=max_pause, policy=rules)
 
 
 def _restored_from(fleet: FleetMirror, name: str, manifests: list[Snapshot]) -> list[Snapshot]:
-    """The manifests of the backups that the application was restored from."""
+    """Return the manifests of the backups that the application was restored from."""
     record = fleet.find(AppRecord, APPS, name)
     restored = {release.backup for release in record.releases} if record is not None else set()
     return [manifest for manifest in manifests if manifest.id in restored]
 
 
 async def list_backups(call: Call, args: RepositoryArguments) -> list[AppBackup]:
-    """An application's backups, the newest last."""
+    """Return an application's backups, the newest last."""
     address = await repository_of(call, args)
     return catalog.backups_of(await read_snapshots(call, call.host.machine, address, False), args.name)
 
 
 async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
-    """The backup that a restore would take, and the data that it would replace."""
+    """Return the backup that a restore would take and the data that it would replace, without changing anything."""
+    fleet = call.fleet
+    name = args.name
     address = await repository_of(call, args)
     try:
         backups.check_snapshot(args.snapshot)
     except ValueError:
-        raise BadRequest(f"--snapshot: expected 'latest', or an id from 'argosy app backups {args.name}'") from None
-    snapshots = await read_snapshots(call, call.host.machine, address, False)
+        raise BadRequest(f"--snapshot: expected 'latest', or an id from 'argosy app backups {name}'") from None
+    snapshots = await read_snapshots(call, call.host.machine, address, create=False)
     try:
-        backup = catalog.choose(snapshots, args.name, args.snapshot)
+        backup = catalog.choose(snapshots, name, args.snapshot)
     except ValueError as error:
         raise Failed(str(error)) from None
-    copies = all_copies(call.fleet).items()
-    present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
-    replaces = {volume: present[volume] for volume in backup.volumes if volume in present}
-    warnings = [*catalog.about_origin(snapshots, args.name, backup), *_about_lost_machines(call.fleet, backup)]
     manifest = next(snapshot for snapshot in snapshots if snapshot.id == backup.id)
-    replicated = backup.volumes.keys() & SavedSettings.of_snapshot(manifest).replicated
-    made_local = set() if app_settings.has_storage(call.fleet) else replicated - replaces.keys()
+    settings = SavedSettings.of_snapshot(manifest)
+
+    homes = {volume: copy.machine for (volume, machine), copy in all_copies(fleet).items() if fleet.is_alive(machine)}
+    replaces = {volume: homes[volume] for volume in backup.volumes if volume in homes}
+    keeps = not args.no_keep and not fleet.lacking(UNDOES_RESTORES)
+
+    warnings = [*catalog.about_origin(snapshots, name, backup), *_about_lost_machines(fleet, backup)]
+    replicated = backup.volumes.keys() & settings.replicated
+    made_local = set() if app_settings.has_storage(fleet) else replicated - replaces.keys()
     if made_local:
         warnings.append(app_settings.about_missing_storage(made_local))
-    warnings += app_settings.about_schedules(call.fleet, args.name, address, manifest)
-    warnings += cancellation_warnings(call, Request(Kind.RESTORE, (args.name,)))
-    keeps = not args.no_keep and not call.fleet.lacking(UNDOES_RESTORES)
+    warnings += app_settings.about_schedules(fleet, name, address, manifest)
+    warnings += cancellation_warnings(call, Request(Kind.RESTORE, (name,)))
+
     window = None
-    if migration := backup.failed_migration:
-        good = catalog.last_unmarked(catalog.backups_of(snapshots, args.name), backup)
-        window = Window(call.caller, round(call.wall(), 3), migration, migration, True, backup=good.id if good else "")
-        window = replace(window, restore_with=way_back.restore_arguments(address, args.trust))
-        other = f"; --snapshot {good.id[:8]} restores the last backup from before that" if good is not None else ""
-        warnings.append(maintenance.about_damaged(args.name, f"backup {backup.id[:8]}", migration) + other)
-    elif SavedSettings.of_snapshot(manifest).is_in_maintenance and await _is_newest_state(call, args.name):
+    if backup.failed_migration:
+        window, warning = _window_for_marked(call, args, address, snapshots, backup)
+        warnings.append(warning)
+    elif settings.is_in_maintenance and await _is_newest_state(call, name):
         window = Window(call.caller, round(call.wall(), 3))
     return RestorePlan(backup, replaces, warnings, keeps, loses_replication=bool(made_local), window=window)
 
 
+def _window_for_marked(
+    call: Call, args: RestoreArguments, address: str, snapshots: list[Snapshot], backup: AppBackup
+) -> tuple[Window, str]:
+    """Return the maintenance window and the warning for a backup that was made after a failed migration."""
+    migration = backup.failed_migration
+    window = Window(
+        who=call.caller,
+        since=round(call.wall(), 3),
+        release=migration,
+        migration=migration,
+        is_inherited=True,
+        restore_with=way_back.restore_arguments(address, args.trust),
+    )
+    warning = maintenance.about_damaged(args.name, f"backup {backup.id[:8]}", migration)
+    last_good = catalog.last_unmarked(catalog.backups_of(snapshots, args.name), backup)
+    if last_good is not None:
+        window = replace(window, backup=last_good.id)
+        warning += f"; --snapshot {last_good.id[:8]} restores the last backup from before that"
+    return window, warning
+
+
 async def _is_newest_state(call: Call, name: str) -> bool:
-    """Whether a rebuild knows nothing later of an application than its backup."""
+    """Return whether the cluster is being rebuilt, and knows nothing newer of an application than its backup."""
     is_unknown = key_of(APPS, name) not in call.fleet.items(APPS) and await remembered_of(call, name) is None
     return is_unknown and await is_being_rebuilt(call)
 
 
 def _about_lost_machines(fleet: FleetMirror, backup: AppBackup) -> Iterator[str]:
-    volumes, lost = backup.volumes, dict[tuple[str, str], set[str]]()
+    """Yield a warning for each lost machine on which units may still be writing to the backup's volumes."""
+    volumes = backup.volumes
+    units_by_machine: dict[tuple[str, str], set[str]] = {}
     for (volume, machine), copy in all_copies(fleet).items():
         if volume in volumes and not fleet.is_alive(machine):
-            lost.setdefault((machine, copy.machine), set()).update(copy.units)
-    for (machine, machine_name), units in sorted(lost.items()):
+            units_by_machine.setdefault((machine, copy.machine), set()).update(copy.units)
+    for (machine, machine_name), units in sorted(units_by_machine.items()):
         yield from cut_off_warnings(fleet, machine, machine_name, sorted(units))
 
 
 async def restore(call: Call, args: RestoreArguments) -> Task:
-    """Begin a restore, or find the same one under way."""
-    fleet, name, key, unit = call.fleet, args.name, key_of(RESTORES, args.name), tasks.restore_unit(args.name)
+    """Store the request for a restore and launch its service, unless the same backup is being restored already."""
+    fleet = call.fleet
+    name = args.name
+    key = key_of(RESTORES, name)
+    unit = tasks.restore_unit(name)
     machine = fleet.find_machine(args.machine) if args.machine else ""
     plan = await plan_restore(call, args)
-    backup = plan.backup
     address = await repository_of(call, args)
     await check_others(call, address, [machine] if machine else [])
     texts = await app_tasks.checked(call, {unit: tasks.restore_file(name, address)})
+
     item = await call.read(lambda store: store.live.get(key))
     await call.actor.events_taken()
-    if item is not None and RestoreRecord.load(item.value).backup == backup.id and app_tasks.is_restoring(fleet, name):
+    is_same_backup = item is not None and RestoreRecord.load(item.value).backup == plan.backup.id
+    if is_same_backup and app_tasks.is_restoring(fleet, name):
         return replace(task_of(fleet, unit), since=call.wall())
+
     app = fleet.find(AppRecord, APPS, name)
-    newest = app.releases[-1].number if app is not None else 0
-    options = machine, args.overwrite, args.partial, args.data_only, args.trust
-    request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options, no_keep=args.no_keep)
-    request = replace(request, old_routes=args.old_routes, window=plan.window, migration=app.damaged_by if app else 0)
-    return await app_tasks.launch(
-        call, texts, commands.put(key, request.dump()), request=Request(Kind.RESTORE, (name,))
+    request = RestoreRecord(
+        backup=plan.backup.id,
+        who=call.caller,
+        after_release=app.releases[-1].number if app is not None else 0,
+        seen=round(call.wall(), 3),
+        machine=machine,
+        overwrite=args.overwrite,
+        partial=args.partial,
+        data_only=args.data_only,
+        trust=args.trust,
+        no_keep=args.no_keep,
+        old_routes=args.old_routes,
+        window=plan.window,
+        migration=app.damaged_by if app is not None else 0,
     )
+    store_request = commands.put(key, request.dump())
+    return await app_tasks.launch(call, texts, store_request, request=Request(Kind.RESTORE, (name,)))
 
 
 def _stored_task(fleet: FleetMirror, name: str, is_extra: bool = False) -> BackupTask | None:
+    """Return the settings of an application's backups, which are stored only in the file of their service."""
     record = fleet.unit(tasks.backup_unit(name, is_extra))
     return BackupTask.of_unit(record.content) if record is not None else None
 
 
 async def repository_of(call: Call, args: RepositoryArguments) -> str:
-    """The repository that was named, or else the one that the application is backed up to."""
+    """Return the repository that was named, or else the one that the application is backed up to."""
     await catch_up(call, args.name)
     call.fleet.require(BACKS_UP_APPLICATIONS)
     refuse_clone(call.fleet, args.name, "backed up or restored")
     stored = _stored_task(call.fleet, args.name)
-    if not (address := args.repository or (stored.repository if stored is not None else "")):
+    address = args.repository or (stored.repository if stored is not None else "")
+    if not address:
         raise Missing(f"no backups of {args.name} are set up in this cluster: name the repository")
     try:
         backups.check_repository(address)
@@ -231,11 +293,14 @@ async def repository_of(call: Call, args: RepositoryArguments) -> str:
 
 
 async def check_others(call: Call, address: str, machines: Iterable[str]) -> None:
-    """Open a repository on these machines, and on those that may run the service; this one has opened it."""
+    """Raise :class:`Failed` unless ``machines``, and the voters that may run the service, see the same repository."""
     fleet = call.fleet
-    voters = [machine for machine, one in fleet.machines().items() if one.role != "agent" and fleet.is_alive(machine)]
+    voters = [
+        machine for machine, record in fleet.machines().items() if record.role != "agent" and fleet.is_alive(machine)
+    ]
     share = ", so a directory must be a share that they all mount" if address.startswith("/") else ""
-    rule, here = f"the voters and the volumes' machines must open the same repository{share}", call.host.machine
+    rule = f"the voters and the volumes' machines must open the same repository{share}"
+    here = call.host.machine
 
     async def ids_on(machine: str) -> set[str]:
         try:
@@ -247,9 +312,10 @@ async def check_others(call: Call, address: str, machines: Iterable[str]) -> Non
         return ours != theirs and ours.isdisjoint(theirs)
 
     ours = set[str]()
-    for machine in [one for one in dict.fromkeys([*machines, *voters]) if one != here][:CHECKED_MAX]:
+    others = [machine for machine in dict.fromkeys([*machines, *voters]) if machine != here]
+    for machine in others[:CHECKED_MAX]:
         ours = ours or await ids_on(here)
         theirs = await ids_on(machine)
-        if differ(ours, theirs) and differ(await ids_on(here), theirs):  # a first backup may have ended meanwhile
+        if differ(ours, theirs) and differ(await ids_on(here), theirs):  # A first backup may have ended meanwhile.
             both = f"{fleet.machine_name(here)} and {fleet.machine_name(machine)}"
             raise Failed(f"{both} see different repositories at {backups.without_password(address)}; {rule}")

@@ -1,4 +1,8 @@
-"""Commands that enable, show and disable replicated storage.  They check and record; the leader does the work."""
+"""The handlers that enable, show and disable replicated storage.
+
+A change takes three steps: check the machines, store the wanted state in one transaction, and wait while the leader
+brings it about. A crash before the transaction changes nothing. After it, the change goes on without the command.
+"""
 
 from __future__ import annotations
 
@@ -92,9 +96,10 @@ class StorageReport(Struct):
 
 
 async def status(call: Call, args: Arguments) -> StorageReport:
-    """The storage as the leader has last seen it."""
+    """Return the state of the storage as the leader has last seen it."""
     stored, seen, failure = await call.read(lambda store: [store.live.get(key) for key in (CLUSTER, STATUS, FAILURE)])
-    if (cluster := cluster_of(stored)) is None:
+    cluster = cluster_of(stored)
+    if cluster is None:
         return StorageReport(failure=failure.value.decode() if failure is not None else "")
     known = status_of(seen)
     longest = distances.longest(cluster)
@@ -110,28 +115,44 @@ async def status(call: Call, args: Arguments) -> StorageReport:
         machines=_rows(cluster, known),
         failure=cluster.failure,
         sync=cluster.default_sync is not False,
-        warnings=[f"{one.summary}: {one.reason}" for one in of_notices(known.notices)],
+        warnings=[f"{trouble.summary}: {trouble.reason}" for trouble in of_notices(known.notices)],
         spread=(cluster.spread or Spread.MACHINES).value,
         round_trip_s=longest.round_trip_s if longest is not None else 0.0,
     )
 
 
 def _rows(cluster: StorageCluster, known: StorageStatus) -> list[MemberRow]:
-    rows, by_machine = [], {one.machine: one for one in known.members}
-    for one in cluster.members:
-        seen = by_machine.get(one.machine, MemberStatus(one.machine, one.name))
-        serving = "unknown" if known.health is Health.UNKNOWN else "up" if seen.is_up else "down"
-        state = serving if one.phase is Phase.READY else one.phase.value
-        rows.append(
-            MemberRow(one.name, state, one.device, one.is_monitor, one.size, seen.used, seen.problem, one.domain)
+    """Describe the members of the storage, in the order of their names."""
+    by_machine = {seen.machine: seen for seen in known.members}
+    rows = []
+    for member in cluster.members:
+        seen = by_machine.get(member.machine, MemberStatus(member.machine, member.name))
+        state: str
+        if member.phase is not Phase.READY:
+            state = member.phase.value
+        elif known.health is Health.UNKNOWN:
+            state = "unknown"
+        else:
+            state = "up" if seen.is_up else "down"
+        row = MemberRow(
+            machine=member.name,
+            state=state,
+            device=member.device,
+            monitor=member.is_monitor,
+            size=member.size,
+            used=seen.used,
+            problem=seen.problem,
+            domain=member.domain,
         )
+        rows.append(row)
     return sorted(rows, key=lambda row: row.machine)
 
 
 async def enable(call: Call, args: EnableArguments) -> StorageReport:
     """Make a new storage or add machines to it, and wait until their servers run."""
-    item, draw = await _begin(call), call.host.ports.rng.token
-    cluster = cluster_of(item) or StorageCluster(_fsid(draw()), default_sync=_first_sync(call))
+    item = await _begin(call)
+    random_token = call.host.ports.rng.token
+    cluster = cluster_of(item) or StorageCluster(_fsid(random_token()), default_sync=_first_sync(call))
     if cluster.is_external:
         raise Failed("this cluster uses an external Ceph; disconnect it with 'argosy storage disable'")
     devices = await new_members(call, cluster, args)
@@ -140,7 +161,7 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     if devices:
         changed, applicants = await _admit(call, cluster, devices, args)
         uses_aes256k = item is None and await _all_have_aes256k(call, applicants)
-        seed = (AES256K if uses_aes256k else "") + draw() + draw()
+        seed = (AES256K if uses_aes256k else "") + random_token() + random_token()
         keys = {SERVER_SEED: seed, CLIENT_KEY: derive_key(seed, f"client.{cluster.user}")} if item is None else {}
         await _store(call, item, changed, [await _secret(call, name, value) for name, value in keys.items()])
     report = await _settled(call, args.within)
@@ -164,17 +185,21 @@ async def _default_members(call: Call) -> list[str]:
 
 
 async def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
-    """The device of each machine to add, by id; empty for a file."""
-    fleet, common = call.fleet, args.devices.get("", "")
+    """Return the device of each machine to add, by the machine's id. It is empty if the machine will use a file."""
+    fleet = call.fleet
+    default_device = args.devices.get("", "")
     if not all(path.startswith("/") and path.isprintable() for path in args.devices.values()):
         raise BadRequest("--device: expected an absolute path such as /dev/sdb, or MACHINE=PATH")
     named = {fleet.find_machine(name): path for name, path in args.devices.items() if name}
     chosen = {*map(fleet.find_machine, args.machines), *named}
     if not args.machines and not cluster.members:
         chosen.update(await _default_members(call))
-    new = {one: named.get(one, common) for one in sorted(chosen, key=fleet.machine_name) if cluster.member(one) is None}
-    for member in (one for one in cluster.members if one.machine in chosen or not chosen):
-        wants_device = bool(named.get(member.machine, common))
+    newcomers = [machine for machine in sorted(chosen, key=fleet.machine_name) if cluster.member(machine) is None]
+    new = {machine: named.get(machine, default_device) for machine in newcomers}
+    for member in cluster.members:
+        if chosen and member.machine not in chosen:
+            continue
+        wants_device = bool(named.get(member.machine, default_device))
         if not member.device and (wants_device or args.size not in (0, member.size)):
             remedy = f"run 'argosy storage disable --machine {member.name}', then enable it again"
             raise BadRequest(f"{member.name} has a disk already; to replace that, {remedy}")
@@ -191,13 +216,15 @@ async def new_members(call: Call, cluster: StorageCluster, args: EnableArguments
 async def _admit(
     call: Call, cluster: StorageCluster, devices: dict[str, str], args: EnableArguments
 ) -> tuple[StorageCluster, list[Applicant]]:
-    """The record with these machines; raises :class:`Failed` with all that is wrong with them."""
-    fleet, members = call.fleet, _members(call)
+    """Examine machines, and return the record with them as members. Raise :class:`Failed` with all objections."""
+    fleet = call.fleet
+    members = _members(call)
     if not await call.read(lambda store: NETWORK_CONFIG in store.live):
         raise Failed("replicated storage needs the private network; run 'argosy network enable' first")
     if not cluster.members and (taken := [unit for unit in STORAGE_UNITS if key_of(UNITS, unit) in fleet.items(UNITS)]):
         raise Failed(f"the unit name {taken[0]} is reserved for the storage; destroy that unit first")
-    if lost := [fleet.machine_name(machine) for machine in devices if not fleet.is_alive(machine)]:
+    lost = [fleet.machine_name(machine) for machine in devices if not fleet.is_alive(machine)]
+    if lost:
         raise Failed(f"{', '.join(lost)}: {judgement.LOST}; start it, or choose others with --machine")
     records = fleet.machines()
     if not cluster.members and not fleet.lacking(KNOWS_SITES):
@@ -208,13 +235,16 @@ async def _admit(
         domain = spread.domain_of(cluster.spread, labels_of(call, machine))
         applicants.append(dataclasses.replace(applicant, domain=domain))
     size = args.size // 1024**2 * 1024**2 if args.size else membership.default_size(cluster, applicants)
-    found = [text for one in applicants for text in membership.objections(cluster, one, size)]
-    found += releases.objections(status_of(fleet.items(STATUS).get(STATUS)) if cluster.members else None, applicants)
-    if found:
-        raise Failed("\n".join([_UNFIT, *found]))
+    objections = [text for applicant in applicants for text in membership.objections(cluster, applicant, size)]
+    objections += releases.objections(
+        status_of(fleet.items(STATUS).get(STATUS)) if cluster.members else None, applicants
+    )
+    if objections:
+        raise Failed("\n".join([_UNFIT, *objections]))
     applicants = await _with_distances(call, cluster, applicants)
     changed = membership.admit(cluster, applicants, size, call.wall())
-    if objection := distances.objection(cluster, changed, args.accept_distance):
+    objection = distances.objection(cluster, changed, args.accept_distance)
+    if objection:
         raise Failed(f"{_UNFIT}\n{objection}")
     return changed, applicants
 
@@ -234,11 +264,16 @@ def labels_of(call: Call, machine: str) -> dict[str, str]:
 
 
 async def _all_have_aes256k(call: Call, members: list[Applicant]) -> bool:
-    """Whether the members, and the other machines that have Ceph's clients, can use the safe type of key."""
-    fleet, chosen = call.fleet, {one.machine for one in members}
-    if fleet.lacking(TENDS_STORAGE) or not all(one.fitness.has_aes256k for one in members):
+    """Return whether the members, and the other machines that have Ceph's clients, can use the safe type of key."""
+    fleet = call.fleet
+    chosen = {member.machine for member in members}
+    if fleet.lacking(TENDS_STORAGE) or not all(member.fitness.has_aes256k for member in members):
         return False
-    others = [(one, record) for one, record in fleet.machines().items() if one not in chosen and fleet.is_alive(one)]
+    others = [
+        (machine, record)
+        for machine, record in fleet.machines().items()
+        if machine not in chosen and fleet.is_alive(machine)
+    ]
     for machine, record in others[:_ASKED_MAX]:
         fitness = (await _members(call).examine(machine, record, "")).fitness
         if fitness.has_clients and not fitness.has_aes256k:
@@ -248,7 +283,8 @@ async def _all_have_aes256k(call: Call, members: list[Applicant]) -> bool:
 
 async def connect(call: Call, args: ConnectArguments) -> StorageReport:
     """Keep volumes in a Ceph that the operator runs; given again, it changes the monitors and the room."""
-    item, cluster = await _begin(call), external_cluster(args)
+    item = await _begin(call)
+    cluster = external_cluster(args)
     value = (await read_supplied(call, args.value_secret)).encode() if args.value_secret else args.value.strip()
     if not re.fullmatch(rb"[A-Za-z0-9+/=]{20,200}", value):
         raise BadRequest(
@@ -268,8 +304,9 @@ async def connect(call: Call, args: ConnectArguments) -> StorageReport:
 
 def external_cluster(args: ConnectArguments) -> StorageCluster:
     """Return the record of an external Ceph without its fsid, or raise :class:`BadRequest`."""
-    user, found = args.user.removeprefix("client."), [_MONITOR.fullmatch(text) for text in args.monitors]
-    if not 0 < len(found) <= membership.MEMBERS_MAX or not all(found):
+    user = args.user.removeprefix("client.")
+    matches = [_MONITOR.fullmatch(text) for text in args.monitors]
+    if not 0 < len(matches) <= membership.MEMBERS_MAX or not all(matches):
         raise BadRequest(
             f"--monitor: expected 1 to {membership.MEMBERS_MAX} IP addresses such as 10.0.0.1:{MONITOR_PORT}"
         )
@@ -277,13 +314,13 @@ def external_cluster(args: ConnectArguments) -> StorageCluster:
         raise BadRequest("--user, --pool and --file-system: use at most 64 letters, digits and _ . -")
     if args.size < membership.GIB:
         raise BadRequest("--size: at least 1G")
-    monitors = tuple(match[1] + (match[2] or f":{MONITOR_PORT}") for match in found if match)
+    monitors = tuple(match[1] + (match[2] or f":{MONITOR_PORT}") for match in matches if match)
     cluster = StorageCluster(_fsid("0" * 32), Phase.READY, user, args.pool, args.file_system)
     return replace(cluster, external_monitors=monitors, external_room=args.size)
 
 
 def _first_sync(call: Call) -> bool | None:
-    """The default of a new storage.  An earlier version would leave writes in memory for 30 s."""
+    """Return a new storage's ``default_sync``. Without syncing, an earlier version leaves writes in memory for 30 s."""
     return None if call.fleet.lacking(TENDS_STORAGE) else False
 
 
@@ -292,7 +329,8 @@ async def configure(call: Call, args: ConfigureArguments) -> StorageReport:
     await call.fleet.wait_until_ready()
     call.fleet.require(TENDS_STORAGE)
     item = await _stored(call)
-    if (cluster := cluster_of(item)) is None:
+    cluster = cluster_of(item)
+    if cluster is None:
         raise Failed("replicated storage is not enabled; see 'argosy storage enable'")
     await _store(call, item, replace(cluster, default_sync=args.sync), [])
     return await status(call, args)
@@ -302,7 +340,8 @@ async def disable(call: Call, args: DisableArguments) -> StorageReport:
     """Remove the storage, or one member of it, and wait until the machines have deleted their copies."""
     await call.fleet.wait_until_ready()
     item = await _stored(call)
-    if (cluster := cluster_of(item)) is None:
+    cluster = cluster_of(item)
+    if cluster is None:
         return StorageReport()
     if args.machine:
         machine = call.fleet.find_machine(args.machine)
@@ -316,9 +355,10 @@ async def disable(call: Call, args: DisableArguments) -> StorageReport:
 
 
 async def _holds_no_volume(call: Call) -> Compare:
-    """The condition that the storage is still empty; raises :class:`Failed` if it is not now."""
+    """Return a guard that holds while the storage is empty, or raise :class:`Failed` if it has a volume."""
     end = prefix_end(REPLICATED)
-    if keys := await call.read(lambda store: [key for key, _ in store.range(REPLICATED, end, 0, 1)]):
+    keys = await call.read(lambda store: [key for key, _ in store.range(REPLICATED, end, 0, 1)])
+    if keys:
         remedy = "'argosy volume list' shows all volumes, and 'argosy volume localize' takes one out"
         raise Failed(f"the storage still holds the volume {name_in(REPLICATED, keys[0])}; {remedy}")
     return commands.compare_range(REPLICATED, end, "version", "=", 0)
@@ -329,7 +369,7 @@ async def check_removal(call: Call, machine: str) -> None:
     cluster = await own_storage(call)
     if cluster is None or (member := cluster.member(machine)) is None or member.phase is Phase.REMOVING:
         return
-    others = [one for one in cluster.members if one != member and call.fleet.is_alive(one.machine)]
+    others = [other for other in cluster.members if other != member and call.fleet.is_alive(other.machine)]
     try:
         survey = await _members(call).tend(others)
         refusal = judgement.removal_refusal(cluster, survey, machine) or _rule_refusal(call, cluster, survey, member)
@@ -363,6 +403,7 @@ def _servers(call: Call) -> StorageServers:
 
 
 async def _begin(call: Call) -> Item | None:
+    """Check that the cluster can have replicated storage, and return its stored record, if any."""
     _servers(call)
     await call.fleet.wait_until_ready()
     call.fleet.require(REPLICATES_STORAGE)
@@ -381,6 +422,7 @@ async def _secret(call: Call, name: str, value: str) -> Operation:
 async def _store(
     call: Call, item: Item | None, cluster: StorageCluster, more: list[Operation], *guards: Compare
 ) -> None:
+    """Replace the record ``item`` with ``cluster``, together with ``more`` writes, or raise :class:`Failed`."""
     guard = commands.modified_at(CLUSTER, item.mod if item is not None else 0)
     steps = [commands.put(CLUSTER, cluster.dump()), commands.delete(FAILURE), *more]
     if not await call.transaction([guard, *guards], steps):
@@ -388,6 +430,7 @@ async def _store(
 
 
 async def _settled(call: Call, seconds: float) -> StorageReport:
+    """Wait until the leader has finished changing the members, and return the storage's state."""
     deadline = call.actor.now() + seconds
     call.repeat_reads_until(deadline)
     while (cluster := cluster_of(await _stored(call))) is not None and membership.is_changing(cluster):
