@@ -32,7 +32,7 @@ from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
 from . import complete
-from .backup_options import cluster_label, confirm_takeover, keep_option, policy_options
+from .backup_options import cluster_label, confirm_takeover, keep_option, policy_options, print_warnings
 from .options import answers, lists, no_block_option, no_keep_option, old_routes_option, pass_session, tests_option
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
@@ -146,6 +146,7 @@ def app_backup(
     if change.take_over:
         confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
     task = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
+    print_warnings(task.warnings)
     if verify not in (None, NOW):
         warn(str(rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block).parts[0]))
     message = f"{name} is being backed up" if no_block else f"{name} is backed up"
@@ -271,6 +272,7 @@ def back_up_now(session: ClientSession, name: str, release: int = 0) -> str:
         warn(f"nothing was deployed; --backup needs the repository of an earlier 'argosy app backup {name} REPOSITORY'")
         raise
     task = session.fetch(verbs.BACKUP.query(name), REPOSITORY_S)
+    print_warnings(task.warnings)
     try:
         task = _TaskFollower(session, task).follow()
     except SystemExit:
@@ -296,7 +298,7 @@ def task_outcome(session: ClientSession, task: Task, no_block: bool, text: str, 
     log = f"'argosy unit logs {task.unit}'"
     if no_block:
         return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows the progress")
-    task = replace(_TaskFollower(session, task, undo).follow(), since=task.since)
+    task = replace(_TaskFollower(session, task, undo).follow(), since=task.since, warnings=task.warnings)
     if task.state == "failed":
         return Answer(msgspec.to_builtins(task), error=f"{task.unit} has failed ({task.reason})", status=FAILED)
     return Answer(msgspec.to_builtins(task), text)
