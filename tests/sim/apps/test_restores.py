@@ -25,6 +25,7 @@ from fleet.apps.backups.tasks import RESUME_S
 from fleet.apps.records import Contents, Part
 from fleet.files import archive
 from fleet.files.records import PIECES
+from fleet.volumes.backup_jobs import BackupJob
 from fleet.volumes.operations import RUNNING_MAX
 from kernel.backups import Snapshot
 from kernel.errors import ArgosyError, Failed
@@ -47,7 +48,8 @@ class Case:
     """An application whose volumes hold ``present``, and a backup in which they hold ``saved``."""
 
     def __init__(self, shell: Shell, patch: pytest.MonkeyPatch) -> None:
-        self.shell, self._patch = shell, patch
+        self.shell = shell
+        self._patch = patch
         shell.ask("secret.set", {"name": "restic-password", "value": b"x"})
         patch.setattr("cli.apps.backups.session.POLL_S", 0)
 
@@ -113,7 +115,8 @@ def interrupt() -> None:
 
 def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> None:
     case.back_up(FILES)
-    seen, data = [], case.shell.fleet.data["a1"]
+    seen = []
+    data = case.shell.fleet.data["a1"]
     case.before(verbs.STOP, lambda: seen.append((case.state(), sorted(data.values()))))
     case.request()
     case.run()
@@ -165,7 +168,8 @@ def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case
 @pytest.mark.thorough
 @pytest.mark.parametrize("is_older", [False, True])
 def test_a_restore_warns_if_an_older_machine_keeps_files_unencrypted(case: Case, monkeypatch, caplog, is_older) -> None:
-    shell, data = case.shell, b"a private file"
+    shell = case.shell
+    data = b"a private file"
     case.back_up(FILES)
     version = f"shop/{archive.digest_of(len(data), [archive.hash_of(data)])}"
     case.rewrite(archives={version: data}, files=[version])
@@ -191,16 +195,30 @@ def test_the_backup_before_a_release_is_the_way_back_for_local_volumes(case: Cas
     case.await_running_with(b"saved")
 
 
+def test_a_data_rollback_ignores_the_repository_of_a_volume_named_data(case: Case, tmp_path: Path) -> None:
+    case.back_up(FILES)
+    case.shell.ok("app", "backup", "shop", REPOSITORY, "--no-block")
+    volume_backup = tmp_path / "backup-shop.data.service"
+    volume_backup.write_text(BackupJob(("shop.data",), "/elsewhere").unit())
+    case.shell.ok("unit", "submit", volume_backup)
+    case.shell.ask("app.deploy", arguments(FILES | {"web": service("2")}) | {"backed_up": "bbbb"})
+    case.await_running_with(b"present")
+    case.shell.ok("app", "rollback", "shop", "--data")
+    case.await_running_with(b"saved")
+
+
 @pytest.mark.thorough
 def test_deploy_with_backup_releases_only_after_a_new_backup(case: Case, tmp_path: Path) -> None:
-    shell, outcome = case.shell, "failed"
+    shell = case.shell
+    outcome = "failed"
     case.back_up(FILES)
     for name, text in (FILES | {"web": service("2")}).items():
         (tmp_path / f"{name}.service").write_text(text.replace("Application=shop\n", ""))
     deploy = ("app", "deploy", tmp_path, "--name=shop", "--backup")
     assert "--backup needs the repository of an earlier" in shell.run(*deploy).output
     shell.ok("app", "backup", "shop", REPOSITORY, "--no-block")
-    saved, shell.fleet.repositories[REPOSITORY] = shell.fleet.repositories[REPOSITORY], []
+    saved = shell.fleet.repositories[REPOSITORY]
+    shell.fleet.repositories[REPOSITORY] = []
 
     def relay(name: str, args: dict[str, Any]) -> Any:
         """Stands in for the backup's service, which the simulator does not execute."""
@@ -225,7 +243,8 @@ def test_deploy_with_backup_releases_only_after_a_new_backup(case: Case, tmp_pat
 def test_a_restore_that_has_succeeded_is_no_problem_after_a_reboot(case: Case) -> None:
     def end_the_service(status: int) -> None:
         case.shell.world.run(20)
-        if (shim := machine.place.shims.get("restore.shop.service")) is not None and shim.main is not None:
+        shim = machine.place.shims.get("restore.shop.service")
+        if shim is not None and shim.main is not None:
             exit_with(status, shim, shim.main)
         case.shell.world.run(5)
 

@@ -33,7 +33,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps import maintenance, way_back
-from fleet.apps.backups import catalog, storage
+from fleet.apps.backups import catalog, storage, tasks
 from fleet.apps.backups.parts import oldest_data
 from fleet.apps.backups.parts import warnings as backup_warnings
 from fleet.apps.project import scoped
@@ -42,7 +42,7 @@ from fleet.conflicts import Kind, Request
 from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage.ledger import Ledger
 from fleet.version import UNDOES_RESTORES
-from fleet.volumes import host_paths, kept
+from fleet.volumes import backups, host_paths, kept
 from fleet.volumes.usage import contains, mounted
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -164,8 +164,10 @@ async def _plan_restores(call: Call, rollback: DataRollback, no_keep: bool) -> l
 
 
 def _repository_of_app(call: Call, name: str) -> str:
-    """Return the address of the repository that holds an application's backups."""
-    return repository_of(call.fleet, scoped(name, "data"), "")
+    """Return the repository of an application's backups. If none are set up any more, try that of ``APP.data``."""
+    service = call.fleet.unit(tasks.backup_unit(name))
+    address = backups.repository_in(service.content) if service is not None else ""
+    return repository_of(call.fleet, scoped(name, "data"), given=address)
 
 
 def _choose_moment(call: Call, record: AppRecord, args: DataRollbackArguments) -> tuple[Release, Moment]:
