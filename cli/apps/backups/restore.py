@@ -136,7 +136,7 @@ class _Restore:
             self._session.call(verbs.CHECK(self._name, self._inventory))
             self._stop_application()
         except ArgosyError as error:
-            raise Failed(f"{error}; no data was replaced") from None
+            raise self._failure(error, has_switched=self._request.has_switched) from None
 
         self._session.call(verbs.SWITCH(self._name, operations))  # Step 6, the point of no return.
         try:
@@ -144,7 +144,13 @@ class _Restore:
                 self._await_volume(operation, checked.is_rebuild)
             return self._begin_release()
         except ArgosyError as error:
-            raise Failed(f"{error}; {self._name} stays stopped, with data of the backup: repeat the restore") from None
+            raise self._failure(error, has_switched=True) from None
+
+    def _failure(self, error: ArgosyError, has_switched: bool) -> Failed:
+        """Add the state of the data to an error. ``has_switched`` says that this run or an earlier one took step 6."""
+        if has_switched:
+            return Failed(f"{error}; {self._name} stays stopped, with data of the backup: repeat the restore")
+        return Failed(f"{error}; no data was replaced")
 
     def _clear_earlier_run(self) -> None:
         """End what an interrupted run has left, and wait until its volumes are free (step 1)."""

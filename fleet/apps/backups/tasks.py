@@ -60,6 +60,9 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     old_routes: bool = False
     window: Window | None = None  # that opens before the data is replaced
     migration: int = 0  # the failed release that may have damaged the data which is replaced
+    #: Whether some run of the service has let the backup replace data. Only a message depends on it, because hosts
+    #: before 0.8.0 drop it.
+    has_switched: bool = False
 
 
 def backup_unit(application: str, is_extra: bool = False) -> str:
@@ -88,18 +91,18 @@ def clone_unit(clone: str) -> str:
 
 
 def is_unit_of(application: str, unit: str) -> bool:
-    """Whether a name is that of a unit which backs an application up or restores it."""
+    """Return whether a name is that of a unit which backs an application up or restores it."""
     name = re.escape(application)
     return bool(re.fullmatch(rf"backup\.{name}(\.timer|(\.extra)?(\.\d+)?\.service)|restore\.{name}\.service", unit))
 
 
 def is_backup(spec: UnitSpec) -> bool:
-    """Whether a service runs one of the programs that back up or restore."""
+    """Return whether a service runs one of the programs that back up or restore."""
     return any(command.words[0] in (PROGRAM, usage.BACKUP_PROGRAM) for command in spec.exec_start)
 
 
 def is_task(text: str) -> bool:
-    """Whether this is the file of a service that backs up or restores an application."""
+    """Return whether this is the file of a service that backs up or restores an application."""
     return f"\nExecStart={PROGRAM} " in text
 
 
@@ -136,10 +139,12 @@ class BackupTask:
     @classmethod
     def of_unit(cls, text: str) -> BackupTask | None:
         """The reverse of :meth:`unit`; None for any other file."""
-        if (found := _BACKUP.search(text)) is None:
+        found = _BACKUP.search(text)
+        if found is None:
             return None
         try:
-            policy, address = Policy.of_unit(text, int(found[2])), backups.repository_in(text)
+            policy = Policy.of_unit(text, int(found[2]))
+            address = backups.repository_in(text)
             return cls(found[1], address, policy.keep, float(found[3]), None if policy.is_plain else policy)
         except ValueError:
             return None

@@ -322,6 +322,21 @@ def test_a_run_that_comes_late_or_twice_replaces_no_data(case: Case) -> None:
     case.await_running_with(b"newer")
 
 
+def test_a_resumed_restore_that_fails_admits_that_data_was_replaced(case: Case) -> None:
+    def refuse() -> None:
+        raise Failed("the check has failed")
+
+    case.back_up(FILES)
+    case.request()
+    case.before(verbs.RELEASE, interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        case.run()
+    assert b"saved" in case.shell.fleet.data["a1"].values()
+    case.before(verbs.CHECK, refuse)
+    with pytest.raises(Failed, match="the check has failed; shop stays stopped, with data of the backup"):
+        case.run()
+
+
 def test_the_volumes_of_a_lost_machine_are_restored_together_on_another(case: Case) -> None:
     case.back_up(FILES)
     case.shell.fleet.machines[1].crash(power=True)

@@ -348,7 +348,7 @@ async def switch(call: Call, args: SwitchArguments) -> None:
     request, request_guard = await _request(call, args.name)
     operation_changes = _let_proceed(call.fleet, args.operations)
     window_changes = await window_for_restore(call, args.name, request.window)
-    request_change = (request_guard, _put(args.name, replace(request, stopped=())))
+    request_change = (request_guard, _put(args.name, replace(request, stopped=(), has_switched=True)))
     changes = [request_change, *window_changes, *operation_changes]
     for batch in batches(changes, lambda _: 0, _SWITCH_BATCH, 1):
         await _commit(call, args.name, [guard for guard, _ in batch], [write for _, write in batch])
