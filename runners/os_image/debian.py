@@ -23,7 +23,7 @@ PACKAGES = (
     "libnss-myhostname docker.io apparmor dmsetup login tzdata lego rclone nfs-common cifs-utils"
 ).split() + sorted({*DISK_TOOLS.values(), *RECOMMENDED_PACKAGES, *SERVER_PACKAGES, *CLIENT_PACKAGES})
 #: What a release has split off from those packages.
-_SPLIT_OFF = {12: (), 13: ("docker-cli", "linux-sysctl-defaults")}
+_SPLIT_OFF = {12: (), 13: ("docker-cli", "linux-sysctl-defaults", "tzdata-legacy")}
 #: Documentation, and drivers that servers do not need.  Those are in /lib on Debian 12, and in /usr/lib on 13.
 LEFT_OUT = (
     *(f"/usr/share/{name}/*" for name in ("doc", "man", "locale", "info", "i18n")),
@@ -34,10 +34,10 @@ LEFT_OUT = (
     ),
 )
 #: The updater decides whether a boot was good; packages never change on a machine; there is no LVM to scrub;
-#: Argosy starts Ceph itself; nobody is at the console to answer questions.
+#: Argosy starts Ceph itself; nobody is at the console to answer questions; NFS needs no block devices.
 MASKED = (
     "systemd-bless-boot.service ldconfig.service apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer "
-    "e2scrub_reap.service e2scrub_all.timer ceph.target ceph-crash.service systemd-firstboot.service"
+    "e2scrub_reap.service e2scrub_all.timer ceph.target ceph-crash.service systemd-firstboot.service nfs-blkmap.service"
 )
 #: These would listen on every address.  A mount of NFS version 3 starts them.
 _DISABLED = "rpcbind.service rpcbind.socket"
@@ -140,6 +140,7 @@ def _configuration(additions: Additions) -> list[str]:
         f'chroot "$1" dpkg-query --show > "$1/{payload.HOME}/packages"',
         f'cd "$1" && mkdir efi && touch etc/.updated && rm -rf {REMOVED}',
         'ln -sf ../run/systemd/resolve/stub-resolv.conf "$1/etc/resolv.conf"',
+        'rm -f "$1/usr/lib/systemd/system-generators/systemd-ssh-generator"',  # It would open more sockets for sshd.
         # The control files keep the date of their package.  That of the mirror would change the image every day.
         'cd "$1" && grep -lE " usr/share/doc/.*/changelog.Debian.gz$" var/lib/dpkg/info/*.md5sums '
         f"| xargs stat --format=%Y | sort -n | tail -n 1 > {PACKAGES_DATE}",
