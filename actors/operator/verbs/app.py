@@ -305,6 +305,13 @@ class Removed(Struct):
     kept_secrets: list[str] = []
 
 
+@Deferred
+def _deployed() -> type[Deployed | None]:
+    from fleet.apps.deployed import Deployed
+
+    return optional(Deployed)
+
+
 class DataRollback(Struct, frozen=True):
     """What a rollback with data would do.  What was written since ``time``, in seconds since 1970, is lost."""
 
@@ -316,13 +323,6 @@ class DataRollback(Struct, frozen=True):
     backup: str  # the application's backup with those parts, if they are parts
     left_out: list[str]  # the data that stays as it is, each with the reason
     warnings: list[str]
-
-
-@Deferred
-def _deployed() -> type[Deployed | None]:
-    from fleet.apps.deployed import Deployed
-
-    return optional(Deployed)
 
 
 PLAN = Verb("app.plan", DeployArguments).answering(AppPlan)

@@ -65,9 +65,41 @@ class SpreadPlan(Struct, frozen=True):
     moving_bytes_max: int
 
 
+class MemberRow(Struct):
+    """A machine that keeps copies: ``up``, ``down``, ``unknown``, ``creating`` or ``removing``."""
+
+    machine: str
+    state: str
+    device: str  # empty for a file
+    monitor: bool
+    size: int
+    used: int
+    problem: str
+    domain: str = ""  # its site or provider, if the copies are spread over those
+
+
+class StorageReport(Struct):
+    """``state``: ``disabled``, ``creating``, ``removing``, or the health."""
+
+    state: str = "disabled"
+    reason: str = ""
+    external: bool = False
+    copies: int = 0
+    repaired_percent: int = 0
+    room: int = 0  # for volumes and snapshots
+    size: int = 0  # of the fullest disk
+    used: int = 0
+    machines: list[MemberRow] = []
+    failure: str = ""  # why the last change was rolled back
+    warnings: list[str] = []
+    sync: bool = True  # the default of new block volumes
+    spread: str = Spread.MACHINES.value
+    round_trip_s: float = 0.0  # the longest that was measured between two members
+
+
 SPREAD = Verb("storage.spread", SpreadArguments).answering(SpreadPlan)
 CONFIGURE = Verb("storage.configure", ConfigureArguments)
-ENABLE = Verb("storage.enable", EnableArguments)
+ENABLE = Verb("storage.enable", EnableArguments).answering(StorageReport)
 CONNECT = Verb("storage.connect", ConnectArguments)
 DISABLE = Verb("storage.disable", DisableArguments)
 STATUS = Verb("storage.status", Arguments)

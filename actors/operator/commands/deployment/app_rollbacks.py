@@ -28,7 +28,6 @@ A volume's machine that stays down, however, can make its operation fail. That, 
 
 from __future__ import annotations
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -49,7 +48,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from ....leader import storage_ledger
 from ...call import Call
 from ...fleet_view import view_of
-from ...verbs.app import AppPlan, DataRollbackArguments
+from ...verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from ...verbs.volume import RestoreArguments
 from ..admission import admit, cancellation_warnings
 from ..app.app_records import catch_up, contents, find_app
@@ -63,19 +62,6 @@ from .app_releases import DataRestores
 
 #: The most volumes of one rollback; their restores begin in one transaction.
 VOLUMES_MAX = 50
-
-
-class DataRollback(Struct, frozen=True):
-    """What a rollback with data would do.  What was written since ``time``, in seconds since 1970, is lost."""
-
-    app: str
-    undoes: int  # the release before which the copies were made
-    release: int  # whose files come back
-    time: float
-    copies: dict[str, str]  # by volume: a snapshot, or the id of a backup's part
-    backup: str  # the application's backup with those parts, if they are parts
-    left_out: list[str]  # the data that stays as it is, each with the reason
-    warnings: list[str]
 
 
 async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:

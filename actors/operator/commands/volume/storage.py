@@ -10,7 +10,6 @@ import dataclasses
 import re
 from functools import partial
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
@@ -48,7 +47,14 @@ from ....storage.access import cluster_of, status_of
 from ....storage.server_requests import Members
 from ...arguments import Arguments
 from ...call import Call
-from ...verbs.storage import ConfigureArguments, ConnectArguments, DisableArguments, EnableArguments
+from ...verbs.storage import (
+    ConfigureArguments,
+    ConnectArguments,
+    DisableArguments,
+    EnableArguments,
+    MemberRow,
+    StorageReport,
+)
 from ..security.supplied_secrets import read_supplied
 from .storage_guards import own_storage
 
@@ -61,38 +67,6 @@ _ASKED_MAX = 20
 _UNFIT = "these machines cannot store replicas; nothing was changed"
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 _MONITOR = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?")
-
-
-class MemberRow(Struct):
-    """A machine that keeps copies: ``up``, ``down``, ``unknown``, ``creating`` or ``removing``."""
-
-    machine: str
-    state: str
-    device: str  # empty for a file
-    monitor: bool
-    size: int
-    used: int
-    problem: str
-    domain: str = ""  # its site or provider, if the copies are spread over those
-
-
-class StorageReport(Struct):
-    """``state``: ``disabled``, ``creating``, ``removing``, or the health."""
-
-    state: str = "disabled"
-    reason: str = ""
-    external: bool = False
-    copies: int = 0
-    repaired_percent: int = 0
-    room: int = 0  # for volumes and snapshots
-    size: int = 0  # of the fullest disk
-    used: int = 0
-    machines: list[MemberRow] = []
-    failure: str = ""  # why the last change was rolled back
-    warnings: list[str] = []
-    sync: bool = True  # the default of new block volumes
-    spread: str = Spread.MACHINES.value
-    round_trip_s: float = 0.0  # the longest that was measured between two members
 
 
 async def status(call: Call, args: Arguments) -> StorageReport:
