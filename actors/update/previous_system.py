@@ -12,11 +12,11 @@ from fleet.updates import rollbacks
 from fleet.version import KNOWS_SITES, RETIRES_MACHINES, VERSION, is_older
 from kernel.ports import Slots
 
-from ..local.store import PAGE_KEYS, PEER_S, StoreAccess
+from ..local.store import StoreAccess
 from ..operator.verbs.release import PreviousSystem
 from ..pace import Pace
-from ..replica.messages import Range
-from ..store_client import StoreClient
+from ..replica.messages import PEER_S, Range
+from ..store_client import PAGE_KEYS, StoreClient
 from .chunks import in_slots
 
 

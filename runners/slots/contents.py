@@ -15,12 +15,10 @@ from pathlib import Path
 from kernel.slot_contents import Programs, SlotComparison
 
 from .. import boot
+from ..os_image import persistence
 from . import verity
 
 _HOME = "usr/lib/argosy"
-_FOLDERS = ("home", "mnt", "opt", "root", "srv")
-_STORE = "var/lib/argosy-folders"
-_SHIPPED = f"{_HOME}/shipped.json"
 #: The output of ``dpkg-query --show``. A release that contains only Argosy lacks it.
 _PACKAGES = f"{_HOME}/packages"
 _VERSION_FILES = ("fleet/version.py", f"{_HOME}/lib/python3*/site-packages/fleet/version.py")
@@ -47,7 +45,7 @@ def mounted(source: str) -> Iterator[Path]:
 def compare(running: Path, other: Path) -> SlotComparison:
     """Compare the systems below two folders."""
     hidden: tuple[str, ...] = ()
-    if (running / _SHIPPED).exists() and not (other / _SHIPPED).exists():
+    if (running / persistence.SHIPPED).exists() and not (other / persistence.SHIPPED).exists():
         hidden = tuple(islice(_users_files(running), _HIDDEN_MAX))
     return SlotComparison(_programs(running), _programs(other), hidden)
 
@@ -88,9 +86,9 @@ def _major(packages: str, name: str) -> int:
 
 def _users_files(root: Path) -> Iterator[str]:
     """Yield the paths of the persistent files that no image has brought."""
-    store = root / _STORE
-    shipped = json.loads((root / _SHIPPED).read_bytes())
-    for top in _FOLDERS:
+    store = root / persistence.STORE
+    shipped = json.loads((root / persistence.SHIPPED).read_bytes())
+    for top in persistence.FOLDERS:
         for folder, _, names in os.walk(store / top):
             for name in sorted(names):
                 path = str(Path(folder, name).relative_to(store))
