@@ -74,7 +74,19 @@ ADAPTERS = {
     "kernel/sim.py",
     "kernel/unix_http.py",
 }
-PURE_KERNEL = {"_aliases", "backups", "findings", "cbor", "documents", "errors", "host_port", "replicated", "text"}
+PURE_KERNEL = {
+    "_aliases",
+    "backups",
+    "boot_record",
+    "findings",
+    "cbor",
+    "documents",
+    "errors",
+    "host_port",
+    "replicated",
+    "slot_contents",
+    "text",
+}
 #: The names of variables and functions that are booleans by convention.
 CONDITION_NAME = re.compile(r"_?(is|has|can|may|must|no|with)_\w+|bool|any|all|isinstance|startswith|endswith")
 LINES_MAX = 1000
