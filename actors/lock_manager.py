@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands, locks
@@ -25,6 +24,7 @@ from kernel.actor import Timer, handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
 
+from .operator.verbs.lock_status import GroupStatus, HolderStatus, WaiterStatus
 from .ports import Ports
 from .replica.messages import NO_LEADER, TIMED_OUT, LeaderChanged, Query, Range, ReplicaError, ReplicaStatus, Status
 from .replica.state import Replica
@@ -102,46 +102,6 @@ class LockStatus:
     """Request the status of one group, or of all if ``group`` is empty. The reply is a list of :class:`GroupStatus`."""
 
     group: str = ""
-
-
-class HolderStatus(Struct, frozen=True):
-    """A machine that holds a slot, as clients see it."""
-
-    machine: str
-    token: int
-    reason: str
-    #: How many seconds ago the slot was granted.
-    since_s: float
-    phase: str
-    #: Whether the machine has held the slot beyond its deadline.
-    overdue: bool
-
-
-class WaiterStatus(Struct, frozen=True):
-    """A machine that waits in the queue for a slot, as clients see it."""
-
-    machine: str
-    reason: str
-    #: How many seconds ago the machine joined the queue.
-    since_s: float
-
-
-class GroupStatus(Struct, frozen=True):
-    """The state of one group of the reboot lock, as clients see it."""
-
-    group: str
-    #: The number of slots.
-    max: int
-    holders: list[HolderStatus]
-    #: The names of the waiting machines, in order.
-    queue: list[str]
-    #: The number of free slots. It is negative if ``max`` was lowered below the number of holders.
-    available: int
-    #: The same machines as in ``queue``, with details.
-    waiting: list[WaiterStatus]
-    history: tuple[locks.Entry, ...]
-    #: Whether this state may be out of date, because the host knows no leader.
-    stale: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,13 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from actors.lock_manager import HolderStatus
 from actors.operator.arguments import PAGE_MAX
 from actors.operator.verb import Query
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.lock_status import HolderStatus
 from actors.operator.verbs.machine import MachineRow
 from actors.operator.verbs.rows import UnitRow
 from actors.operator.verbs.unit_status import PageRow

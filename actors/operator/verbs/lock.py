@@ -10,7 +10,7 @@ from ..arguments import Arguments
 from ..verb import Deferred, Verb
 
 if TYPE_CHECKING:
-    from ...lock_manager import GroupStatus
+    from .lock_status import GroupStatus
 
 
 class GroupArguments(Arguments, frozen=True):
@@ -63,7 +63,7 @@ class Released(Struct):
 
 @Deferred
 def _groups() -> type[list[GroupStatus]]:
-    from ...lock_manager import GroupStatus
+    from .lock_status import GroupStatus
 
     return list[GroupStatus]
 

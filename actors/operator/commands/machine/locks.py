@@ -9,12 +9,13 @@ from fleet.records import LOCKS, UPDATES, key_of, name_in
 from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, BadRequest, Failed
 
-from ....lock_manager import WAIT_S_MAX, Acquire, GroupStatus, LockStatus, Release, SetMax
+from ....lock_manager import WAIT_S_MAX, Acquire, LockStatus, Release, SetMax
 from ....replica.messages import NO_LEADER, ReplicaError
 from ....update.releases import GROUP, GROUP_KEY
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.lock import AcquireArguments, GroupArguments, HolderArguments, MaxArguments, ReleaseArguments
+from ...verbs.lock_status import GroupStatus
 from ..volume.storage_guards import POLL_S, await_copies, own_storage
 
 #: FleetLock's clients can create a lock group only while there are fewer than this.

@@ -23,7 +23,7 @@ from kernel.errors import ArgosyError, BadRequest
 
 from ....leader import storage_ledger
 from ....leader.scheduler import Obstacles, Unplaced
-from ....lock_manager import GroupStatus, LockStatus
+from ....lock_manager import LockStatus
 from ....pace import Pace
 from ....replica.messages import ReplicaStatus
 from ....storage.access import status_of
@@ -42,6 +42,7 @@ from ...troubles.relapses import with_relapses
 from ...troubles.system_releases import of_rollouts
 from ...troubles.unpatched import UnpatchedMachines, postponed_reboots
 from ...verbs import trouble as trouble_verbs
+from ...verbs.lock_status import GroupStatus
 from ...verbs.trouble import LIMIT_MAX, TroublesArguments
 from . import heartbeat
 
