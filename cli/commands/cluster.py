@@ -9,6 +9,7 @@ from msgspec import to_builtins
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import metrics as metrics_verbs
+from fleet.monitoring.discovery import Target
 from fleet.monitoring.listener import DISCOVERY_PATH, METRICS_PORT
 from fleet.unitfile import syntax
 
@@ -35,7 +36,7 @@ _MEMBER_COLUMNS: ColumnsOf[MemberRow] = [
     ("STATE", lambda row: "cannot-write" if _only_answers(row) else row.state),
     ("CERTIFICATE ENDS", lambda row: show.day(row.certificate_end)),
 ]
-_TARGET_COLUMNS: ColumnsOf[metrics_verbs.Target] = [
+_TARGET_COLUMNS: ColumnsOf[Target] = [
     ("MACHINE", lambda row: row.machine),
     ("PRIVATE", lambda row: row.private),
     ("EXTERNAL", lambda row: row.external),
