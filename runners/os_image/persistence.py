@@ -80,9 +80,12 @@ def _homes(root: Path) -> set[str]:
 
 def _revoke_keys(store: Path, home: str) -> None:
     """cloud-init only ever adds keys, so each boot has to begin without any."""
-    folder = Path(os.path.realpath(store / home.lstrip("/") / ".ssh"))
-    if not folder.is_relative_to(store):  # A link names its target as it will be once the folders are mounted.
-        folder = store / folder.relative_to("/")
+    entry = _resolved(store, store / home.lstrip("/")) / ".ssh"
+    folder = _resolved(store, entry)
+    if not os.path.isdir(folder) or not Path(os.path.realpath(folder)).is_relative_to(store):
+        return
+    if os.path.islink(entry) and entry.lstat().st_uid not in (0, folder.stat().st_uid):
+        return  # A user's link must not have root delete somebody else's keys.
     for name in _KEY_FILES:
         if os.path.lexists(folder / name):
             try:
@@ -91,10 +94,17 @@ def _revoke_keys(store: Path, home: str) -> None:
                 sys.stderr.write(f"{home}/.ssh/{name} cannot be removed: {error.strerror}\n")
 
 
+def _resolved(store: Path, path: Path) -> Path:
+    """Return where a path leads in the store.  A link names its target as it will be once the folders are mounted."""
+    target = Path(os.path.realpath(path))
+    return target if target.is_relative_to(store) else store / target.relative_to("/")
+
+
 def _update_copies(root: Path, store: Path) -> None:
     shipped = _read(root / SHIPPED)
     copied = _read(store / _COPIED)
-    changed = {name for name, version in shipped.items() if copied.get(name) != version}
+    adopted = {name for name in shipped.keys() - copied.keys() if _is_own_folder(store, name, shipped[name])}
+    changed = {name for name, version in shipped.items() if copied.get(name) != version and name not in adopted}
     if changed:
         _write(store / _COPIED, copied | dict.fromkeys(changed, _UNKNOWN))
     for name in sorted(copied.keys() - shipped.keys(), reverse=True):
@@ -113,6 +123,12 @@ def _update_copies(root: Path, store: Path) -> None:
         shutil.copystat(root / name, target, follow_symlinks=False)
     if copied != shipped:
         _write(store / _COPIED, shipped)
+
+
+def _is_own_folder(store: Path, name: str, version: _Version) -> bool:
+    """Return whether the machine already has a folder of the image.  Its data depends on its owner, mode or link."""
+    path = store / name
+    return version.content == _DIRECTORY and name not in FOLDERS and (os.path.islink(path) or os.path.isdir(path))
 
 
 def _is_behind_link(path: Path) -> bool:

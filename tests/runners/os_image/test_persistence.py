@@ -122,3 +122,42 @@ def test_only_the_images_ssh_keys_outlast_a_boot(machine: Machine) -> None:
     (machine.store / "srv/deploy").symlink_to("/mnt/moved")
     machine.boot(shipped)
     assert machine.files() == shipped | kept
+
+
+def test_links_do_not_lead_the_removal_of_keys_out_of_the_folders(machine: Machine) -> None:
+    machine.boot({})
+    write(machine.root, {"volume/authorized_keys": "of a container"})
+    (machine.store / "root/.ssh").symlink_to("/srv/second-link")
+    (machine.store / "srv/second-link").symlink_to(machine.root / "volume")
+    machine.boot({})
+    assert (machine.root / "volume/authorized_keys").exists()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="changing owners needs root")
+@pytest.mark.parametrize("is_own", [True, False])
+def test_a_users_link_removes_only_that_users_keys(machine: Machine, is_own: bool) -> None:
+    machine.boot({"home/debian/.profile": ""})
+    account = "debian:x:1000:1000::/home/debian:/bin/sh\n"
+    write(machine.store, {"accounts/debian": account, "srv/keys/authorized_keys": "a key"})
+    (machine.store / "home/debian/.ssh").symlink_to("/srv/keys")
+    os.lchown(machine.store / "home/debian/.ssh", 1000, 1000)
+    os.chown(machine.store / "srv/keys", 1000 if is_own else 2000, 0)
+    machine.boot({})
+    assert (machine.store / "srv/keys/authorized_keys").exists() != is_own
+
+
+def test_a_folder_with_data_stays_private_when_an_image_adds_a_file(machine: Machine) -> None:
+    machine.boot({})
+    write(machine.store, {"srv/db/rows": "mine"})
+    (machine.store / "srv/db").chmod(0o700)
+    for settings in ("1", "2"):
+        machine.boot({"srv/db/settings": settings})
+        assert machine.files() == {"srv/db/rows": "mine", "srv/db/settings": settings}
+        assert (machine.store / "srv/db").stat().st_mode & 0o777 == 0o700
+
+
+def test_a_link_to_data_stays_when_an_image_brings_a_folder_of_its_name(machine: Machine) -> None:
+    machine.boot({})
+    (machine.store / "srv/db").symlink_to("/mnt/disk/db")
+    machine.boot({"srv/db/settings": "1"})
+    assert os.readlink(machine.store / "srv/db") == "/mnt/disk/db"
