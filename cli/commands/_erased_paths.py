@@ -18,11 +18,13 @@ from fleet.version import DESCRIBES_SYSTEM, UNNAMED, is_older
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..output.show import cell
-from ..session import ClientSession, warn
+from ..output import show
+from ..output.countdown import wait_for_cancel
+from ..session import FAILED, ClientSession, die, warn
 
 #: The number of unit files that one request reads.
 _PAGE_UNITS = 500
+_NOT_STARTED = "the rollout was not started"
 
 
 class _Machine(Struct):
@@ -42,18 +44,28 @@ class _Unit(Struct):
     machines: list[str]
 
 
-def warn_of_erased_paths(session: ClientSession, channel: str, version: str) -> None:
-    """Print what is in memory on the machines of a channel that do not run this version yet."""
+def warn_of_erased_paths(session: ClientSession, channel: str, version: str, *, yes: bool, refuses: bool) -> None:
+    """Print what is in memory on the machines of a channel that do not run this version yet.
+
+    If anything is, exit with ``refuses``, and otherwise give a person time to cancel.
+    """
     rows = session.call(release_verbs.STATUS(channel=channel))["machines"]
     machines = [row["machine"] for row in rows if row["version"] != version]
     if not machines:
         return
     result = _search(session, channel, machines)
     for text in (*result.gaps, *(path.warning for path in result.found)):
-        warn(cell(f"warning: {text}"))
-    if result.found:
-        halt, resume = (argosy("release", verb, "--channel", channel) for verb in ("halt", "resume"))
-        warn(f"to save that data before the machines reboot, run '{halt}' now, and '{resume}' afterwards")
+        warn(show.cell(f"warning: {text}"))
+    if not result.found:
+        return
+    if refuses:
+        anyway = argosy("release", "rollout", version, "--channel", channel)
+        die(f"{_NOT_STARTED}; move that data to a disk, or accept its loss with '{anyway}'", FAILED)
+    if not yes and show.is_for_person():
+        wait_for_cancel("rolling out", _NOT_STARTED)
+    halt = argosy("release", "halt", "--channel", channel)
+    resume = argosy("release", "resume", "--channel", channel)
+    warn(f"to save that data before the machines reboot, run '{halt}' now, and '{resume}' afterwards")
 
 
 def _search(session: ClientSession, channel: str, machines: list[str]) -> VolatilePaths:

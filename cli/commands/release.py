@@ -246,6 +246,8 @@ def list_(session: ClientSession, channel: str) -> Answer:
     is_flag=True,
     help="Accept another major version of Ceph on the storage's members, which then cannot be rolled back.",
 )
+@click.option("--refuse-data-loss", is_flag=True, help="Exit with 1 if data is found that the reboots would erase.")
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not count down if the reboots erase data.")
 @answers
 @pass_session
 def rollout(
@@ -258,6 +260,8 @@ def rollout(
     failures: int | None,
     failure_percent: int | None,
     upgrade_ceph: bool = False,
+    refuse_data_loss: bool = False,
+    yes: bool = False,
 ) -> Answer:
     """Install a published VERSION on the machines of a channel, wave after wave, one reboot at a time."""
     try:
@@ -274,7 +278,7 @@ def rollout(
         refuse_other_ceph(session, channel, version)
     elif failures not in (None, 1):
         die(ceph_change.HALTS_AT_ONCE, USAGE)
-    warn_of_erased_paths(session, channel, version)
+    warn_of_erased_paths(session, channel, version, yes=yes, refuses=refuse_data_loss)
     command = release_verbs.ROLLOUT(channel=channel, version=version, plan=plan, upgrade_ceph=upgrade_ceph)
     answer = session.call(command, max(session.timeout, _EXAMINE_S))
     return Answer(

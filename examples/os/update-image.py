@@ -3,7 +3,7 @@
 
 Run this weekly in a CI job, after 'apt-get update', with an administrator's credentials in ARGOSY_CONTEXT.
 It keeps no state: the release's version contains the hash, so a run finishes what the previous one has left.
-It exits with 1 if a step fails, or if a rollout has been stopped.
+It exits with 1 if a step fails, if a rollout has been stopped, or if the reboots would erase data.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def update(folder: Path, options: argparse.Namespace) -> str:
             return f"{version} is unchanged"
         if int(rollout["began"]) > published["created"]:
             sys.exit(f"{rollout['version']} was rolled out instead of {version}; only 'release rollout' changes that")
-    argosy("release", "rollout", version, "--channel", channel, "--soak", options.soak)
+    argosy("release", "rollout", version, "--channel", channel, "--soak", options.soak, "--refuse-data-loss")
     return f"{version} is being rolled out"
 
 

@@ -130,3 +130,20 @@ def test_a_rollout_names_what_it_erases(shell: Shell, reported: dict[str, str], 
     for text in (ERASED, "repository /mnt/backups", "--adopt-path /srv/notes", "argosy release halt"):
         assert (text in done.stderr) == bool(count)
     assert ("unless a disk or a share" in done.stderr) == (reported == OLD_IMAGE)
+
+
+def test_a_person_or_a_job_can_stop_a_rollout_before_it_erases_data(shell: Shell, monkeypatch) -> None:
+    def press_ctrl_c(_: float) -> None:
+        raise KeyboardInterrupt
+
+    submit(shell, "notes.service", f"{NOTES}[X-Fleet]\nMachineID=m1\n")
+    refused = shell.run("release", "rollout", "2.0", "--refuse-data-loss")
+    assert refused.exit_code == 1 and ERASED in refused.stderr, refused.output
+    monkeypatch.setattr("cli.output.show.is_for_person", lambda: True)
+    monkeypatch.setattr("cli.output.countdown.time.sleep", press_ctrl_c)
+    canceled = shell.run("release", "rollout", "2.0")
+    assert canceled.exit_code == 130 and ERASED in canceled.stderr, canceled.output
+    assert shell.ask("release.status", {})["rollout"] is None
+    shell.ok("release", "rollout", "2.0", "--yes")
+    shell.ask("unit.destroy", {"units": ["notes.service"]})
+    shell.ok("release", "rollout", "2.0", "--refuse-data-loss")
