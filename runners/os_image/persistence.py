@@ -13,6 +13,7 @@ import os
 import shutil
 import stat
 import sys
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -69,6 +70,21 @@ def prepare(root: Path) -> None:
     for home in _homes(root):
         _revoke_keys(store, home)
     _update_copies(root, store)
+
+
+def own_files(root: Path) -> Iterator[str]:
+    """Yield the names of the files in the store that were created or changed on the machine."""
+    store = root / STORE
+    shipped = _read(root / SHIPPED)
+    for top in FOLDERS:
+        for folder, subfolders, files in os.walk(store / top):
+            if os.path.ismount(folder):  # Disks and shares that are mounted in the folders appear in the store too.
+                subfolders.clear()
+                continue
+            for file in sorted(files):
+                name = str(Path(folder, file).relative_to(store))
+                if name not in shipped or _content(store / name) != shipped[name].content:
+                    yield name
 
 
 def _homes(root: Path) -> set[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import subprocess
@@ -86,11 +85,6 @@ def _major(packages: str, name: str) -> int:
 
 def _users_files(root: Path) -> Iterator[str]:
     """Yield the paths of the persistent files that no image has brought."""
-    store = root / persistence.STORE
-    shipped = json.loads((root / persistence.SHIPPED).read_bytes())
-    for top in persistence.FOLDERS:
-        for folder, _, names in os.walk(store / top):
-            for name in sorted(names):
-                path = str(Path(folder, name).relative_to(store))
-                if path not in shipped and not _INCIDENTAL.fullmatch(path):
-                    yield "/" + os.fsencode(path).decode(errors="replace")
+    for path in persistence.own_files(root):
+        if not _INCIDENTAL.fullmatch(path):
+            yield "/" + os.fsencode(path).decode(errors="replace")

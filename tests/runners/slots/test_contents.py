@@ -61,6 +61,17 @@ def test_only_the_users_files_count_as_hidden(tmp_path: Path) -> None:
     assert not contents.compare(new, new).hidden_files
 
 
+def test_an_edited_copy_is_hidden_but_a_mounted_share_is_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    old = write(tmp_path / "old", OLD)
+    new = write(tmp_path / "new", NEW)
+    for folder in persistence.FOLDERS:
+        (new / folder).mkdir(exist_ok=True)
+    persistence.record(new)
+    write(new / persistence.STORE, {"opt/picture": "edited", "mnt/share/backups/config": ""})
+    monkeypatch.setattr(os.path, "ismount", lambda path: Path(path).name == "share")
+    assert contents.compare(new, old).hidden_files == ("/opt/picture",)
+
+
 @pytest.mark.parametrize(("argosy", "reason"), [("", "does not state"), ("0.6.0", "needs 0.7.0 or newer")])
 def test_no_flag_returns_to_a_version_that_may_not_open_the_store(argosy: str, reason: str) -> None:
     compared = SlotComparison(Programs("0.8.0"), Programs(argosy))
