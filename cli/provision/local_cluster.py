@@ -301,8 +301,9 @@ def _supervisor_pid(folder: Path) -> int:
 
 def down(folder: Path) -> None:
     """Stop the supervisor, the hosts and all that they ran."""
+    if not (folder / "cluster.json").exists():
+        raise LocalError(f"{folder} holds no local cluster to stop; 'argosy app stop APP' stops an application")
     watcher = _supervisor_pid(folder)
-    homes(folder)
     if watcher and watcher != os.getpid():
         _signal(watcher, signal.SIGTERM)
         deadline = time.monotonic() + 15

@@ -15,7 +15,11 @@ _OPTION_ALIASES = {"--tail": "--lines", "--follow": "--watch", "-y": "--yes"}
 _COMMAND_OPTION_ALIASES = {"ingress logs -f": "--watch"}
 
 _DETACHED = "Services always run in the background. To return before they are healthy, use --no-block."
-#: What to do instead, by the path of a command or option that does not exist.
+_LOG_OPTIONS = {
+    **dict.fromkeys(("--tail all", "--lines all", "-n all"), "Use --all, which shows all retained lines."),
+    **dict.fromkeys(("-t", "--timestamps"), "Every line begins with its time without that option."),
+}
+#: What to do instead, by the path of a command or option that does not exist. An option may include its value.
 _EQUIVALENTS = {
     "compose": "The commands for Compose projects are in 'argosy app'; begin with 'argosy app deploy'.",
     "stack": "The commands for Compose projects are in 'argosy app'; begin with 'argosy app deploy'.",
@@ -45,8 +49,12 @@ _EQUIVALENTS = {
     "app deploy --wait": "A deployment waits for healthy services without that option.",
     "app deploy --detach": _DETACHED,
     "app deploy -d": _DETACHED,
+    "app deploy --remove-orphans": "A deployment always removes the services that its project no longer has.",
+    "app deploy --force-recreate": "'argosy app restart APP' gives the services new containers.",
     "app deploy -p": "Use --name.",
     "app deploy --project-name": "Use --name.",
+    **dict.fromkeys(("app status -a", "app status --all"), "Stopped services are listed without that option."),
+    **{f"{group} logs {option}": advice for group in ("app", "unit") for option, advice in _LOG_OPTIONS.items()},
     "app update --dry-run": "Use --check.",
     "unit apply --dry-run": "'argosy unit plan' shows what would change.",
     "unit remove": "'argosy unit destroy' stops a unit and deletes its file.",
@@ -74,5 +82,8 @@ def option_name(path: tuple[str, ...], option: str) -> str:
 
 def equivalent(path: tuple[str, ...], word: str) -> str:
     """Return what to use instead of an unknown command or option, or an empty string."""
+    if word == "help":
+        group = " ".join(("argosy", *path))
+        return f"Use '{group} --help' or '{group} COMMAND --help'."
     keys = (" ".join((*path, name)) for name in command_names(path, word))
     return next((_EQUIVALENTS[key] for key in keys if key in _EQUIVALENTS), "")

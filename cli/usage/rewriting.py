@@ -13,6 +13,8 @@ from . import familiar
 
 #: The name of the argument in which a command takes another program's command line.
 _PROGRAM = "command"
+#: This command takes options up to the program's name. In ``app run``, they might be meant for the image's entrypoint.
+_EXEC = ("app", "exec")
 
 
 def rewrite(root: click.Context, words: list[str]) -> list[str]:
@@ -72,7 +74,11 @@ class _Reader:
 
     def _has_reached_program(self) -> bool:
         names = [one.name for one in self._context.command.params if isinstance(one, click.Argument)]
-        return _PROGRAM in names and self._arguments >= names.index(_PROGRAM)
+        if _PROGRAM not in names:
+            return False
+        if self._path == _EXEC:
+            return self._arguments > names.index(_PROGRAM)
+        return self._arguments >= names.index(_PROGRAM)
 
     def _descend(self, group: click.Group, word: str) -> bool:
         """Continue with the command that a word names, and return whether there is one."""
@@ -97,7 +103,10 @@ class _Reader:
                 word = f"{alias}{equals}{value}"
             else:
                 self._refuse_if_familiar("option", name)
-        self._others += [word, *self._take(values_after(word, counts))]
+        values = self._take(values_after(word, counts))
+        if equals or values:
+            self._refuse_if_familiar("option", f"{name} {value if equals else values[0]}")
+        self._others += [word, *values]
 
     def _read_global_option(self, word: str) -> None:
         count = values_after(word, self._global_counts)

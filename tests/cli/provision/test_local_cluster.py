@@ -75,7 +75,7 @@ def test_no_cluster_and_no_machine(tmp_path: Path) -> None:
     """Each error says what exists, and what to do."""
     with pytest.raises(local_cluster.LocalError, match=r"'argosy up --dir .*' makes one"):
         local_cluster.kill(tmp_path, "m1")
-    with pytest.raises(local_cluster.LocalError, match="holds no local cluster"):
+    with pytest.raises(local_cluster.LocalError, match=r"holds no local cluster to stop; 'argosy app stop APP'"):
         local_cluster.down(tmp_path)
     local_cluster.create(tmp_path, 2, 100)
     for name in ("m3", "m0", "../m1", ""):

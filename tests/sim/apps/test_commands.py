@@ -159,3 +159,9 @@ def test_an_operator_runs_and_deploys_only_its_application(shell: Shell, shop: P
     (shop / "new.service").write_text(DB)
     assert "not in a container" in refusal("app", "deploy", shop)
     assert [row["who"] for row in shell.ask("app.releases", {"name": "shop"})] == ["root", "ci", "ci"]
+
+
+def test_asking_for_logs_with_only_a_service_shows_where_its_name_belongs(shell: Shell, shop: Path) -> None:
+    shell.ok("app", "deploy", shop)
+    assert "'argosy app logs APP web'" in shell.run("app", "logs", "web").stderr
+    shell.ok("app", "logs", "shop", "web")

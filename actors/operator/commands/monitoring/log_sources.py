@@ -195,8 +195,11 @@ def _matching(units: AbstractSet[str], pattern: str) -> list[str]:
 def check_application(fleet: FleetMirror, app: str, units: list[str]) -> None:
     """Raise unless these units are, or were, the application's: its operators may read no other logs."""
     if fleet.find(AppRecord, APPS, app) is None:
+        name = app[:80]
         raise Missing(
-            f"unknown application {app[:80]}; if it was removed, 'argosy unit logs \"{app[:80]}-*\"' finds its logs"
+            f"unknown application {name}; 'argosy app list' shows them. "
+            f"For a service, use 'argosy app logs APP {name}'; "
+            f"for a removed application, 'argosy unit logs \"{name}-*\"'"
         )
     if foreign := [unit for unit in units if not _belongs(fleet, app, unit)]:
         raise Missing(f"{foreign[0][:80]} is not a unit of the application {app}")
