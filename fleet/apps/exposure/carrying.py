@@ -7,11 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from ...container.database_ports import BYPASS, exposed_database
 from .. import choices, stored_routes
 from ..choices import Kind
+from ..closed_ports import ClosedPort
+from ..differences import service_of
 from ..records import Contents
+from ..replicas import instance_spec
 from . import closing, healing, omitting, routing
-from .files import public_ports
+from .files import public_ports, publications, spelled
 from .transfer import Transfer
 
 #: For each kind of choice that outlives its release, the function that makes it in stored unit files.  A network is
@@ -41,12 +45,28 @@ def differences(application: str, present: Contents, coming: Contents) -> Iterat
             yield f"note: the route {route} is added ({after[route]})"
         elif before[route] != after[route]:
             yield f"note: the route {route} changes: {before[route]} -> {after[route]}"
-    for port in sorted(set(public_ports(coming)).difference(public_ports(present))):
-        yield f"warning: the port {port} is published again"
+    yield from reopened_ports(application, present, coming)
     for service in sorted(_omitted(present) - _omitted(coming)):
         yield f"warning: {service} is no longer omitted"
     for service in sorted(_omitted(coming) - _omitted(present)):
         yield f"note: {service} is omitted again"
+
+
+def reopened_ports(application: str, present: Contents, coming: Contents) -> Iterator[str]:
+    """Yield a warning for each port that a release opens to the network, and that the present one does not."""
+    open_ports = set(public_ports(present))
+    for unit, port in publications(coming):
+        if spelled(port) in open_ports:
+            continue
+        service = service_of(application, unit)
+        warning = f"warning: {service}: the port {spelled(port)} is published again"
+        if database := exposed_database(port.address, port.port):
+            warning += f", so {database} is open to the network: {BYPASS}"
+        warning += "; to close it, deploy without that port"
+        if instance_spec(unit, coming.parts[unit].content).is_compose_service:
+            closed = ClosedPort(service, port.port, port.port, port.protocol)
+            warning += f", or with '--close-port {closed.choice.subject}'"
+        yield warning
 
 
 def _described(application: str, release: Contents) -> dict[str, str]:

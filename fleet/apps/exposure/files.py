@@ -262,9 +262,15 @@ def link(files: Collection[ServiceFile]) -> Services:
 
 def public_ports(release: Contents) -> list[str]:
     """Name the published ports of a release that other machines can reach."""
-    specs = (instance_spec(unit, part.content) for unit, part in release.parts.items() if part.units and part.has_image)
-    ports = (port for spec in specs if spec.container is not None for port in spec.container.publish)
-    return list(dict.fromkeys(map(spelled, filter(is_public, ports))))
+    return list(dict.fromkeys(spelled(port) for _, port in publications(release)))
+
+
+def publications(release: Contents) -> Iterator[tuple[str, Publish]]:
+    """Yield each published port that other machines can reach, after the name of its unit."""
+    for unit, part in release.parts.items():
+        container = instance_spec(unit, part.content).container if part.units and part.has_image else None
+        if container is not None:
+            yield from ((unit, port) for port in container.publish if is_public(port))
 
 
 def is_public(port: Publish) -> bool:

@@ -51,9 +51,11 @@ async def for_restore(call: Call, name: str, saved: Contents, old_routes: bool) 
 async def _returning(
     call: Call, name: str, occasion: Occasion, earlier: Contents, present: Contents, old_routes: bool
 ) -> Carried:
-    has_any = any(MARK in text or choices.KEY in text for text in (*earlier.texts(), *present.texts()))
-    if not has_any or key_of(CLONES, name) in call.fleet.items(CLONES):
+    if key_of(CLONES, name) in call.fleet.items(CLONES):
         return Carried(earlier, [])
+    if not any(MARK in text or choices.KEY in text for text in (*earlier.texts(), *present.texts())):
+        may_reopen = present.parts and any("PublishPort" in text for text in earlier.texts())
+        return Carried(earlier, list(carrying.reopened_ports(name, present, earlier)) if may_reopen else [])
     source = Contents() if old_routes else present
     chosen = choices.read(source.texts()) if occasion is Occasion.RESTORE else []
     new, notes = await _carry(call, await _transfer(call, name, occasion, earlier, source, chosen), earlier)
