@@ -201,6 +201,29 @@ def test_an_application_shows_its_verdicts_on_sites_and_providers(browser: Brows
         page.unroute_all(behavior="ignoreErrors")
 
 
+def test_on_a_phone_the_button_of_a_release_does_not_cover_its_commit(browser: Browser, url: str) -> None:
+    commit = {"hash": "0" * 40, "subject": "Show the prices of all articles in the visitor's currency"}
+
+    def answer(route: Route) -> None:
+        command: Any = route.request.post_data_json
+        if command["verb"] == "app.status":
+            status = route.fetch().json()
+            earlier = status["releases"][0] | {"state": "superseded", "commit": commit}
+            route.fulfill(json=status | {"releases": [earlier]})
+        else:
+            route.fallback()
+
+    with open_tab(browser, f"{url}#/nothing", width=NARROW) as tab:
+        page = tab.page
+        page.route("**/ui/v1/call", answer)
+        page.goto(f"{url}#/apps/shop?tab=releases")
+        button = page.locator("td button").bounding_box()
+        subject = page.locator("td").get_by_text(commit["subject"]).bounding_box()
+        page.unroute_all(behavior="ignoreErrors")
+        assert button is not None and subject is not None
+        assert button["y"] + button["height"] <= subject["y"]
+
+
 def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, url: str) -> None:
     with open_tab(browser, f"{url}#/apps/shop?since=15m", height=1200) as tab:
         tab.page.get_by_text("Survives the loss of any one machine: ").wait_for()
