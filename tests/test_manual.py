@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import re
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -92,6 +93,17 @@ def test_every_committed_benchmark_run_is_cited() -> None:
     kept = {Path(name).stem for name in listing.stdout.split()}
     assert not kept - cited
     assert not {name for name in kept if name[0].isdigit()}, "name a result after its benchmark, not its date"
+
+
+def test_every_section_of_measurements_names_a_version() -> None:
+    _title, _method, *sections = (ROOT / "docs" / "internals" / "performance.md").read_text().split("\n## ")
+    assert not [section.splitlines()[0] for section in sections if not re.search(r"\b0\.\d+\.0\b", section)]
+
+
+def test_the_installation_guide_names_every_installed_command() -> None:
+    commands = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
+    guide = (ROOT / "docs" / "start" / "install.md").read_text()
+    assert not [command for command in commands if f"`{command}`" not in guide]
 
 
 def test_the_index_has_every_page() -> None:

@@ -14,7 +14,7 @@ CLAIMS = {
     "runs a fleet of Linux machines as one": _DEMO,
     "You deploy a Compose file": _COMPOSE,
     "systemd unit files": "real/systemd/test_systemd_units.py::test_the_tests_of_this_file_pass_where_systemd_runs_units",
-    "it decides which machine runs each service": _COMPOSE,
+    "Argosy decides which machine runs each service": _COMPOSE,
     "keeps it running": "real/faults/test_kill.py::test_units_outlive_their_host_process",
     "moves it when a machine fails": "real/faults/test_power.py::test_power_cut[leader]",
     "a database moves too and keeps every commit": (
@@ -23,6 +23,9 @@ CLAIMS = {
     "released and rolled back as a whole": f"{_PROJECTS}a_failed_service_takes_the_others_back_with_it",
     "its images need no registry": f"{_PROJECTS}built_images_reach_the_machines_and_a_rollback_needs_no_client",
     "find each other by name over a private network": _COMPOSE,
+    "across clouds and your own servers": (
+        "real/sites/test_home_server.py::test_the_home_server_opens_an_idle_tunnel_by_itself"
+    ),
     "the world reaches them by HTTPS": _COMPOSE,
     "a replicated key-value store": "real/faults/test_kill.py::test_leader_is_killed_while_a_client_writes",
     "etcd's v2": "conformance/test_recorded_requests.py::test_recorded_requests_are_answered_alike",

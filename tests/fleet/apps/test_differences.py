@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleet.apps.differences import Version, describe
+from fleet.container.engine_keys import ROWS
 
 from ..compose.projects import project
 
@@ -55,3 +56,9 @@ def test_a_change_of_a_compose_file(old, new, expected):
 )
 def test_a_change_of_a_unit_file_or_of_what_it_pins(text, expected):
     assert phrases(text.format(1), text.format(2), is_compose=False) == expected
+
+
+@pytest.mark.parametrize("key", ROWS)
+def test_every_key_of_the_engine_is_described_by_its_compose_key(key):
+    described = phrases("", f"[Container]\n{key}=1\n")
+    assert key not in described, "add it to _TRANSLATIONS in fleet/apps/differences.py"
