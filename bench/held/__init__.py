@@ -1,0 +1,1 @@
+"""One voter that holds a large fleet, from generated records. No container of that fleet is run or simulated."""

@@ -1,0 +1,82 @@
+"""The generated records of ``bench.held`` are those of a simulated start, and a voter can work with them."""
+
+import json
+from contextlib import closing
+
+import pytest
+
+from actors.replica.messages import Propose
+from bench.cores.charges import Charges
+from bench.cores.fleet import Fleet, Layout
+from bench.cores.timeline import Timeline
+from bench.held import application, machines, records
+from bench.hollow_apps import Size
+from fleet.apps.records import APPS
+from fleet.cluster.keyring import Keyring
+from fleet.files.records import SECRET_VERSIONS
+from fleet.images.holders import HOLDERS
+from fleet.images.records import IMAGES, TAGS
+from fleet.network.records import MEMBERS, SUBNETS
+from fleet.records import ENDPOINTS, PLACES, SECRETS, STATES, name_in
+
+SIZE = Size(machines=3, containers=7, applications=2)
+#: The fields that depend on chance, the time or the order of events. Only their types are compared.
+INCIDENTAL = {
+    APPS: {"began", "ended", "summary"},
+    SECRET_VERSIONS: {"offered"},
+    PLACES: {"chosen_by"},
+    STATES: {"fence", "pid", "since", "token_hash", "container_address"},
+    ENDPOINTS: {"fence", "container_address"},
+    MEMBERS: {"address"},
+    SUBNETS: {"subnet"},
+    HOLDERS: {"machines"},
+}
+
+
+def comparable(key, item):
+    if key.startswith(SECRETS):
+        return Keyring(records.KEYRING).decrypt(name_in(SECRETS, key), item.value)
+    incidental = next((fields for prefix, fields in INCIDENTAL.items() if key.startswith(prefix)), None)
+
+    def masked(fields):
+        return [(name, type(value) if name in incidental else value) for name, value in fields]
+
+    return bool(item.lease), json.loads(item.value, object_pairs_hook=masked) if incidental else item.value
+
+
+def contents(store, voters):
+    """Leave out the voters' own records, and pushed images, for which simulated hosts have no disks."""
+    return {
+        key: comparable(key, item)
+        for key, item in store.range(b"/", b"0")
+        if not key.startswith((IMAGES, TAGS)) and not any(voter.id.encode() in key for voter in voters)
+    }
+
+
+def start(fleet):
+    fleet.start()
+    fleet.ask("network.enable", container_range=machines.NETWORK.container_range, no_block=True)
+    fleet.ask("secret.recover", keys=records.KEYRING)
+    fleet.leader.actors.raft.ask(Propose(records.CHOOSE_KEY), block=False)
+    fleet.timeline.run(2.0)
+    for name, planned in SIZE.divided().items():
+        secret = application.secret_of(name)
+        version = fleet.ask("secret.keep-version", application=name, name=secret, value=application.PASSWORD)
+        fleet.ask("app.deploy", **application.deploy_arguments(name, planned.containers, version))
+    fleet.timeline.run(15.0)
+
+
+@pytest.mark.thorough
+def test_the_generated_records_are_those_of_a_simulated_start(tmp_path):
+    layout = Layout(SIZE.machines, ingresses=SIZE.ingresses)
+    with closing(Fleet(Timeline(lambda: 0.0), layout, Charges(), tmp_path, print)) as fleet:
+        start(fleet)
+        started = contents(fleet.leader.replica.store, fleet.voters)
+        homes = dict(fleet.ledger.homes)
+    assert len(homes) == SIZE.containers
+    generator = records.Generator(SIZE, lambda unit: int(homes[unit].removeprefix("agent")))
+    generator.fill()
+    generated = contents(generator.store, fleet.voters)
+    assert generated.keys() == started.keys()
+    for key, value in started.items():
+        assert generated[key] == value, key
