@@ -25,11 +25,9 @@ from fleet.unitfile.spec import UnitSpec
 from .replica.window import Window, scan, scan_items
 
 #: Keys that relate a unit to others; the files of most units have none.
-_RELATED = re.compile(
-    "|".join([*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod"]).encode()
-)
+_RELATED = [key.encode() for key in (*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod")]
 #: The key ``Alias=``, but not ``NetworkAlias=``, which every Compose service has.
-_ALIAS = re.compile(rb"(?<!Network)Alias=")
+_ALIAS = re.compile(rb"Alias=(?<!NetworkAlias=)")
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
 UNSTORED_SPECS_MAX = 20_000
 #: The number of records whose stored form is kept.
@@ -45,7 +43,7 @@ def unit_record(value: bytes) -> UnitRecord:
 @lru_cache(SHARED_MAX)
 def _may_relate(value: bytes) -> bool:
     """Whether the file in a record may name other units."""
-    return _RELATED.search(value) is not None
+    return any(key in value for key in _RELATED)
 
 
 @lru_cache(SHARED_MAX)

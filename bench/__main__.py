@@ -68,6 +68,7 @@ from bench import (
 
 from .cores import rows as cores
 from .deploy import code, crowded, everyday, imports, pushes, releases, single
+from .held import rows as held
 from .lab import FULL, QUICK, Lab, MissingError
 from .storage import (
     clones,
@@ -195,6 +196,7 @@ WORKS: dict[str, Work] = {
     "cores-list": cores.listing,
     "cores-compose": cores.compose,
     "cores-plain": cores.plain,
+    "held-million": held.million,
 }
 #: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]

@@ -26,7 +26,8 @@ COLLECT_S = 60.0
 #: The records that contain unit files.
 _WITH_TEXTS = (UNITS, VERSIONS, PLACES, RELEASES, CANDIDATES)
 #: The version of a file, and the id of the version of a secret.
-_NAMED = re.compile(rb"(?<= )[^ /]+/[0-9a-f]{64}|@[0-9a-f]{32}")
+_NAMED_FILE = re.compile(rb" ([^ /]+/[0-9a-f]{64})")
+_NAMED_SECRET = re.compile(rb"@[0-9a-f]{32}")
 _FILE_MARK, _SECRET_MARK = FILE_VERSION_KEY.encode(), SECRET_VERSION_KEY.encode()
 #: Searching a record is this many times faster than parsing it.
 _FASTER = 16
@@ -55,7 +56,9 @@ class FileCollector(LeaderActor):
             return
         named, pace = set[bytes](), Pace(self)
         for value in await self.ask(self.raft_ref, Query(_records_with_versions, True), WRITE_S):
-            named.update(map(_unescaped, _NAMED.findall(value)))
+            named.update(_NAMED_SECRET.findall(value))
+            if _FILE_MARK in value:
+                named.update(map(_unescaped, _NAMED_FILE.findall(value)))
             await pace.spend(len(value) // _FASTER)
         for key, item in old.items():
             if _mention(key) not in named and self.may_decide:
@@ -68,7 +71,7 @@ def _records_with_versions(store: Store) -> list[bytes]:
 
 
 def _mention(offer: bytes) -> bytes:
-    """What :data:`_NAMED` finds in a record that names what was offered."""
+    """What the search finds in a record that names what was offered."""
     return offer[offer.rindex(b"@") :] if offer.startswith(SECRET_VERSIONS) else _unescaped(offer[len(ARCHIVES) :])
 
 

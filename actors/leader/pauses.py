@@ -188,7 +188,10 @@ def _service_name(view: View, unit: str) -> str:
 
 
 def _other_routes_of_application(view: View, spec: UnitSpec) -> Iterator[str]:
+    application = spec.application.encode()
     for key, item in view.items(ROUTES).items():
+        if application not in item.value:  # Decoding all routes would take long.
+            continue
         service = RouteRecord.load(item.value).service
         if service != spec.service and service.partition(".")[2] == spec.application:
             yield name_in(ROUTES, key)

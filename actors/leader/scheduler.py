@@ -62,6 +62,7 @@ from fleet.steering import records as steering
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import REPLICATED
+from fleet.unitfile import parser
 from fleet.updates.order import Standing
 from fleet.version import KEEPS_VOLUMES, lacking
 from kernel.actor import Ref, Timer, handles
@@ -350,6 +351,7 @@ class Scheduler(LeaderActor):
         """Discard the view, because a mirror was loaded anew, and build a new one once all mirrors are complete."""
         self._view = None
         if self.is_mirrored:
+            parser.make_room(len(self.items(APPS)))
             view = View(self.items, spec_of, self._ports.clock.wall(), True)  # True: load the units gradually
             self._view = view
             self._is_view_new = True
@@ -362,6 +364,7 @@ class Scheduler(LeaderActor):
         """
         touched = self._view.update(key) if self._view is not None else set()
         if key.startswith(APPS):
+            parser.make_room(len(self.items(APPS)))
             # The view needs only an application's platforms, which apply to units that its release stores later.
             return
         if key.startswith(HOLDERS):

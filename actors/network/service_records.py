@@ -12,6 +12,8 @@ from ipaddress import IPv4Address, IPv4Network
 from itertools import islice
 from typing import ClassVar
 
+from sortedcontainers import SortedSet
+
 from brain import commands
 from brain.commands import Operation
 from brain.keyspace import SHARED_MAX
@@ -61,8 +63,8 @@ class ServiceRecords(LeaderActor):
         self._claims = Claims()
         self._all: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched in this term
         self._unread: set[bytes] = set()  # keys of units
-        self._names: set[str] = set()  # whose records may be out of date
-        self._aliases: set[Alias] = set()
+        self._names: SortedSet[str] = SortedSet()  # whose records may be out of date
+        self._aliases: SortedSet[Alias] = SortedSet()
         self._homeless: set[str] = set()  # names for which the range has no address
         self._batch: tuple[list[str], list[Alias]] = [], []  # of the last transaction
 
@@ -75,8 +77,8 @@ class ServiceRecords(LeaderActor):
         """Check every record."""
         self._claims, self._homeless = Claims(), set()
         self._all, self._unread = scan_items(self.items(UNITS)), set()
-        self._names = {name_in(SERVICES, key) for key in self.items(SERVICES)}
-        self._aliases = {Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES)}
+        self._names = SortedSet(name_in(SERVICES, key) for key in self.items(SERVICES))
+        self._aliases = SortedSet(Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES))
         self.wake()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
@@ -132,7 +134,8 @@ class ServiceRecords(LeaderActor):
         return self._all is None and not self._unread
 
     def _next_records(self) -> list[Transaction]:
-        names, aliases = sorted(self._names)[:BATCH_MAX], sorted(self._aliases)[:BATCH_MAX]
+        names = list(islice(self._names, BATCH_MAX))
+        aliases = list(islice(self._aliases, BATCH_MAX))
         aliases = [] if len(names) < len(self._names) else aliases  # an alias never precedes its service
         self._names.difference_update(names)
         self._aliases.difference_update(aliases)

@@ -157,6 +157,8 @@ class FleetMirror:
         self._indexed = FleetIndexes(actor, self._plan_check)
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
         self._of_units: dict[bytes, tuple[int, Any]] = {}  # the same, for the prefixes with a key for each unit
+        self._machines: dict[str, MachineRecord] | None = None  # until one changes
+        self._older: dict[str, list[MachineRecord]] = {}  # likewise, by the version that they lack
         self._indexes: dict[object, Index] = {}
         self._waits: list[_Wait] = []
         self._is_check_due = False
@@ -169,17 +171,25 @@ class FleetMirror:
         self._mirrors[prefix] = self._actor.mirror_fleet(keys or prefix, reset, changed)
 
     def _on_reset(self, prefix: bytes, items: Mapping[bytes, Item]) -> None:
+        if prefix == MACHINES:
+            self._forget_machines()
         for index in self._indexes.values():
             index.reset()
         self._indexed.read(prefix, items)
 
     def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
         self._indexed.update(key, item, before)
+        if prefix == MACHINES:
+            self._forget_machines()
         if before is not None:
             (self._of_units if prefix in PER_UNIT else self._records).pop(key, None)
         for index in self._indexes.values():
             index.changed(prefix, key)
         self._plan_check()
+
+    def _forget_machines(self) -> None:
+        self._machines = None
+        self._older = {}
 
     def index(self, kind: Callable[[FleetMirror], X]) -> X:
         """The index of a class; it is made when it is first asked for."""
@@ -416,7 +426,17 @@ class FleetMirror:
 
     def machines(self) -> dict[str, MachineRecord]:
         """Every machine that ever registered, by id."""
-        return {name_in(MACHINES, k): self._record(MachineRecord, k, i) for k, i in self.items(MACHINES).items()}
+        if self._machines is None:
+            items = self.items(MACHINES).items()
+            self._machines = {name_in(MACHINES, key): self._record(MachineRecord, key, item) for key, item in items}
+        return self._machines.copy()
+
+    def _older_than(self, version: str) -> list[MachineRecord]:
+        if version not in self._older:
+            self._older[version] = [
+                machine for machine in self.machines().values() if is_older(machine.argosy, version)
+            ]
+        return self._older[version]
 
     def has_systemd(self) -> bool:
         """Whether systemd runs the units on all machines."""
@@ -424,19 +444,19 @@ class FleetMirror:
 
     def require(self, feature: Feature, *concerned: str) -> None:
         """Refuse a command while a feature is off.  ``concerned``: the ids of the machines that would do the work."""
-        require(feature, self.machines().values(), [self.machine_name(machine) for machine in concerned])
+        require(feature, self._older_than(feature), [self.machine_name(machine) for machine in concerned])
 
     def lacking(self, feature: Feature) -> list[str]:
         """The names of the machines that keep a feature off."""
-        return lacking(feature, self.machines().values())
+        return lacking(feature, self._older_than(feature))
 
     def older_machines(self, than: str) -> list[str]:
         """The names of the machines that have an earlier version, including agents and those that are off."""
-        return sorted(machine.name for machine in self.machines().values() if is_older(machine.argosy, than))
+        return sorted(machine.name for machine in self._older_than(than))
 
     def outdated_machines(self) -> list[MachineRecord]:
         """The machines that have an earlier version than this host."""
-        return [machine for machine in self.machines().values() if is_older(machine.argosy, VERSION)]
+        return list(self._older_than(VERSION))
 
     def machine_name(self, machine: str) -> str:
         """The name of a machine, or its id if it has none."""

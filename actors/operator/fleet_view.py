@@ -207,12 +207,14 @@ class FleetView:
                 self.changed.update(fleet.units_on(machine), state.on.get(machine, ()))
                 await self._pace.count(fleet.count_placed(machine))
             await self._pace.count(MACHINE_RECORDS)
+        if changed:
+            self._machines = dict(sorted(self._machines.items()))
         for machine in state.machines.keys() - self._machines.keys():
             state.drop_machine(machine)
         for machine, candidate in self._machines.items():
             if state.machines.get(machine) is not candidate:
                 state.set_machine(candidate)
-        state.machines = dict(sorted(self._machines.items()))
+        state.machines = self._machines.copy()
 
     async def _read_all_units(self) -> None:
         fleet, state = self._fleet, self.state

@@ -1,6 +1,6 @@
 """A voter with all production actors, which starts from a generated snapshot, and the work that it is given.
 
-Its clock advances with its own CPU time, so timeouts and leases behave as on an idle core, however busy the computer is.
+Its clock advances with its own CPU time, so timeouts and leases behave as on an idle core, even on a busy computer.
 """
 
 from __future__ import annotations
@@ -100,6 +100,10 @@ class Voter:
         """Execute a command, and return its result."""
         return msgspec.convert(self._answer(self.host.actors.control, command), kind)
 
+    def write(self, command: commands.Command) -> None:
+        """Commit a command of the store."""
+        self._answer(self.host.actors.raft, Propose(command))
+
     def await_scheduler(self) -> None:
         """Wait until the scheduler has read all units, and may place one."""
         self.until("the scheduler", self.host.actors.scheduler.actor_inbox.actor._is_ready)
@@ -116,7 +120,7 @@ class Voter:
     def deploy(self, name: str, containers: int) -> None:
         """Store a secret, deploy a new application with it, and wait until its release is live."""
         self._blobs.update(blobs_of(name))
-        self._answer(self.host.actors.raft, Propose(commands.txn([], list(pushed_image(name, self.host.id)))))
+        self.write(commands.txn([], list(pushed_image(name, self.host.id))))
         version = self.ask(PIN_SECRET(name, secret_of(name), PASSWORD), str)
         self.ask(Command("app.deploy", deploy_arguments(name, containers, version)), object)
 
@@ -135,7 +139,7 @@ class Voter:
         """End the lease of the last agent, and wait until its containers are reported from other machines."""
         _, machine = self.agents.alive.popitem()
         expected = self.agents.started + len(self.agents.units_on(machine.id))
-        self._answer(self.host.actors.raft, Propose(commands.lease_revoke([machine.lease])))
+        self.write(commands.lease_revoke([machine.lease]))
         self.until("the failover", lambda: self.agents.started >= expected)
 
     def troubles(self) -> Troubles:

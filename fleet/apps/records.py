@@ -22,7 +22,7 @@ RELEASES_KEPT = 10
 #: The range in which ``app releases --keep`` can set that number.
 KEEP_MIN, KEEP_MAX = 2, 30
 #: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
-APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 500, 2 * 1024 * 1024, 2_000
+APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 2_000, 500, 2 * 1024 * 1024, 2_000
 #: How ``Release.failure`` ends if the rollback is incomplete.
 ROLLBACK_STOPPED = "was stopped, because the old version fails too; healthy instances stay until you deploy again"
 #: The most characters that are kept of a commit's subject.

@@ -8,12 +8,12 @@ from ..ingress.claims import claims_of
 from ..records import Record
 from . import choices, maintenance, way_back
 from .choices import Choice, Kind
-from .records import APPS_MAX, AppRecord, Checkout, Contents, Window
+from .records import AppRecord, Checkout, Contents, Window
 
 #: :class:`Remembered` by application, until an administrator's next release of it is live.
 REMEMBERED = b"/_argosy/app-remembered/"
 #: The most removed applications that a cluster remembers.
-REMEMBERED_MAX = APPS_MAX
+REMEMBERED_MAX = 1_000
 
 
 class Remembered(Record, frozen=True, omit_defaults=True):

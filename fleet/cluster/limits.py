@@ -5,15 +5,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
 
+from ..apps.records import APPS_MAX
 from ..images.records import IMAGES_MAX
 from ..unitfile.secrets import SECRETS_MAX
-from ..version import RAISES_LIMITS, refusal
+from ..version import HOLDS_MANY_APPS, RAISES_LIMITS, Feature, refusal
 
 #: The percentage of a limit from which ``doctor`` warns.
 WARNING_PERCENT = 80
+
+
+class InForce(NamedTuple):
+    """The value that a limit has in a cluster."""
+
+    most: int
+    #: How an upgrade would raise it, as the continuation of a sentence. It is empty if none would.
+    advice: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,9 +40,20 @@ class Limit:
     remedy: str = ""
     listing: tuple[str, ...] = ()  # the words of the command that shows what is in use
     before_upgrade: int = 0  # the lower limit of version 0.5.0, if it had one
+    before_many_apps: int = 0  # likewise of version 0.7.0
+
+    def current(self, lacking: Callable[[Feature], Sequence[str]]) -> InForce:
+        """Return the limit that applies now. ``lacking`` returns the machines that keep a feature off."""
+        outdated = lacking(HOLDS_MANY_APPS) if self.before_many_apps else ()
+        older = lacking(RAISES_LIMITS)
+        if not outdated:
+            return InForce(self.in_force(older), self.upgrade_advice(older))
+        earlier = replace(self, most=self.before_many_apps)
+        advice = f"; a limit of {self.most} is possible, but {refusal(HOLDS_MANY_APPS, outdated)}"
+        return InForce(earlier.in_force(older), earlier.upgrade_advice(older) or advice)
 
     def in_force(self, older: Sequence[str]) -> int:
-        """The limit that applies now."""
+        """The limit that these machines allow."""
         return self.before_upgrade if older and self.before_upgrade else self.most
 
     def upgrade_advice(self, older: Sequence[str]) -> str:
@@ -63,4 +84,13 @@ IMAGES_LIMIT = Limit(
     "Run 'argosy image prune', or keep fewer releases with 'argosy app releases --keep'",
     ("image", "list"),
     before_upgrade=IMAGES_MAX,
+)
+APPS_LIMIT = Limit(
+    "apps_max",
+    "applications",
+    APPS_MAX,
+    "new applications and clones are refused",
+    "Remove the applications that are no longer needed",
+    ("app", "list"),
+    before_many_apps=1_000,
 )

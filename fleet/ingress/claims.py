@@ -89,11 +89,13 @@ def claims_of(unit: str, content: str) -> list[Claim]:
     return [Claim(route, service, tls, unit, own) for (route, tls), own in zip(routes, options, strict=True)]
 
 
-def conflict(held: Iterable[Claim], new: Iterable[Claim], updated: Collection[str] = ()) -> str:
+def conflict(
+    held: Iterable[Claim], new: Iterable[Claim], updated: Collection[str] = (), most: int = ROUTES_MAX, advice: str = ""
+) -> str:
     """Why the ``new`` claims cannot be added; empty if they can.
 
     ``updated``: units that get new files by a rollout.  Until it ends they hold their old routes against all but
-    their own family, whose service may change.
+    their own family, whose service may change.  ``most`` is the limit of routes, and ``advice`` says how to raise it.
     """
     held, new = list(held), list(new)
     holders: dict[str, dict[tuple[str, str], Claim]] = {}
@@ -110,8 +112,8 @@ def conflict(held: Iterable[Claim], new: Iterable[Claim], updated: Collection[st
                     f"{claim.service}; remove it there first, or give both units the same Service="
                 )
         others.setdefault((claim.service, ""), claim)
-    if len(holders) > max(before, ROUTES_MAX):
-        return f"routes_max: a cluster has at most {ROUTES_MAX} routes"
+    if len(holders) > max(before, most):
+        return f"routes_max: a cluster has at most {most} routes{advice}"
     return _shadowed([claim for claim in held if claim.unit not in updated], new)
 
 

@@ -21,6 +21,7 @@ from ..container import legacy as legacy_container
 from ..container import section as container
 from ..container.service import REFUSED_KEYS
 from . import additions, command_lines, dropins, instances, limits, names, native, resets, rules, secrets, syntax, timer
+from .cache import Cache
 from .dialect import Dialect, dialect_of, unmarked
 from .draft import ANY_INSTANCE, LOCAL_SPECIFIERS, OTHER_MACHINE, Draft, MachineSpecifiers
 from .dropins import Origins
@@ -37,6 +38,8 @@ TEMPLATES_MAX = 1_024
 LARGE_CHARS, LARGE_MAX = 4_096, 256
 #: The size of the cache of shorter files: a deployment asks for each of its files dozens of times.
 _SMALL_MAX = 1_024
+#: The entries that each application of a cluster adds to that cache, and to the cache of templates.
+_APPLICATION_FILES = 6
 #: What may make the instances of a template differ in more than their names.
 _DIFFERING = re.compile(rf"%|(?<!Network)Alias|@\.(volume|network)|\.pod|\[Pod]|{instances.SECTION}")
 #: An instance and a machine that differ in every respect from those with which a template is read.
@@ -85,12 +88,15 @@ def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) 
 
 
 _of_large = lru_cache(LARGE_MAX)(load)
-_of_small = lru_cache(_SMALL_MAX)(load)
+_of_small = Cache(load, _SMALL_MAX)
 
 
-@lru_cache(TEMPLATES_MAX)
 def of_instances(template: str, text: str) -> UnitSpec | None:
     """The spec that gives that of any instance when it is renamed; None if each instance must be parsed."""
+    return _of_templates(template, text)
+
+
+def _read_template(template: str, text: str) -> UnitSpec | None:
     if _DIFFERING.search(text.replace("%%", "")):
         return None
     try:
@@ -99,6 +105,15 @@ def of_instances(template: str, text: str) -> UnitSpec | None:
     except ValueError:
         return None  # the errors must name the instance
     return spec if spec.renamed(other.name) == other else None
+
+
+_of_templates = Cache(_read_template, TEMPLATES_MAX)
+
+
+def make_room(applications: int) -> None:
+    """Size the caches for a cluster. A voter's actors then share one spec of each file, and do not each parse it."""
+    _of_small.capacity = _SMALL_MAX + _APPLICATION_FILES * applications
+    _of_templates.capacity = TEMPLATES_MAX + _APPLICATION_FILES * applications
 
 
 def load_timer(unit: str, text: str) -> TimerSpec:

@@ -11,6 +11,7 @@ from fleet.troubles.trouble import Trouble
 from ...pace import Pace
 from ..call import Call
 from ..commands.app.app_records import contents, unit_states
+from ..deploying import Deploying
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
 
@@ -19,7 +20,7 @@ async def held_applications(call: Call, examiner: Examiner) -> list[Trouble]:
     """Return their outages. Only applications with a deployment or a starting unit are examined."""
     fleet = call.fleet
     pace = Pace(call.actor)
-    deploying = {name_in(APPS, key) for key, item in fleet.items(APPS).items() if b'"deployment"' in item.value}
+    deploying = {name_in(APPS, key) for key in fleet.index(Deploying).keys}
     found = []
     for name in sorted(deploying.union(examiner.starting.values())):
         record = fleet.find(AppRecord, APPS, name)

@@ -2,39 +2,38 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
 
+from brain.keyspace import count_between
 from brain.store import Item, Store, prefix_end
 from fleet.apps.clones.records import CLONES_MAX, ClonePhase
-from fleet.apps.records import APPS, APPS_MAX
-from fleet.cluster.limits import IMAGES_LIMIT, SECRETS_LIMIT, Limit
+from fleet.apps.records import APPS
+from fleet.cluster.limits import APPS_LIMIT, IMAGES_LIMIT, SECRETS_LIMIT, Limit
 from fleet.files.records import ARCHIVES, CLUSTER_BYTES_MAX, COUNTED_BYTES_MIN, ArchiveRecord
 from fleet.images.records import IMAGES, TAGS
 from fleet.ingress.certificates import ADDED_MAX, CERTIFICATES, Source
 from fleet.ingress.records import ROUTES
-from fleet.ingress.routes import ROUTES_MAX
 from fleet.network.attachments import ADDRESSES_MAX, READY, names_in_member_key
 from fleet.network.ranges import DEFAULT_RANGES, SUBNET_PREFIX
 from fleet.network.records import CONFIG, MEMBERS, SUBNETS, NetworkConfig
 from fleet.network.services import ADDRESSES
-from fleet.records import ACCESS, ENDPOINTS, SECRETS, UNITS, key_of, name_in, names_in_endpoint_key
+from fleet.records import ACCESS, ENDPOINTS, MACHINES, UNITS, endpoints_prefix, key_of, names_in_endpoint_key
 from fleet.storage.volumes import REPLICATED, REPLICATED_MAX
 from fleet.troubles.report import Check, Problem
 from fleet.troubles.trouble import argosy
-from fleet.version import RAISES_LIMITS
 
+from ...leader.inventory import candidate
 from ...network.followed import INSTANCES_MAX
-from ...pace import TURN_RECORDS, TURN_ROWS
+from ...pace import TURN_RECORDS, TURN_ROWS, Pace
 from ..call import Call
 from ..clone_guard import all_clones
 from ..commands.security.access import GRANTS_MAX
-from ..commands.security.secrets import counts_as_secret
+from ..commands.security.secrets import SecretCensus
+from ..commands.traffic.route_claims import ROUTES_LIMIT
 from ..commands.unit.edits import CLUSTER_UNITS_MAX
-from ..commands.unit.snapshots import take_part
 from . import watches
 
 _MIB = 1024**2
@@ -54,7 +53,7 @@ async def _pages(call: Call, prefix: bytes) -> AsyncIterator[_Page]:
 
 
 async def _stored(prefix: bytes, call: Call) -> int:
-    return sum([len(page) async for page in _pages(call, prefix)])
+    return await call.read(lambda store: count_between(store.live, prefix, prefix_end(prefix)), linearizable=False)
 
 
 async def _mirrored(prefix: bytes, call: Call) -> int:
@@ -62,10 +61,7 @@ async def _mirrored(prefix: bytes, call: Call) -> int:
 
 
 async def _secrets(call: Call) -> int:
-    count = 0
-    async for page in _pages(call, SECRETS):
-        count += sum(counts_as_secret(name_in(SECRETS, key)) for key, _ in page)
-    return count
+    return len(call.fleet.index(SecretCensus).names)
 
 
 async def _images(call: Call) -> int:
@@ -83,11 +79,26 @@ async def _shipped_mib(call: Call) -> int:
     return size // _MIB
 
 
+def _next_services(first: bytes, store: Store) -> tuple[int, bytes]:
+    """Return the most endpoints among the services of one turn, and the key to continue at, if any."""
+    most = 0
+    for _ in range(TURN_ROWS):
+        found = store.range(first, prefix_end(ENDPOINTS), 0, 1)
+        if not found:
+            return most, b""
+        prefix = endpoints_prefix(names_in_endpoint_key(found[0][0]).service)
+        first = prefix_end(prefix)
+        most = max(most, count_between(store.live, prefix, first))
+    return most, first
+
+
 async def _largest_service(call: Call) -> int:
-    instances = Counter[str]()
-    async for page in _pages(call, ENDPOINTS):
-        instances.update(names_in_endpoint_key(key).service for key, _ in page)
-    return max(instances.values(), default=0)
+    largest = 0
+    first = ENDPOINTS
+    while first:
+        most, first = await call.read(partial(_next_services, first), linearizable=False)
+        largest = max(largest, most)
+    return largest
 
 
 def _subnets_in(container_range: str) -> int:
@@ -98,14 +109,6 @@ def _addresses_in(service_range: str) -> int:
     return IPv4Network(service_range).num_addresses - 2
 
 
-_APPLICATIONS = Limit(
-    "apps_max",
-    "applications",
-    APPS_MAX,
-    "new applications and clones are refused",
-    "Remove the applications that are no longer needed",
-    ("app", "list"),
-)
 _CLONES = Limit(
     "clones_max",
     "clones",
@@ -121,14 +124,6 @@ _UNITS = Limit(
     "new units are refused",
     "Destroy the units that are no longer needed",
     ("app", "list"),
-)
-_ROUTES = Limit(
-    "routes_max",
-    "routes",
-    ROUTES_MAX,
-    "new routes are refused",
-    "Remove routes, or replace several with a wildcard",
-    ("ingress", "list"),
 )
 _CERTIFICATES = Limit(
     "certificates_max",
@@ -172,13 +167,13 @@ _INSTANCES = Limit(
 )
 #: The limits that do not depend on a cluster's settings, each with the function that counts what is in use.
 COUNTED: list[tuple[Limit, Callable[[Call], Awaitable[int]]]] = [
-    (_APPLICATIONS, partial(_mirrored, APPS)),
+    (APPS_LIMIT, partial(_mirrored, APPS)),
     (_CLONES, _clones),
     (_UNITS, partial(_mirrored, UNITS)),
     (SECRETS_LIMIT, _secrets),
     (IMAGES_LIMIT, _images),
     (_SHIPPED, _shipped_mib),
-    (_ROUTES, partial(_stored, ROUTES)),
+    (ROUTES_LIMIT, partial(_stored, ROUTES)),
     (_CERTIFICATES, partial(_stored, key_of(CERTIFICATES, Source.OPERATOR, ""))),
     (_REPLICATED, partial(_mirrored, REPLICATED)),
     (_GRANTS, partial(_stored, ACCESS)),
@@ -215,21 +210,25 @@ OF_NETWORK = (_ADDRESSES, _SUBNETS, _SERVICE_ADDRESSES)
 
 async def problems(call: Call) -> list[Problem]:
     """A warning for each limit that the cluster is close to, or has reached."""
-    older = call.fleet.lacking(RAISES_LIMITS)
-    usage = [(limit, await count(call)) for limit, count in COUNTED] + await _network_usage(call)
+    usage = [(_in_force(call, limit), await count(call)) for limit, count in COUNTED] + await _network_usage(call)
     usage += await watches.usage(call)
     return [
         Problem(
             check=Check.UNITS,
             id=f"limit/{limit.name}",
-            summary=f"{used:,} of {limit.in_force(older):,} {limit.what} are in use",
+            summary=f"{used:,} of {limit.most:,} {limit.what} are in use",
             reason=f"{limit.name}: at the limit, {limit.effect}",
-            remedy=limit.remedy + limit.upgrade_advice(older),
+            remedy=limit.remedy,
             fix=argosy(*limit.listing),
         )
         for limit, used in usage
-        if limit.is_near(used, older)
+        if limit.is_near(used, older=())
     ]
+
+
+def _in_force(call: Call, limit: Limit) -> Limit:
+    most, advice = limit.current(call.fleet.lacking)
+    return replace(limit, most=most, remedy=limit.remedy + advice)
 
 
 async def _network_usage(call: Call) -> list[tuple[Limit, int]]:
@@ -241,19 +240,23 @@ async def _network_usage(call: Call) -> list[tuple[Limit, int]]:
         (replace(_SUBNETS, most=_subnets_in(config.container_range)), await _stored(SUBNETS, call)),
         (replace(_SERVICE_ADDRESSES, most=_addresses_in(config.service_range)), await _stored(ADDRESSES, call)),
     ]
-    if addresses := await _container_addresses(call):
-        usage.append((replace(_ADDRESSES, most=addresses), await _containers(call)))
+    addresses = replace(_ADDRESSES, most=await _container_addresses(call))
+    if addresses.most and addresses.is_near(await _stored(MEMBERS, call), older=()):  # The exact count takes long.
+        usage.append((addresses, await _containers(call)))
     return usage
 
 
 async def _container_addresses(call: Call) -> int:
     """The addresses of all machines that accept Compose containers."""
-    machines, addresses = list(call.fleet.machines()), 0
-    for first in range(0, len(machines), TURN_ROWS):
-        for machine in (await take_part(call, machines[first : first + TURN_ROWS], ())).machines.values():
-            if machine.has_engine and machine.network == READY and not machine.draining:
-                addresses += machine.addresses
-        await call.actor.sleep(0)
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    addresses = 0
+    for machine in fleet.machines():
+        if fleet.is_alive(machine) and key_of(MACHINES, machine) in fleet.items(MACHINES):
+            known = candidate(fleet.items, machine, is_flapping=False)
+            if known.has_engine and known.network == READY and not known.draining:
+                addresses += known.addresses
+        await pace.rows()
     return addresses
 
 

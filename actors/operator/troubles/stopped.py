@@ -4,15 +4,20 @@ from __future__ import annotations
 
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, Part
-from fleet.records import Desired, key_of, name_in
+from fleet.records import UNITS, Desired, key_of, name_in
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.trouble import argosy, deploy_again
 from fleet.troubles.units import NAMED_MAX
 
 from ...pace import Pace
+from ...replica.window import Window
+from ...stored_units import unit_record
 from ..call import Call
 from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
+
+#: From so many instances on, it is slower to look up each one.
+_MANY_INSTANCES = 16
 
 
 async def stopped_services(call: Call) -> list[Problem]:
@@ -29,8 +34,21 @@ async def stopped_services(call: Call) -> list[Problem]:
     return problems
 
 
+def _are_all_started(fleet: FleetMirror, part: Part) -> bool:
+    """Return True if that is evident from the few records that the many instances of a large template share."""
+    items = fleet.items(UNITS)
+    if len(part.units) < _MANY_INSTANCES or not isinstance(items, Window) or fleet.unit(part.units[0]) is None:
+        return False
+    first = key_of(UNITS, min(part.units))
+    last = key_of(UNITS, max(part.units))
+    values = items.store.live.distinct_values(first, last + b"\0")
+    return all(unit_record(value).desired is Desired.LAUNCHED for value in values)
+
+
 def _problem(fleet: FleetMirror, app: str, name: str, part: Part) -> Problem | None:
     """Instances that ``unit scale`` has removed count only if none is left."""
+    if _are_all_started(fleet, part):
+        return None
     stored = {unit: record for unit in part.units if (record := fleet.unit(unit)) is not None}
     stopped = [unit for unit, record in stored.items() if record.desired is not Desired.LAUNCHED]
     down = stopped if stored else part.units

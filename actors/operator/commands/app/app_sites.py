@@ -16,10 +16,9 @@ from fleet.ingress.routes import TLS, host_of, is_stream
 from fleet.records import name_in
 from kernel import host_port
 
-from ...arguments import Arguments
 from ...call import Call
 from ...verbs.app import Site
-from ..traffic.certificates import list_certificates
+from ..traffic.certificates import certificates_of
 from ..traffic.ingress import items_below
 from ..traffic.ingress_election import Steering
 
@@ -40,8 +39,8 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
     machines = call.fleet.machines()
     addresses = [*floating, *(host_port.host_of(machines[one].address) for one in serving if one in machines)]
     compared = addresses if is_direct and len(addresses) <= ADDRESSES_MAX else []
-    rows = await list_certificates(call, Arguments()) if is_enabled else []
-    certificates = {host: row for row in rows for host in row.serves}
+    hosts = sorted({host_of(route) for route, _ in routes[:SITES_MAX]})
+    certificates = await certificates_of(call, hosts) if is_enabled else {}
     proxy = call.host.ports.proxy
     ports = proxy.open_ports() if proxy is not None and is_direct else []
     http, https = ports if len(ports) == 2 else (80, 443)

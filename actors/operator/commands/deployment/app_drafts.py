@@ -10,13 +10,15 @@ from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
 from fleet.apps.maintenance import services_to_stop
 from fleet.apps.parts import Seen
-from fleet.apps.records import APPS, APPS_MAX, AppRecord, Change, Contents, MaintenancePlan, Part
+from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePlan, Part
+from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
 from fleet.records import key_of
+from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
 from fleet.unitfile import names, parser
 from fleet.version import HAS_MAINTENANCE
-from fleet.volumes import host_paths
+from fleet.volumes import host_paths, writes
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
 
@@ -35,6 +37,9 @@ from ..unit.edits import CheckedFiles, is_timer, parse_related, refuse_cycles, r
 from .app_data import plan_data
 from .path_volumes import converted_paths
 
+#: The search for suitable machines ends after so many, unless a later check must know them all.
+_QUALIFIED_MAX = 32
+
 
 @dataclass(frozen=True, slots=True)
 class Draft:
@@ -48,7 +53,7 @@ class Draft:
     changes: dict[str, Change]
     reservation: Reservation | None = None
     waits: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: by part that gets a new file: the ids of the machines that could take it
+    #: by part that gets a new file: the ids of the machines that could take it; see ``_QUALIFIED_MAX``
     machines: dict[str, list[str]] = field(default_factory=dict)
     data: Adoption = field(default_factory=Adoption)
     room: storage_ledger.StoredLedger | None = None
@@ -118,8 +123,9 @@ async def draft_release(
     admit(call, Request(Kind.DEPLOYMENT, (name,), units=tuple(new.parts), part_of=part_of))
     if record is not None and _is_deploying(record):
         return Draft(name, record, revision, new, seen, record.releases[-1].changes)
-    if record is None and len(fleet.items(APPS)) >= APPS_MAX:
-        raise Failed(f"apps_max: a cluster has at most {APPS_MAX} applications")
+    most, advice = APPS_LIMIT.current(fleet.lacking)
+    if record is None and len(fleet.items(APPS)) >= most:
+        raise Failed(f"apps_max: a cluster has at most {most} applications{advice}")
     for unit in new.parts:
         if seen[unit].is_foreign:
             if unit in known and (owner := unit_states(fleet).owner(unit)):
@@ -184,11 +190,17 @@ async def _qualified_among(snapshot: Placements, given: Mapping[str, Part], pace
     found: dict[str, list[str]] = {}
     for name, part in given.items():
         spec = parser.load_shared(part.units[0] if part.units else name.replace("@.", "@1."), part.content)
-        refusals = {
-            m: lasting_refusal(spec, one, snapshot.volumes) or platform_refusal(spec, one, snapshot)
-            for m, one in sorted(snapshot.machines.items())
-        }
-        found[name] = [machine for machine, why in refusals.items() if not why]
+        has_data = spec.volumes or spec.with_volumes or writes.written_by(spec.name.full, part.content)
+        needs_all = bool(has_data or fixed_ports(spec) or not part.units)
+        refusals = {}
+        found[name] = []
+        for machine, candidate in snapshot.machines.items():
+            why = lasting_refusal(spec, candidate, snapshot.volumes) or platform_refusal(spec, candidate, snapshot)
+            refusals[machine] = why
+            if not why:
+                found[name].append(machine)
+            if len(found[name]) == _QUALIFIED_MAX and not needs_all:
+                break
         if refusals and not found[name] and (part.units or not names.parse(name).is_template):
             reasons = sorted(set(refusals.values()))
             why = NO_ENGINE_ANYWHERE if reasons == [NO_ENGINE] else "; ".join(reasons[:3])

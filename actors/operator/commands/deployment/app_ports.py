@@ -11,7 +11,7 @@ from fleet.images import names as image_names
 from fleet.ingress.records import CONFIG, ROUTES, IngressConfig
 from fleet.ingress.routes import TCP, TLS, tcp_port
 from fleet.ingress.settings import is_selected
-from fleet.records import key_of, name_in
+from fleet.records import MACHINES, key_of, name_in
 from fleet.scheduling.host_ports import HostPort, fixed_ports, is_unbound
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
@@ -100,7 +100,7 @@ def _taken_everywhere(
     """A port that the ingress has, if each of these machines has one; preferably that of HTTPS."""
     taken: list[HostPort] = []
     for machine in machines if wanted else ():
-        if machine not in call.fleet.machines():
+        if key_of(MACHINES, machine) not in call.fleet.items(MACHINES):
             continue
         known = candidate(call.fleet.items, machine, is_flapping=False)
         ports = {*known.ingress_ports, *forwarded} if is_selected(config, known.facts) else set()

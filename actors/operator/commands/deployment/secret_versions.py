@@ -25,7 +25,7 @@ from ...app_rights import check_secret
 from ...call import Call
 from ...verbs.file import PinArguments
 from ..security.secret_repairs import is_substitute
-from ..security.secrets import KEYS_S, check_value, encrypted_put, keys_actor, readable_value
+from ..security.secrets import KEYS_S, census_of, check_value, encrypted_put, keys_actor, readable_value
 from .shipped import ATTEMPTS_MAX, refuse_older_machines
 
 #: The most versions of one secret, and the most bytes of all versions in a cluster.
@@ -141,15 +141,12 @@ async def _has_value(call: Call, name: str, item: Item | None, value: bytes) -> 
 async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None:
     """Raise :class:`Failed` if another version would exceed the limit of its secret or of the cluster."""
 
-    def used(store: Store) -> int:
-        items = store.range(SECRETS, prefix_end(SECRETS))
-        sizes = (len(item.value) for key, item in items if secrets.is_version(name_in(SECRETS, key)))
-        return sum(max(version_size, COUNTED_BYTES_MIN) for version_size in sizes)
-
+    sizes = (await census_of(call)).version_sizes
+    used = sum(count * max(length, COUNTED_BYTES_MIN) for length, count in sizes.items())
     remedy = f"those that no release names are removed within {GRACE_S / 60 + 1:.0f} minutes"
     if len(stored.versions) >= VERSIONS_MAX:
         raise Failed(f"secret_versions_max: {name} has {VERSIONS_MAX} versions; {remedy}")
-    if await call.read(used) + size > VERSIONS_BYTES_MAX:
+    if used + size > VERSIONS_BYTES_MAX:
         raise Failed(
             "versions_bytes_max: old versions of secrets have reached the limit of "
             f"{format_size(VERSIONS_BYTES_MAX)}; {remedy}"

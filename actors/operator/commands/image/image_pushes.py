@@ -12,15 +12,16 @@ import msgspec
 from msgspec.structs import replace
 
 from brain import commands
+from brain.keyspace import count_between
 from brain.store import Item, Store, prefix_end
-from fleet.cluster.limits import IMAGES_LIMIT
+from fleet.cluster.limits import IMAGES_LIMIT, InForce
 from fleet.container import values
 from fleet.images import copies, manifest, names
 from fleet.images.port import Survey
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.records import key_of
 from fleet.sizes import format_size
-from fleet.version import KEEPS_IMAGES, RAISES_LIMITS
+from fleet.version import KEEPS_IMAGES
 from kernel.actor import AskTimeout
 from kernel.errors import BadRequest, CodedError, Failed, code_of
 from transport.errors import LinkLostError
@@ -102,11 +103,10 @@ def _check_machines(call: Call, args: BeginArguments) -> list[str]:
     return [f"{args.name} is for {args.platform}, and some machines are {', '.join(others)}: {remedy}"]
 
 
-def _check_count(store: Store, name: str, digest: str, older: list[str]) -> None:
-    most = IMAGES_LIMIT.in_force(older)
+def _check_count(store: Store, name: str, digest: str, limit: InForce) -> None:
+    most, advice = limit
     for prefix, new in ((IMAGES, digest), (TAGS, name)):
-        if key_of(prefix, new) not in store.live and len(store.range(prefix, prefix_end(prefix))) >= most:
-            advice = IMAGES_LIMIT.upgrade_advice(older)
+        if key_of(prefix, new) not in store.live and count_between(store.live, prefix, prefix_end(prefix)) >= most:
             raise Failed(f"images_max: a cluster keeps {most} images and tags; run 'argosy image prune'{advice}")
 
 
@@ -147,8 +147,8 @@ async def begin(call: Call, args: BeginArguments) -> Begun:
     name, blobs, warnings = _tag(args.name), _blobs(args), _check_machines(call, args)
     if call.keeps_rights:
         await check_tag(call, name)
-    older = call.fleet.lacking(RAISES_LIMITS)
-    await call.read(lambda store: _check_count(store, name, manifest.digest_of(args.manifest), older))
+    limit = IMAGES_LIMIT.current(call.fleet.lacking)
+    await call.read(lambda store: _check_count(store, name, manifest.digest_of(args.manifest), limit))
     able, voters = await keepers(call), (await call.status()).voters
     surveys, count = await _survey(call, able, blobs), min(copies.COPIES, len(able))
     if len(copies.choose(blobs, surveys, voters)) < count:
@@ -196,10 +196,10 @@ async def push(call: Call, args: PushArguments) -> Pushed:
     if not await copy(call, args):
         raise Failed(f"{args.name} is still being copied")
     key = key_of(IMAGES, tag.digest)
-    older = call.fleet.lacking(RAISES_LIMITS)
+    limit = IMAGES_LIMIT.current(call.fleet.lacking)
 
     def read(store: Store) -> Item | None:
-        _check_count(store, name, tag.digest, older)
+        _check_count(store, name, tag.digest, limit)
         item: Item | None = store.live.get(key)
         return item
 

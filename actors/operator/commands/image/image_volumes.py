@@ -34,7 +34,8 @@ async def declared(call: Call, args: VolumesArguments) -> Declared:
     """The volumes of an image, which is pulled if no machine has it."""
     engines = _engines(call, args.units)
     found, reason = await _ask(call, engines, args.image), "no machine has it"
-    voters = [machine for machine in engines if call.fleet.machines()[machine].role != "agent"]
+    records = call.fleet.machines()
+    voters = [machine for machine in engines if records[machine].role != "agent"]
     if found is None and args.may_pull and engines:
         machine = (voters or engines)[0]  # an agent gets only the logins that its units need
         fetch = deploy_verbs.FETCH_HERE(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -21,7 +22,7 @@ from fleet.records import CURRENT_KEY, SECRETS, CurrentKey, key_of, name_in
 from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
-from fleet.version import LOGS_IN_BY_PATH, RAISES_LIMITS
+from fleet.version import LOGS_IN_BY_PATH
 from fleet.volumes.backups import PASSWORD
 from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing, code_of
@@ -31,6 +32,7 @@ from ....replica.messages import OVERLOADED, ReplicaError
 from ....secret_keys import Decrypt, Encrypt, Export, Fingerprint, Import, Rotate
 from ...arguments import Arguments
 from ...call import Call
+from ...fleet_mirror import FleetMirror
 from ...secret_users import users_of
 from ...verbs.secret import DeleteArguments, RecoverArguments, SecretArguments, SetArguments, Users
 from . import backup_password, secret_repairs
@@ -121,12 +123,9 @@ async def check_value(call: Call, name: str, value: bytes) -> None:
         raise BadRequest(
             f"secret_bytes_max: a secret must have 1 to {secrets.SECRET_BYTES_MAX} bytes, this one has {len(value)}"
         )
-    known = await call.read(_names)
-    if name in known or len(known) < SECRETS_LIMIT.before_upgrade:
-        return
-    older = call.fleet.lacking(RAISES_LIMITS)
-    if len(known) >= (most := SECRETS_LIMIT.in_force(older)):
-        advice = SECRETS_LIMIT.upgrade_advice(older)
+    known = (await census_of(call)).names
+    most, advice = SECRETS_LIMIT.current(call.fleet.lacking)
+    if name not in known and len(known) >= most:
         raise Failed(f"secrets_max: the cluster already stores its limit of {most} secrets{advice}")
 
 
@@ -205,6 +204,48 @@ def counts_as_secret(name: str) -> bool:
     """Whether a stored name is an operator's secret, and neither a version of one nor a key of Argosy's own."""
     is_internal = name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, STEERING_PREFIX, CLIENT_KEY, SERVER_SEED))
     return not is_internal and not secrets.is_version(name)
+
+
+class SecretCensus:
+    """Counts the mirrored secrets for their limits. It is an index for :meth:`FleetMirror.index`."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self.reset()
+
+    def reset(self) -> None:
+        """Count all secrets."""
+        #: The names for which :func:`counts_as_secret` holds.
+        self.names: set[str] = set()
+        #: The number of versions of each stored size.
+        self.version_sizes = Counter[int]()
+        self._size_of: dict[bytes, int] = {}
+        for key in self._fleet.items(SECRETS):
+            self.changed(SECRETS, key)
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """Count a secret that was written or deleted."""
+        if prefix != SECRETS:
+            return
+        name = name_in(SECRETS, key)
+        self.names.discard(name)
+        if key in self._size_of:
+            self.version_sizes -= Counter([self._size_of.pop(key)])
+        item = self._fleet.items(SECRETS).get(key)
+        if item is not None and secrets.is_version(name):
+            self._size_of[key] = len(item.value)
+            self.version_sizes[len(item.value)] += 1
+        elif item is not None and counts_as_secret(name):
+            self.names.add(name)
+
+
+async def census_of(call: Call) -> SecretCensus:
+    """Return the census with every change that was committed."""
+    await call.read(lambda store: None)
+    if not call.fleet.is_ready(SECRETS):
+        await call.fleet.wait_until_ready()
+    await call.actor.events_taken()
+    return call.fleet.index(SecretCensus)
 
 
 def keys_actor(call: Call) -> Any:

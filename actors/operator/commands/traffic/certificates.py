@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from functools import partial
 from typing import Any
 
@@ -17,12 +18,15 @@ from fleet.ingress import orders
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import CertificateRow, rows
 from fleet.ingress.certificates import (
+    ACCOUNT,
     ADDED_MAX,
     AUTHORITY,
     AUTHORITY_KEY,
     BUNDLE_BYTES_MAX,
     BUNDLES,
+    CERTIFICATES,
     ORDERS,
+    PAUSE,
     SECRETS_PREFIX,
     AuthorityRecord,
     CertificateRecord,
@@ -30,7 +34,7 @@ from fleet.ingress.certificates import (
     choose,
 )
 from fleet.ingress.issuer import Issued
-from fleet.ingress.records import INGRESS
+from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING
 from fleet.records import SECRETS, EncryptedSecret, key_of, name_in
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -74,6 +78,30 @@ async def list_certificates(call: Call, _: Arguments) -> list[CertificateRow]:
     """All certificates, and the host names that have none."""
     unreadable = await unreadable_secrets(call)
     return rows((await call.read(_Stored)).inventory, call.wall(), unreadable)
+
+
+async def certificates_of(call: Call, hosts: Collection[str]) -> dict[str, CertificateRow]:
+    """Return the certificate that serves each of these host names, without reading the routes of others."""
+    unreadable = await unreadable_secrets(call)
+    inventory = await call.read(partial(_inventory_of, hosts))
+    return {host: row for row in rows(inventory, call.wall(), unreadable) for host in row.serves}
+
+
+def _inventory_of(hosts: Collection[str], store: Store) -> Inventory:
+    keys = [CONFIG, AUTHORITY, ACCOUNT, PAUSE]
+    prefixes = [SERVING, key_of(CERTIFICATES, Source.OPERATOR, "")]
+    for host in hosts:
+        keys += [key_of(ROUTES, host), key_of(ORDERS, host)]
+        keys += [key_of(CERTIFICATES, source, host) for source in (Source.ACME, Source.INTERNAL)]
+        prefixes.append(key_of(ROUTES, host, ""))
+    inventory = Inventory()
+    for key in keys:
+        if (item := store.live.get(key)) is not None:
+            inventory.put(key, item.value)
+    for prefix in prefixes:
+        for key, item in store.range(prefix, prefix_end(prefix)):
+            inventory.put(key, item.value)
+    return inventory
 
 
 async def unreadable_secrets(call: Call) -> dict[str, str]:

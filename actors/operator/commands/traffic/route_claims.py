@@ -14,6 +14,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, AppRecord, Contents, release_key
+from fleet.cluster.limits import Limit
 from fleet.ingress.claims import MARK, Claim, claims_of, conflict
 from fleet.ingress.passwords import users_or_problem
 from fleet.ingress.records import CONFIG, LAST_CLAIM
@@ -40,6 +41,7 @@ from ....replica.parts import in_parts
 from ....stored_units import StoredUnits, unit_record
 from ....unit.messages import ReadSecrets
 from ...call import Call
+from ...deploying import DEPLOYMENT_MARK, Deploying
 from ...route_index import RouteIndex
 from ..app.app_records import unit_states
 
@@ -51,6 +53,14 @@ SECRETS_CHECKED_MAX = 20
 _MIRROR_TRIES = 3
 #: Seconds that it waits each time.
 _MIRROR_S = 3.0
+ROUTES_LIMIT = Limit(
+    "routes_max",
+    "routes",
+    ROUTES_MAX,
+    "new routes are refused",
+    "Remove routes, or replace several with a wildcard",
+    ("ingress", "list"),
+)
 
 
 class Reservation(NamedTuple):
@@ -83,20 +93,32 @@ def _with_routes(store: Store, low: bytes, high: bytes) -> list[tuple[bytes, Ite
     return store.live.containing(low, high, MARK.encode())
 
 
-def _snapshot(store: Store) -> _Snapshot:
-    last = store.live.get(LAST_CLAIM)
+async def _take_snapshot(call: Call) -> _Snapshot:
+    """The last claim is read first. A release that claims a route after that ends the reservation."""
+    last = await call.read(lambda store: store.live.get(LAST_CLAIM))
+    await call.actor.events_taken()
+    deploying = sorted(call.fleet.index(Deploying).keys) if call.fleet.follows(APPS) else None
+    return await call.read(partial(_snapshot, last, deploying), linearizable=False)
+
+
+def _snapshot(last: Item | None, deploying: list[bytes] | None, store: Store) -> _Snapshot:
+    if deploying is None:
+        deploying = list(_with(store, APPS, DEPLOYMENT_MARK.decode()))
     versions = {name_in(VERSIONS, key): item for key, item in _with(store, VERSIONS, MARK).items()}
     rollouts = [
         (unit, rollout, item)
         for unit, item in versions.items()
         if (rollout := store.live.get(key_of(ROLLOUTS, unit))) is not None and key_of(UNITS, unit) in store.live
     ]
-    return _Snapshot(last.mod if last is not None else 0, rollouts, _releases(store))
+    return _Snapshot(last.mod if last is not None else 0, rollouts, _releases(store, deploying))
 
 
-def _releases(store: Store) -> list[Item]:
+def _releases(store: Store, deploying: list[bytes]) -> list[Item]:
     keys = []
-    for key, item in _with(store, APPS, '"deployment"').items():
+    for key in deploying:
+        item = store.live.get(key)
+        if item is None or DEPLOYMENT_MARK not in item.value:
+            continue
         record = AppRecord.load(item.value)
         keys += [release_key(name_in(APPS, key), number) for number in (record.current, record.releases[-1].number)]
     return [store.live[key] for key in keys if key in store.live and MARK.encode() in store.live[key].value]
@@ -134,16 +156,17 @@ async def reserve(
             await pace.spend(len(content))
     if not new:
         return None
-    snapshot = await call.read(_snapshot)
+    snapshot = await _take_snapshot(call)
     # a unit that gets a claim from now on has it from a rollout or release of the snapshot, or ends the reservation
     changing = await _held(snapshot, call.fleet.stored_units(), pace)
     index = await _current_index(call, pace)
-    is_near_limit = index.route_count + len({claim.route for claim in (*changing, *new)}) > ROUTES_MAX
+    most, advice = ROUTES_LIMIT.current(call.fleet.lacking)
+    is_near_limit = index.route_count + len({claim.route for claim in (*changing, *new)}) > most
     stored = index.claims(new)
     if is_near_limit:
         stored += await index.distinct_claims(pace, lambda claim: claim.unit not in gone)
     held = [claim for claim in (*stored, *changing) if claim.unit not in gone]
-    if reason := conflict(held, new, updated):
+    if reason := conflict(held, new, updated, most, advice):
         raise BadRequest(reason)
     return Reservation(snapshot.revision)
 
@@ -151,7 +174,7 @@ async def reserve(
 async def claims_of_others(call: Call, application: str) -> list[Claim]:
     """Return the claims that a release of an application must not conflict with."""
     pace = Pace(call.actor)
-    changing = await _held(await call.read(_snapshot), call.fleet.stored_units(), pace)
+    changing = await _held(await _take_snapshot(call), call.fleet.stored_units(), pace)
     index = await _current_index(call, pace)
     states = unit_states(call.fleet)
 

@@ -1,0 +1,72 @@
+"""The rows of the table for fleets that one voter holds."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+from ..hollow_apps import Size
+from ..lab import FULL, Lab
+from ..programs import ROOT, bound, environment
+from ..table import Row
+
+#: The figures of each step, by its name.
+Run = dict[str, dict[str, float]]
+
+_MEMORY_GOAL_GIB = 6.0
+_GROWTH_GOAL = 2.0
+_GROWING = {"deployment": "one more deployment", "status": "app status", "loss": "placing a lost machine's containers"}
+_GOALS_S = {"doctor": 10.0, "alerts": 1.0}
+
+
+def _run(lab: Lab, size: Size) -> Run:
+    command = [*bound(), sys.executable, "-m", "bench.held", *map(str, size)]
+    variables = environment(PYTHONHASHSEED="0", TMPDIR=str(lab.folder))
+    output = subprocess.run(command, cwd=ROOT, env=variables, stdout=subprocess.PIPE, text=True, check=True).stdout
+    return {step: figures for line in output.splitlines() for step, figures in json.loads(line).items()}
+
+
+def rows_of(size: Size, small: Run, large: Run) -> list[Row]:
+    """Compare the run of a size with one of 10,000 containers."""
+    held = f"{size.containers:,} generated containers in {size.applications:,} applications, held by one voter"
+
+    def row(work: str, step: str, figure: str = "cpu_s", unit: str = "s") -> Row:
+        ours = large[step][figure]
+        theirs = small[step][figure]
+        return Row(f"{held}: {work}", f"{ours:.3g} {unit}", f"{theirs:.3g} {unit} among 10,000", f"{ours / theirs:.1f}")
+
+    start = row("start, until it can schedule", "start")
+    start.data = {"small": small, "large": large}
+    memory = row("memory after all steps", "end", "resident_gib", "GiB")
+    memory.goal = f"{_MEMORY_GOAL_GIB:g} GiB"
+    memory.met = large["end"]["resident_gib"] <= _MEMORY_GOAL_GIB
+    rows = [start, memory]
+    for step, work in _GROWING.items():
+        growth = row(work, step)
+        growth.goal = f"a ratio of {_GROWTH_GOAL:g}"
+        growth.met = large[step]["cpu_s"] <= _GROWTH_GOAL * small[step]["cpu_s"]
+        rows.append(growth)
+    for step, goal_s in _GOALS_S.items():
+        figure = "most_s" if step == "alerts" else "cpu_s"
+        check = row(step, step, figure)
+        check.goal = f"{goal_s:g} s"
+        check.met = large[step][figure] <= goal_s
+        rows.append(check)
+    return rows
+
+
+def _compare(lab: Lab, small: Size, large: Size) -> list[Row]:
+    if lab.effort.stored < FULL.stored:  # A quick run has a fifth of the size.
+        large = Size(*(count // 5 for count in large))
+    return rows_of(large, _run(lab, small), _run(lab, large))
+
+
+def million(lab: Lab) -> list[Row]:
+    """A million containers on 10,000 machines."""
+    return _compare(lab, Size(100, 10_000, 50), Size(10_000, 1_000_000, 5_000))
+
+
+def applications(lab: Lab) -> list[Row]:
+    """Applications of five containers. The six that the benchmark deploys bring them to the limit of 20,000."""
+    return _compare(lab, Size(100, 10_000, 2_000), Size(1_000, 99_970, 19_994))
