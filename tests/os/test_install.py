@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from runners.os_image.disk import Sizes
+from runners.os_image.tools import run
 from runners.slots import verity
 
 from ..waiting import wait_until
@@ -28,6 +30,17 @@ def rack(tmp_path: Path) -> Iterator[Rack]:
 
 def test_the_same_inputs_give_the_same_image(image: Path, tmp_path: Path) -> None:
     assert filecmp.cmp(systems.build(tmp_path), image, shallow=False)
+
+
+def test_the_system_has_its_programs_and_fits_installed_machines(system: Path) -> None:
+    """Their slots have the default size, and their files belong to the accounts of 0.7.0."""
+    assert verity.read(system).end <= Sizes().system
+    listing = run("unsquashfs", "-ls", system, "usr/bin", "usr/sbin", "usr/lib/argosy/bin")
+    programs = {Path(line).name for line in listing.splitlines()}
+    assert programs >= {"docker", "lego", "rclone", "restic", "ssh", "mount.nfs", "mount.cifs", "login", "python3.11"}
+    accounts = run("unsquashfs", "-cat", system, "etc/passwd", "etc/group")
+    for account in ("ceph:x:64045:64045:", "haproxy:x:102:109:", "docker:x:110:", "systemd-journal:x:999:"):
+        assert account in accounts
 
 
 def test_the_iso_image_boots_to_a_shell_that_installs(rack: Rack, system: Path, tmp_path: Path) -> None:
