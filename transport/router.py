@@ -5,6 +5,7 @@ They arrive at most once, in order per machine and lane.  An ask has a deadline,
 the control link to its machine is lost.
 
 Large answers and large commands take the bulk lane, whichever lane was chosen, so smaller ones may overtake them.
+The Raft peer's answers never do, because one of them may renew thousands of leases.
 """
 
 from __future__ import annotations
@@ -235,7 +236,7 @@ class Router:
             self.dead_letters += 1
             self._reply_error(sender, number, "no_member", f"machine {sender} is no member of this cluster")
             return
-        ref.ask_back(self._enveloped(sender, message, is_agent), partial(self._reply, sender, number))
+        ref.ask_back(self._enveloped(sender, message, is_agent), partial(self._reply, sender, path, number))
 
     def _enveloped(self, sender: str, message: Any, is_agent: bool) -> Any:
         if is_agent:
@@ -249,7 +250,7 @@ class Router:
         yield Sample("argosy_transport_bad_frames", self.bad_frames)
         yield Sample("argosy_transport_dead_letters", self.dead_letters)
 
-    def _reply(self, sender: str, number: int, value: Any, error: BaseException | None) -> None:
+    def _reply(self, sender: str, path: str, number: int, value: Any, error: BaseException | None) -> None:
         if error is None:
             try:
                 if type(value) is list and len(value) > LONG_LIST:
@@ -257,7 +258,7 @@ class Router:
                 answer = encode([REPLY, number, True, pack(value)])
                 if len(answer) > FRAME_BYTES_MAX:
                     raise FrameError(f"frame_bytes_max: {FRAME_BYTES_MAX} bytes, this has {len(answer)}")
-                if len(answer) > LARGE_BYTES:
+                if len(answer) > LARGE_BYTES and path != "raft":
                     self._send_large(sender, answer)
                 else:
                     self._net.send(sender, CONTROL, answer)

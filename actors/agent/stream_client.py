@@ -35,6 +35,10 @@ _REPEAT_S_MAX = 32.0
 _SLACK = 3.0
 #: Seconds that an answer may take beyond the voter's longest wait.
 _GRACE_S = 100.0
+#: A status may overtake a large answer. So an answer that was requested again gets this time to arrive, and twice as
+#: much after each further repetition.
+_TRANSIT_S = 30.0
+_TRANSIT_S_MAX = 240.0
 
 
 class VoterLink(NamedTuple):
@@ -63,6 +67,7 @@ class StreamClient:
         self._dropped: set[int] = set()  # watches that the voter may still have
         self._waiting_since: float | None = None  # None unless the latest request only waits for events
         self._repeat_s = _REPEAT_S
+        self._transit_s = 0.0
         self._pause_s = 0.0
 
     def add(self, watch: int) -> None:
@@ -92,6 +97,7 @@ class StreamClient:
             follower.next = max(follower.next, self._revision + 1)
         self._voter = ""
         self._stream = 0
+        self._transit_s = 0.0
         self._accepted = set()
         self._dropped = set()
 
@@ -102,7 +108,9 @@ class StreamClient:
         is_here = self._voter == self._link.chosen()
         if is_here and progress is not None and (progress.stream, progress.request) == (self._stream, self._request):
             self._revision = max(self._revision, progress.revision)
-        elif self._waiting_since <= sent:  # the request or its answer was lost
+            self._transit_s = 0.0
+        elif self._waiting_since + (self._transit_s if is_here else 0.0) <= sent:  # the request or its answer was lost
+            self._transit_s = min(max(_TRANSIT_S, 2 * self._transit_s), _TRANSIT_S_MAX)
             self._send()
 
     def _send_after(self, request: int) -> None:
@@ -157,6 +165,7 @@ class StreamClient:
         if request.request != self._request:
             return
         self._pause_s = 0.0
+        self._transit_s = 0.0
         if is_change:
             self._repeat_s = min(max(_REPEAT_S, _SLACK * (turns.now() - sent)), _REPEAT_S_MAX)
         if answer is not None and not answer.stream:  # the voter has forgotten it

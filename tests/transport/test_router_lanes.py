@@ -68,3 +68,10 @@ def test_an_earlier_version_gets_its_answer_on_the_control_lane(lanes: Lanes) ->
     lanes.ref = Earlier(lanes.one.system, net, lanes.one.router._dispatcher, "m1").ref("m2", "echo")
     lanes.fetch()
     assert lanes.used == [CONTROL]
+
+
+def test_the_answer_to_thousands_of_renewals_stays_on_the_control_lane(lanes: Lanes) -> None:
+    lanes.two.system.spawn(Echo, [], name="raft")
+    ttls = {str(10**15 + lease): 30_000 for lease in range(2_000)}
+    assert lanes.one.router.ref("m2", "raft").ask(ttls, block=True, timeout=5) == ttls
+    assert lanes.used == [CONTROL, CONTROL]

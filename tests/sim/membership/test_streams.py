@@ -18,9 +18,9 @@ from brain.store import prefix_end
 from fleet.apps.records import APPS
 from fleet.network.records import MEMBERS, NETWORK
 from fleet.records import ALIVE, ENDPOINTS, PLACES, SECRETS, STATES, UNITS, EndpointRecord, key_of
-from kernel.sim import Faults, World
+from kernel.sim import Faults, SimNet, World
 from transport.codec import pack
-from transport.router import FromAgent
+from transport.router import BULK, LARGE_BYTES, FromAgent
 
 from ..seeds import few_of
 from ..stage import Stage
@@ -386,3 +386,21 @@ def test_doctor_warns_if_the_voters_could_not_take_the_watches_of_a_failed_one(w
     assert not warnings(after_failure * 5 // 4 + 1)
     [warning] = warnings(after_failure * 5 // 4)
     assert warning["summary"].startswith(f"{after_failure} of ")
+
+
+def test_a_slow_answer_is_used_although_statuses_overtake_it(world, monkeypatch):
+    site = Site(world)
+    found = site.watch(PLAIN)
+    world.run(1)
+    send = SimNet.send
+
+    def send_bulk_slowly(net, machine, lane, frame):
+        if lane != BULK:
+            return send(net, machine, lane, frame)
+        world.call_later(1.5 * agent.VOTERS_S, lambda: send(net, machine, lane, frame))
+        return True
+
+    monkeypatch.setattr(SimNet, "send", send_bulk_slowly)
+    site.write(PLAIN, bytes(2 * LARGE_BYTES))
+    site.wait(lambda: found.changes, 5 * agent.VOTERS_S)
+    assert [key for _, key in found.changes] == [PLAIN]
