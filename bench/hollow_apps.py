@@ -35,8 +35,8 @@ def route_of(application: str) -> str:
     return f"{application}.example.test"
 
 
-def deploy_arguments(name: str, application: Application) -> dict[str, object]:
-    """What ``argosy app deploy`` sends for an application."""
+def compose_file(name: str, application: Application) -> dict[str, object]:
+    """Return the normalized Compose file of an application."""
     common = {
         "restart": "always",
         "healthcheck": {"test": ["CMD", "true"], "interval": "5s"},
@@ -49,7 +49,12 @@ def deploy_arguments(name: str, application: Application) -> dict[str, object]:
         "x-argosy": {"route": f"{route_of(name)},port=80"},
     }
     services = {FRONTEND: common | web, BACKEND: common | {"image": "registry.test/db:1"}}
-    config = {"name": name, "services": services, "networks": {"default": {"name": f"{name}_default"}}}
+    return {"name": name, "services": services, "networks": {"default": {"name": f"{name}_default"}}}
+
+
+def deploy_arguments(name: str, application: Application) -> dict[str, object]:
+    """What ``argosy app deploy`` sends for an application."""
+    config = compose_file(name, application)
     units = units_of(translate(Source("compose.yaml", f"/srv/{name}", json.dumps(config).encode(), None), name))
     return {"name": name, "files": msgspec.to_builtins(units.files), "replicas": units.replicas}
 

@@ -77,6 +77,7 @@ class Effort:
     updated_fleet: tuple[int, int] = (1_000, 100_000)  # machines and units
     compose_fleet: tuple[int, int, int] = (100, 10_000, 50)  # machines, containers and applications
     cores_compose: tuple[int, int, int] = (1_000, 100_000, 500)  # the same in virtual time
+    cores_day: tuple[int, int, int] = (390, 30_000, 6_000)  # the same with small applications
     cores_plain: tuple[int, int] = (5_000, 1_000_000)  # machines and units in virtual time
     replicas: int = 200  # of a service that is updated in virtual time
     ingresses: int = 300  # machines that all run one
@@ -94,7 +95,7 @@ QUICK = Effort(
     churn=8_000, replacements=5, backups=3,
     leader_kills=5, absences_s=(15.0,), updated_fleet=(100, 10_000), faults=range(4),
     compose_fleet=(10, 300, 5), cores_compose=(100, 1_000, 5), cores_plain=(100, 10_000), replicas=100,
-    ingresses=30,
+    ingresses=30, cores_day=(12, 60, 12),
 )  # fmt: skip
 
 

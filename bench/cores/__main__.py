@@ -1,6 +1,7 @@
 """Runs a scenario on a fleet in virtual time, and prints a line of JSON after each step.
 
 Figures that end in _ms or _kb, and the counts, are for each unit, without the load of the idle fleet.
+The scenario 'day' reports totals for each step instead.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import os
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -22,13 +24,13 @@ from ..hollow_apps import Size
 from ..sampling import Sampler
 from .charges import Charges
 from .fleet import Fleet, Layout, peak_gib
-from .scenarios import SCENARIOS, Figures
+from .scenarios import SCENARIOS, Figures, Steps
 from .timeline import Timeline
 
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.cores", description=__doc__)
-    parser.add_argument("scenario", choices=SCENARIOS)
+    parser.add_argument("scenario", choices=[*SCENARIOS, "day"])
     parser.add_argument("machines", type=int)
     parser.add_argument("units", type=int, help="containers, or plain units")
     parser.add_argument("applications", type=int, nargs="?", default=1)
@@ -45,7 +47,18 @@ def _arguments() -> argparse.Namespace:
         parser.error("use at least 2 units for each application, and let at least 1 be starting")
     if options.ingresses is not None and not 1 <= options.ingresses <= options.machines // 2:
         parser.error("use at least 1 ingress, on at most half of the machines")
+    if options.scenario == "day" and (options.light or options.shared):
+        parser.error("the scenario 'day' needs full agents with cores of their own; leave out --light and --shared")
     return options
+
+
+def _scenario(name: str) -> tuple[type[Fleet], Callable[..., Steps]]:
+    if name in SCENARIOS:
+        return Fleet, SCENARIOS[name]
+    from .day import day  # These do not fit an earlier release, on which the other scenarios also run.
+    from .sited_fleet import SitedFleet
+
+    return SitedFleet, day
 
 
 def _charges(given: str | None) -> Charges:
@@ -61,7 +74,7 @@ def _role(fleet: Fleet) -> str:
     loop = fleet.timeline.running
     for voter in fleet.voters:
         if voter.loop is loop:
-            return "leader" if voter.replica.leads else "follower"
+            return "leader" if voter.replica and voter.replica.leads else "follower"
     return "simulation" if loop is None else "agent"
 
 
@@ -77,16 +90,17 @@ def main() -> None:
     size = Size(options.machines, options.units, options.applications)
     ingresses = 0 if options.scenario == "plain" else options.ingresses or size.ingresses
     layout = Layout(size.machines, options.light, ingresses, options.shared)
+    fleet_class, scenario = _scenario(options.scenario)
     garbage_collector.tune()
     with tempfile.TemporaryDirectory(prefix="argosy-cores-") as folder:
-        fleet = Fleet(
+        fleet = fleet_class(
             Timeline(), layout, _charges(options.charges), Path(folder), lambda line: print(line, file=sys.stderr)
         )
         fleet.start()
         sampler = Sampler(lambda: _role(fleet))
         if options.profile:
             sampler.begin()
-        for step, figures in SCENARIOS[options.scenario](fleet, size, options.starting):
+        for step, figures in scenario(fleet, size, options.starting):
             _report(step, figures)
             if options.profile:
                 sampler.end(Path(f"{options.profile}.{step}"))

@@ -1,4 +1,4 @@
-"""The ports whose work a real host does beside its event loop: the log's disk, the archive of events, and nft."""
+"""The ports whose work a real host does beside its event loop: the log's disk, the archive, nft, and alerts."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from fleet.network.port import Done
+from fleet.notify.port import Message, Outcome
 from kernel.ports import Disk, DiskError, Operations
 from runners.outcomes import report
 from runners.storage.event_archive import SqliteArchive
@@ -99,3 +100,16 @@ class ChargedNetwork(HollowNetwork):
             self._thread.timeline.at(self._thread.work(cpu_s), partial(super().nft, table, script, done))
         else:
             super().nft(table, script, done)
+
+
+class Outbox:
+    """Keeps the notifications of all voters instead of sending them."""
+
+    def __init__(self) -> None:
+        self.messages: list[Message] = []
+
+    def send(self, url: str, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
+        """Accept any URL and any message."""
+        if message is not None:
+            self.messages.append(message)
+        done(Outcome(service="webhook", chars_max=4_000), None)

@@ -65,6 +65,9 @@ class Layout(NamedTuple):
 class Fleet:
     """The hosts, and the applications that were deployed."""
 
+    #: The deployments that may be in progress at a time.
+    deployments_max = _OPERATORS
+
     def __init__(
         self, timeline: Timeline, layout: Layout, charges: Charges, folder: Path, say: Callable[[str], None]
     ) -> None:
@@ -130,7 +133,7 @@ class Fleet:
     @property
     def leader(self) -> VoterHost:
         """The leader, or another live voter during an election."""
-        alive = (voter for voter in self.voters if voter.is_alive)
+        alive = (voter for voter in self.voters if voter.is_alive and voter.replica)
         return max(alive, key=lambda voter: (voter.replica.leads, voter.replica.raft.term))
 
     def _lease_of(self, host: Host) -> int:
@@ -174,7 +177,7 @@ class Fleet:
         """Return the containers of all live machines."""
         return [one for agent in self.agents if agent.is_alive for one in agent.ports.bridge.saved.containers]
 
-    def await_traffic(self) -> None:
+    def await_traffic(self, look_s: float = _LOOK_S) -> None:
         """Wait until all routes and names lead to exactly the containers, and nft has loaded its changes."""
         wanted = sum(application.containers for application in self.applications.values())
         known: list[Attachment] = []
@@ -199,7 +202,7 @@ class Fleet:
                 behind.pop()
             return not behind
 
-        self.until("routes and names", have_followed)
+        self.until("routes and names", have_followed, look_s)
 
     # -- acting -----------------------------------------------------------------------------------
 
@@ -239,13 +242,16 @@ class Fleet:
 
         self.until("the units", advance)
 
+    def _prepare(self, name: str, application: Application) -> dict[str, object]:
+        """Do what the client does before a deployment, and return the command's arguments."""
+        return deploy_arguments(name, application)
+
     def begin_deployment(self, name: str, application: Application) -> None:
         """Deploy an application without waiting for its containers. A command that fails is repeated."""
         self.applications[name] = application
-        arguments = deploy_arguments(name, application)
         for attempt in range(1, _ATTEMPTS + 1):
             try:
-                self.ask("app.deploy", **arguments)
+                self.ask("app.deploy", **self._prepare(name, application))
                 return
             except (ArgosyError, AskTimeout) as error:
                 if attempt == _ATTEMPTS:
@@ -262,7 +268,7 @@ class Fleet:
             return sum(applications[name].containers for name in running)
 
         for name, application in applications.items():
-            self.until("the deployments", lambda: starting() < starting_max and len(running) < _OPERATORS)
+            self.until("the deployments", lambda: starting() < starting_max and len(running) < self.deployments_max)
             self.begin_deployment(name, application)
             running.append(name)
             self.timeline.run(_LOOK_S)

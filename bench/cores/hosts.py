@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import Self
 from unittest.mock import patch
 
 from actors import host_actors
@@ -15,7 +16,6 @@ from actors.replica.state import Replica
 from actors.stand_in.stand_in import TICK_S, StandIn
 from fleet.ingress.records import UNIT
 from kernel.sim import SimMachine, World
-from runners.notify.port import HostSender
 from runners.sim.ledger import ProcessLedger
 from runners.sim.network import SimBridge, simulated_peer
 from runners.sim.processes import Workloads
@@ -26,10 +26,10 @@ from transport.tls import PrivateFile
 from ..bare_units import BareMachine
 from ..hollow_ports import HollowContainers, HollowMeter, HollowNames, HollowProcesses, HollowProxy
 from .charges import Charges
-from .devices import ChargedArchive, ChargedDisk, ChargedNetwork
+from .devices import ChargedArchive, ChargedDisk, ChargedNetwork, Outbox
 from .light import LightAgent, LightBareMachine, LightMachine
 from .links import Links
-from .timeline import Loop, Thread, TimelineWorld
+from .timeline import Loop, Processor, Thread, TimelineWorld
 
 #: The wall time at which the monotonic clocks would show zero.
 _EPOCH_S = 1_700_000_000.0
@@ -66,6 +66,7 @@ class Surroundings:
     folder: Path
     has_containers: bool
     links: dict[str, Links] = field(default_factory=dict)
+    outbox: Outbox = field(default_factory=Outbox)
     #: The errors that have ended hosts.
     failures: list[BaseException] = field(default_factory=list)
 
@@ -126,6 +127,17 @@ class Host:
         self._workloads.power_off()
         self.links.cut(is_silent)
 
+    def _next_boot(self) -> Self:
+        """Return this machine with a new boot id and a core of its own, before its actors start."""
+        loop = Loop(Processor(self.loop.timeline))
+        host = type(self)(self._around, int(self.id, 16), loop, self.identity.role, self.identity.metadata)
+        host._workloads.boots = self._workloads.boots
+        host.ports = replace(host.ports, processes=HollowProcesses(host._machine, host._workloads))
+        if self._around.has_containers:
+            host.ports.network.overlay.plan = self.ports.network.overlay.plan
+            host.ports = replace(host.ports, bridge=self.ports.bridge)
+        return host
+
 
 class AgentHost(Host):
     """A machine without a vote."""
@@ -133,9 +145,10 @@ class AgentHost(Host):
     def start(self, seeds: dict[str, str], is_light: bool) -> None:
         """Boot its actors."""
         self.is_light = is_light
+        self._seeds = seeds
         if self._around.has_containers:
             containers = HollowContainers(self._machine, self._workloads, self.ports.names)
-            self.ports = replace(self.ports, containers=containers, bridge=SimBridge())
+            self.ports = replace(self.ports, containers=containers, bridge=self.ports.bridge or SimBridge())
             light_actors = {"Agent": LightAgent, "Machine": LightMachine}
         else:
             BareMachine.books = self._around.ledger
@@ -143,6 +156,12 @@ class AgentHost(Host):
         with patch.dict(vars(host_actors), light_actors if is_light else {}):  # boot_agent has no other way in.
             self.actors = boot_agent(self._environment(), self.identity, seeds)
         self.links.on_link = self.actors.router.link_changed
+
+    def rebooted(self) -> AgentHost:
+        """Boot the machine after a power cut, and return its new host."""
+        host = self._next_boot()
+        host.loop.wake(partial(host.start, self._seeds, self.is_light))
+        return host
 
 
 class VoterHost(Host):
@@ -153,13 +172,24 @@ class VoterHost(Host):
         folder = self._around.folder / self.name
         folder.mkdir()
         (folder / snapshot_name).write_bytes(snapshot)
+        self._boot()
+
+    def rebooted(self) -> VoterHost:
+        """Boot the machine from its files after a power cut, and return its new host, which pays for reading them."""
+        self.ports.events.close()
+        host = self._next_boot()
+        host.loop.wake(host._boot)
+        return host
+
+    def _boot(self) -> None:
+        folder = self._around.folder / self.name
         self._archivist = Thread(self.loop.processor)
         self._watchdog = Thread(self.loop.processor)
         self.ports = replace(
             self.ports,
             keyring=PrivateFile(folder.with_suffix(".keyring")),
             events=ChargedArchive(folder.with_suffix(".events"), self.id, self._archivist),
-            sender=HostSender(),
+            sender=self._around.outbox,
         )
         self.actors = boot(self._environment(), self.identity)
         self.links.on_link = self.actors.router.link_changed

@@ -41,6 +41,9 @@ _STEPS = {
 #: The goals for those steps, in seconds.
 _COMPOSE_GOALS_S = {"start": 900.0, "machine": 15.0, "tenth": 120.0, "leader": 15.0}
 _PLAIN_GOALS_S = {"start": None, "tenth": 300.0}
+#: The goals of the day: the seconds for a lost site's containers, and the share that a cold start leaves in place.
+_RECOVERY_S = 180.0
+_RETURNED_PERCENT = 95
 
 
 def _charges(lab: Lab) -> Charges:
@@ -147,6 +150,34 @@ def large_rows(steps: Run, goals_s: dict[str, float | None]) -> list[Row]:
         row.met = not (figures["lapses"] or figures["doubled"])
         row.note = "the simulation took {cpu_s:,.0f} s of CPU time and {peak_gib:.1f} GiB".format(**figures)
     return [*rows, row]
+
+
+def day(lab: Lab) -> list[Row]:
+    """Many small applications in three sites, through reboots of the voters, a lost site and a cold start."""
+    size = Size(*lab.effort.cores_day)
+    charges = _charges(lab)
+    steps = run(lab, "day", size, charges)
+    rows = day_rows(steps)
+    fleet = f"{size.containers:,} containers in {size.applications:,} applications on {size.machines:,} machines"
+    for row in rows:
+        row.work = f"simulated: {fleet}: {row.work}"
+    rows[0].note = f"in virtual time, with a core for each host; charges: {charges}"
+    rows[0].data = {"charges": msgspec.to_builtins(charges), **steps}
+    return rows
+
+
+def day_rows(steps: Run) -> list[Row]:
+    """Return a row for each goal of the day. A step that was not reached misses its goal."""
+    site = Row("a lost site's containers run again", NOT_REACHED, goal=f"<= {_RECOVERY_S:g} s", met=False)
+    if figures := steps.get("site-lost"):
+        site.argosy = f"{figures['running_s']:,.1f} s"
+        site.met = figures["running_s"] <= _RECOVERY_S
+    cold = Row("in their places after a cold start", NOT_REACHED, goal=f">= {_RETURNED_PERCENT} %", met=False)
+    if figures := steps.get("cold-start"):
+        cold.argosy = f"{figures['returned_percent']:.1f} %"
+        cold.met = figures["returned_percent"] >= _RETURNED_PERCENT
+        cold.note = f"all run {figures['running_s']:,.0f} s after the power has returned"
+    return [site, cold, *large_rows(steps, {})]
 
 
 def predictions(lab: Lab, real: Result) -> list[Row]:
