@@ -134,7 +134,8 @@ async def _plan_members(planner: Planner, current: model.StorageSettings | None,
             return
     args = storage_verbs.EnableArguments(new, devices, wanted.size or 0)
     cluster = cluster_of(await planner.call.read(lambda store: store.live.get(CLUSTER))) or StorageCluster("")
-    chosen = await storage.new_members(planner.call, cluster, args)
+    status = await planner.call.status()
+    chosen = storage.new_members(planner.call, cluster, args, status.voters)
     names = (f"{planner.call.fleet.machine_name(machine)} {device}".strip() for machine, device in chosen.items())
     changes = [f"enable on {', '.join(names)}", *differences(None, wanted, "size").values()]
     planner.step(changes, storage_verbs.ENABLE.of(args))

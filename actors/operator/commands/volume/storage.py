@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import re
+from collections.abc import Collection
 from functools import partial
 
 from msgspec.structs import replace
@@ -129,7 +130,8 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     cluster = cluster_of(item) or StorageCluster(_fsid(random_token()), default_sync=_first_sync(call))
     if cluster.is_external:
         raise Failed("this cluster uses an external Ceph; disconnect it with 'argosy storage disable'")
-    devices = await new_members(call, cluster, args)
+    replica = await call.status()
+    devices = new_members(call, cluster, args, replica.voters)
     if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
     if devices:
@@ -148,17 +150,18 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     return report
 
 
-async def _default_members(call: Call) -> list[str]:
+def _default_members(call: Call, voters: Collection[str]) -> list[str]:
     """Return all machines except agents, or only the voters if those are too many. Votes are spread over the sites."""
     machines = [machine for machine, record in call.fleet.machines().items() if record.role != AGENT]
     if len(machines) <= membership.MEMBERS_MAX:
         return machines
-    status = await call.status()
-    voters = [machine for machine in machines if machine in status.voters]
-    return voters if len(voters) >= COPIES else machines
+    voting = [machine for machine in machines if machine in voters]
+    return voting if len(voting) >= COPIES else machines
 
 
-async def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
+def new_members(
+    call: Call, cluster: StorageCluster, args: EnableArguments, voters: Collection[str] = ()
+) -> dict[str, str]:
     """Return the device of each machine to add, by the machine's id. It is empty if the machine will use a file."""
     fleet = call.fleet
     default_device = args.devices.get("", "")
@@ -167,7 +170,7 @@ async def new_members(call: Call, cluster: StorageCluster, args: EnableArguments
     named = {fleet.find_machine(name): path for name, path in args.devices.items() if name}
     chosen = {*map(fleet.find_machine, args.machines), *named}
     if not args.machines and not cluster.members:
-        chosen.update(await _default_members(call))
+        chosen.update(_default_members(call, voters))
     newcomers = [machine for machine in sorted(chosen, key=fleet.machine_name) if cluster.member(machine) is None]
     new = {machine: named.get(machine, default_device) for machine in newcomers}
     for member in cluster.members:
