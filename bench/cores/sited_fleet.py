@@ -69,7 +69,9 @@ class SitedFleet(Fleet):
         if len(self.applications) % _EXCLUSIVE_SHARE == 1:
             config["services"][BACKEND]["x-argosy"] = {"on_partition": "stop"}
         password = f"the password of {name}"
-        source = Source("compose.yaml", f"/srv/{name}", json.dumps(config).encode(), None, variables={"PASSWORD": password})
+        source = Source(
+            "compose.yaml", f"/srv/{name}", json.dumps(config).encode(), None, variables={"PASSWORD": password}
+        )
         units = units_of(translate(source, name))
         pin = self._send(PIN_SECRET(name, scoped(name, _SECRET), password.encode()))
         self.until("a secret", lambda: pin.done, look_s=0.001)
