@@ -47,8 +47,8 @@ HAPROXY = Program(
     "2.6",
     "",
     "2.6, 3.0 and 3.2",
-    "the ingress does not start; install a later one, as Debian 12 and Ubuntu 24.04 have, or limit the ingress to "
-    "other machines with 'argosy ingress enable --machine-metadata KEY=VALUE'",
+    "the ingress does not start; install a later one, as Debian 12 and Ubuntu 24.04 have, or limit "
+    "the ingress to other machines with 'argosy ingress enable --machine-metadata KEY=VALUE'",
 )
 LEGO = Program(
     "lego",

@@ -174,6 +174,9 @@ def read_translator(
     document, variables = _read_missing_from_json(program, config, written)
     services = document.services
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
+    own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]
+    unset_variables = _unset_variables(document, variables)
+    inactive_profiles = sorted({*known_profiles} - _active_profiles(config))
     source = Source(
         str(file),
         _path_text(directory),
@@ -182,7 +185,7 @@ def read_translator(
         {key: service.extension for key, service in services.items() if service.extension is not None},
         _relative_binds(mounts),
         variables,
-        sorted({*known_profiles} - _active_profiles(config)),
+        inactive_profiles,
         [*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ())],
         True,
         {key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None},
@@ -190,13 +193,8 @@ def read_translator(
         adopts_routes=bool(adopt_routes),
         author=(os.getuid(), os.getgid()),
         written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,
-    )
-    own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]
-    unset_variables = _unset_variables(document, variables)
-    source = dataclasses.replace(
-        source,
         included_values=_values_from_includes(compose, named_files or [file], own_env_files, unset_variables),
-        inactive_services=_inactive_services(program, options, document) if source.inactive_profiles else {},
+        inactive_services=_inactive_services(program, options, document) if inactive_profiles else {},
     )
     other_name = default_name.result()
     own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if read_file.is_file()])
