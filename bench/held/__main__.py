@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from brain import snapshot
+from fleet.apps.records import APPS_MAX
 from fleet.figures.board import interval_s
 from runners.machine import garbage_collector
 
@@ -52,8 +53,9 @@ def _arguments() -> argparse.Namespace:
     options = parser.parse_args()
     if not 40 <= options.machines <= 16_000 or options.containers > 100 * options.machines:
         parser.error("use 40 to 16,000 machines, and at most 100 containers for each")
-    if not _REPEATS < options.applications <= min(options.containers // 3, 30_000):
-        parser.error(f"use {_REPEATS + 1} to 30,000 applications, and at least 3 containers for each")
+    most = APPS_MAX - _REPEATS - 1  # The benchmark deploys the others.
+    if not _REPEATS < options.applications <= min(options.containers // 3, most):
+        parser.error(f"use {_REPEATS + 1} to {most:,} applications, and at least 3 containers for each")
     return options
 
 

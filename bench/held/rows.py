@@ -56,17 +56,7 @@ def rows_of(size: Size, small: Run, large: Run) -> list[Row]:
     return rows
 
 
-def _compare(lab: Lab, small: Size, large: Size) -> list[Row]:
-    if lab.effort.stored < FULL.stored:  # A quick run has a fifth of the size.
-        large = Size(*(count // 5 for count in large))
-    return rows_of(large, _run(lab, small), _run(lab, large))
-
-
 def million(lab: Lab) -> list[Row]:
-    """A million containers on 10,000 machines."""
-    return _compare(lab, Size(100, 10_000, 50), Size(10_000, 1_000_000, 5_000))
-
-
-def applications(lab: Lab) -> list[Row]:
-    """Applications of five containers. The six that the benchmark deploys bring them to the limit of 20,000."""
-    return _compare(lab, Size(100, 10_000, 2_000), Size(1_000, 99_970, 19_994))
+    """A million containers on 10,000 machines. A quick run has a tenth of that."""
+    size = Size(1_000, 100_000, 125) if lab.effort.stored < FULL.stored else Size(10_000, 1_000_000, 1_250)
+    return rows_of(size, _run(lab, Size(100, 10_000, 12)), _run(lab, size))
