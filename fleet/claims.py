@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from .apps import way_back
+from .apps import partial_restores, way_back
 from .apps.backups.tasks import restore_unit
 from .apps.records import AppRecord, Phase
 from .apps.rehearsals.records import Purpose, Run
@@ -47,9 +47,16 @@ def of_release(name: str, app: AppRecord, outdated: Sequence[str] = ()) -> Claim
 
 
 def of_partial_rollback(name: str, app: AppRecord) -> Claim | None:
-    """Describe a data rollback that has restored only some of an application's volumes."""
+    """Describe a data rollback or a restore that has replaced only some of an application's volumes."""
     if app.half_restored is None:
         return None
+    if not partial_restores.follows_failed_rollback(app):
+        refusal = (
+            f"a restore has ended halfway, so the volumes of {name} do not fit each other. Repeat "
+            f"'argosy app restore {name}'. To use them as they are, run 'argosy app remove {name}', which keeps "
+            "them, and deploy again"
+        )
+        return Claim(Kind.PARTIAL_ROLLBACK, f"the partial restore of {name}", refusal, (name,))
     restored = ", ".join(list(app.half_restored.copies)[:_NAMED_MAX])
     repeat = way_back.command(name, before=app.releases[-1].undoes)
     refusal = (

@@ -120,6 +120,7 @@ DESCRIBES_SYSTEM = Feature("0.8.0", Scope.ALL, "finding the paths that a machine
 RELEASES_BRAKE = Feature("0.8.0", Scope.VOTERS, "releasing the brake")
 ROLLS_BACK_SYSTEMS = Feature("0.8.0", Scope.CONCERNED, "'release rollback'")
 HOLDS_MANY_APPS = Feature("0.8.0", Scope.ALL, "keeping more than 1,000 applications")
+MARKS_PARTIAL_RESTORES = Feature("0.8.0", Scope.ALL, "refusing to start a partly restored application")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from ..apps import maintenance, way_back
+from ..apps import maintenance, partial_restores, way_back
 from ..apps.records import AppRecord
 from ..causes import Cause
 from ..records import RolloutPhase, RolloutRecord
@@ -56,7 +56,7 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
 
 
 def _half_restored(name: str, record: AppRecord) -> Trouble:
-    return Trouble(
+    trouble = Trouble(
         id=id_of(Kind.RELEASE_FAILED, name, "half-restored"),
         kind=Kind.RELEASE_FAILED,
         severity=Severity.CRITICAL,
@@ -64,11 +64,21 @@ def _half_restored(name: str, record: AppRecord) -> Trouble:
         name=name,
         app=name,
         summary=f"{name} is stopped, because a rollback has restored only some of its volumes",
-        reason=next(one.failure for one in reversed(record.releases) if one.failure),
+        reason=next((release.failure for release in reversed(record.releases) if release.failure), ""),
         alert_reason="the restore of a volume has failed, so the volumes do not fit each other",
         remedy="Fix the cause, and run the rollback again",
         fix=way_back.command(name, before=record.releases[-1].undoes),
         details=argosy("app", "releases", name),
+    )
+    if partial_restores.follows_failed_rollback(record):
+        return trouble
+    return replace(
+        trouble,
+        summary=f"{name} is stopped, because a restore has replaced only some of its volumes",
+        reason=trouble.alert_reason,
+        remedy="Fix the cause, and restore the same backup again",
+        fix=argosy("app", "restore", name),
+        details=argosy("volume", "list"),
     )
 
 

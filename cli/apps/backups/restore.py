@@ -20,7 +20,8 @@ A crash or a power cut leaves this behind:
   operation is canceled or expires, and the images, secrets and files of step 3.
 - In step 5: the present data, and an application that is partly or wholly stopped until the service runs again.
 - In step 6: a stopped application. The leader continues the operations without this service. Each succeeds or fails by
-  itself, so some volumes may have the backup's data and others the former. Only step 7 starts the application.
+  itself, so some volumes may have the backup's data and others the former. Steps 1 and 8 then mark the application
+  ``half_restored``, so that it cannot be deployed or started. One that the cluster does not have yet gets no mark.
 - In step 7, once the release is stored: restored data, and a release that the leader continues. If the release fails,
   the data stays restored.
 
@@ -125,7 +126,7 @@ class _Restore:
 
     def carry_out(self) -> int:
         """Take the steps, and return the number of the release that has begun, or 0 with ``--data-only``."""
-        self._clear_earlier_run()
+        self._settle_operations()
         try:
             checked = self._check()
             self._supply()
@@ -144,6 +145,8 @@ class _Restore:
                 self._await_volume(operation, checked.is_rebuild)
             return self._begin_release()
         except ArgosyError as error:
+            with suppress(Failed):  # Whether the data is mixed is only known once the other operations have ended.
+                self._settle_operations()
             raise self._failure(error, has_switched=True) from None
 
     def _failure(self, error: ArgosyError, has_switched: bool) -> Failed:
@@ -152,8 +155,8 @@ class _Restore:
             return Failed(f"{error}; {self._name} stays stopped, with data of the backup: repeat the restore")
         return Failed(f"{error}; no data was replaced")
 
-    def _clear_earlier_run(self) -> None:
-        """End what an interrupted run has left, and wait until its volumes are free (step 1)."""
+    def _settle_operations(self) -> None:
+        """End what an interrupted or failed run has left, and wait until its volumes are free (step 1)."""
         end = verbs.END(self._name, may_resume=True)
         wait(lambda: _obstacle("these volumes are still busy", self._session.call(end)), STOP_WAIT_S)
 

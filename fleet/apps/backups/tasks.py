@@ -60,8 +60,7 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     old_routes: bool = False
     window: Window | None = None  # that opens before the data is replaced
     migration: int = 0  # the failed release that may have damaged the data which is replaced
-    #: Whether some run of the service has let the backup replace data. Only a message depends on it, because hosts
-    #: before 0.8.0 drop it.
+    #: Whether some run of the service has let the backup replace data. Hosts before 0.8.0 drop it.
     has_switched: bool = False
 
 

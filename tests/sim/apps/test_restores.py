@@ -291,6 +291,55 @@ def test_no_service_starts_on_half_of_a_backup(case: Case, monkeypatch: pytest.M
     case.await_running_with(b"saved")
 
 
+def fail_switch_of(case: Case, names: list[str]) -> None:
+    """Run a restore in which these volumes cannot be switched."""
+    switch = SimVolumes.switch
+
+    def failing(volumes: SimVolumes, volume: str, *more: Any) -> None:
+        if volume.endswith(tuple(names)):
+            raise VolumeError("Input/output error")
+        switch(volumes, volume, *more)
+
+    case.request()
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(Failed, match="stays stopped"):
+        patch.setattr(SimVolumes, "switch", failing)
+        case.run()
+    case.shell.ok("unit", "stop", "restore.shop")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("way_out", ["restore", "data-only", "remove"])
+def test_mixed_data_is_neither_deployed_nor_started(case: Case, way_out: str) -> None:
+    shell = case.shell
+    changed = arguments(FILES | {"web": service("2")})
+    case.back_up(FILES)
+    fail_switch_of(case, ["d2"])
+    with pytest.raises(Exception, match="do not fit each other. Repeat 'argosy app restore shop'"):
+        shell.ask("app.deploy", changed)
+    assert "do not fit each other" in shell.run("app", "start", "shop").output
+    assert "argosy app restore shop" in [trouble["fix"] for trouble in shell.ask("troubles", {})["troubles"]]
+
+    if way_out == "remove":
+        shell.ok("app", "remove", "shop", "--yes")
+    else:
+        case.request(*(["--data-only"] if way_out == "data-only" else []))
+        case.run()
+        shell.ok("unit", "stop", "restore.shop")
+    shell.ask("app.deploy", changed)
+    until(shell, lambda: case.state() == "running")
+    if way_out == "restore":
+        shell.ok("app", "rollback", "shop", "--data", "--before", "2")
+        case.await_running_with(b"present")
+
+
+@pytest.mark.thorough
+def test_a_restore_that_switches_no_volume_leaves_no_mixed_data(case: Case) -> None:
+    case.back_up(FILES)
+    fail_switch_of(case, NAMES)
+    case.shell.ok("app", "start", "shop")
+    case.await_running_with(b"present")
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("verb", [verbs.STOP, verbs.SWITCH, verbs.RELEASE], ids=lambda verb: verb.name)
 def test_an_interrupted_restore_is_resumed(case: Case, verb: Verb[..., Any]) -> None:

@@ -12,6 +12,7 @@ import hmac
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.apps import partial_restores
 from fleet.apps.backups import storage
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.backups.tasks import RESTORES, RESUME_S, RestoreRecord
@@ -34,6 +35,7 @@ from fleet.storage import choices
 from fleet.troubles import architectures
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
+from fleet.version import MARKS_PARTIAL_RESTORES
 from fleet.volumes import operations
 from fleet.volumes.usage import Volumes
 from kernel.errors import ArgosyError, Failed, Missing
@@ -60,7 +62,7 @@ from ...verbs.app_backup import (
 )
 from ...verbs.volume import VolumeArguments
 from ..app.app_maintenance import window_for_restore
-from ..app.app_records import catch_up, unit_states
+from ..app.app_records import catch_up, unchanged, unit_states
 from ..deployment import app_contents, app_exposure, app_releases
 from ..image.image_pins import find_pushed
 from ..security.secret_repairs import is_substitute
@@ -397,11 +399,25 @@ async def _record_homes_of_paths(call: Call, contents: Contents, request: Restor
         await fleet.catch_up(VOLUMES, revision)
 
 
+async def _update_mark(call: Call, name: str, request: RestoreRecord, restores: list[VolumeOperation]) -> None:
+    """Set or clear ``half_restored``, which keeps an application from being deployed or started on mixed data."""
+    fleet = call.fleet
+    record = fleet.find(AppRecord, APPS, name)
+    if record is None or not request.has_switched or record.releases[-1].number != request.after_release:
+        return
+    mark = partial_restores.mark_after(record, restores, request.data_only)
+    if mark is not None and fleet.lacking(MARKS_PARTIAL_RESTORES):  # Older hosts expect a failed release with it.
+        return
+    if mark != record.half_restored:
+        write = commands.put(key_of(APPS, name), replace(record, half_restored=mark).dump())
+        await _commit(call, name, [unchanged(fleet, APPS, name)], [write])
+
+
 async def end(call: Call, args: EndArguments) -> list[str]:
     """Cancel the held operations, and start the units that the request lists as stopped (steps 1 and 8).
 
-    After :func:`switch` there are neither, so this undoes nothing then. The request is deleted unless ``may_resume`` is
-    set. Return the volumes on which a live machine is still at work.
+    After :func:`switch` there are neither, but the application is marked if its data may be mixed. The request is
+    deleted unless ``may_resume`` is set. Return the volumes on which a live machine is still at work.
     """
     fleet = call.fleet
     name = args.name
@@ -416,6 +432,7 @@ async def end(call: Call, args: EndArguments) -> list[str]:
         stopped = [unit for unit in request.stopped if fleet.unit(unit) is not None]
         if stopped:
             await _want(call, stopped, Desired.LAUNCHED)
+        await _update_mark(call, name, request, restores)
         write = _put(name, replace(request, stopped=())) if args.may_resume else commands.delete(key)
         await _commit(call, name, [guard], [write])
     busy = (
