@@ -23,6 +23,9 @@ or a power cut leaves this behind:
 - After step 6: a complete backup that can be restored, although the service has not reported success. The next run
   makes up for step 7.
 
+That list is about the machine that runs this service. Losing the client changes nothing. If the leader is lost, each
+command is repeated for ``session.PATIENCE_S``. If a capture waits for its machine for ``START_S``, the run fails.
+
 A restic that was killed also leaves its lock in the repository, so each run first removes dead locks.
 """
 

@@ -29,6 +29,9 @@ The service then runs again, on another voter if its machine is lost. If the rel
 Otherwise it begins at step 1, and copies every volume again, even one that was switched. But if the request has had no
 sign of life for ``tasks.RESUME_S``, it fails and goes to step 8. An application that was interrupted in step 5 then
 starts on its present data, and one that was interrupted in step 6 stays stopped until the operator repeats the restore.
+
+Losing the client changes nothing. If the leader is lost, each command is repeated for ``session.PATIENCE_S``. If a
+volume's machine is down when step 6 begins, no volume is switched, and the application starts on its present data.
 """
 
 from __future__ import annotations
