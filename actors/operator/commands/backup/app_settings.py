@@ -51,6 +51,7 @@ def settings_of(fleet: FleetMirror, name: str, volumes: Iterable[str]) -> SavedS
 
 
 def _schedules(fleet: FleetMirror, name: str) -> dict[Purpose, Schedule]:
+    """Return the schedules of an application's verifications and automatic updates."""
     record = fleet.find(Rehearsals, REHEARSALS, name)
     return record.schedules if record is not None else {}
 

@@ -1,4 +1,7 @@
-"""Commands with which the service of a backup gets snapshots of all its replicated volumes from one moment."""
+"""Commands with which the service of a backup gets snapshots of all its replicated volumes from one moment.
+
+This is step 3 in ``cli/apps/backups/backup.py``, which says what a crash leaves behind.
+"""
 
 from __future__ import annotations
 
@@ -55,13 +58,16 @@ async def _check(call: Call, records: dict[str, ReplicatedVolume], max_pause: fl
     call.fleet.require(BACKS_UP_ONE_MOMENT)
     ledger, _ = await call.read(storage_ledger.read)
     status = await call.read(lambda store: store.live.get(STATUS))
-    data = sum(map(ledger.used, records.values()))
-    if status is not None and (shortage := pressure.backup_shortage(StorageStatus.load(status.value), data)):
+    used_bytes = sum(map(ledger.used, records.values()))
+    if status is None:
+        return
+    shortage = pressure.backup_shortage(StorageStatus.load(status.value), used_bytes)
+    if shortage:
         raise Failed(shortage)
 
 
 async def drop(call: Call, args: DropMomentArguments) -> None:
-    """Have snapshots deleted that no backup may have adopted.
+    """Have the snapshots of a moment deleted, in case no capture has taken them over.
 
     They become loans that nobody renews.  So they go only after a backup that is being stopped has unmounted them, and
     after a slow storage has taken them.  If this fails, the leader deletes them when they expire.

@@ -1,4 +1,8 @@
-"""Commands that begin and list the backups of the cluster's own state.  A service makes them, as for applications."""
+"""The handlers that begin and list the backups of the cluster's own state.
+
+:func:`back_up` checks the options, creates the repository, and then launches a service and its timer in one
+transaction. A crash before that leaves at most an empty repository. After it, the service makes the backup by itself.
+"""
 
 from __future__ import annotations
 
@@ -47,14 +51,16 @@ async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
         )
     await _unit_files(call, args, address, [])  # invalid options must not leave a new repository behind
     leader = (await call.status()).leader
-    listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
+    live_leader = leader if fleet.is_alive(leader) else ""
+    listed = await read_snapshots(call, call.host.machine, address, create=True, through=live_leader)
     files = await _unit_files(call, args, address, listed)
     if args.spares_existing:
         app_backups.refuse_deletions(await plan_takeover(call, args))
     await app_backups.check_others(call, address, [])
     task = await app_tasks.launch(call, files)
     warnings = [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]
-    if unsaved := _applications_without_schedule(fleet):
+    unsaved = _applications_without_schedule(fleet)
+    if unsaved:
         warnings.append(f"a rebuild needs backups of the applications too, and none are scheduled for {some(unsaved)}")
     warnings += await volatile_paths.warnings(call, files)
     return BackupBegun(task, warnings)
@@ -63,16 +69,15 @@ async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
 async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
     """Count the backups that ``cluster.backup`` would delete with these arguments."""
     address = await _repository_of(call, args)
-    listed = await read_snapshots(call, call.host.machine, address, False)
-    return backups.takeover(
-        listed, catalog.CLUSTER_STATE, _changed_task(call, args, address, listed).rules, call.wall()
-    )
+    listed = await read_snapshots(call, call.host.machine, address, create=False)
+    task = _changed_task(call, args, address, listed)
+    return backups.takeover(listed, catalog.CLUSTER_STATE, task.rules, call.wall())
 
 
 async def list_backups(call: Call, args: RepositoryArguments) -> list[Snapshot]:
     """Return the backups of clusters in a repository, the newest last."""
     address = await _repository_of(call, args)
-    return catalog.cluster_backups(await read_snapshots(call, call.host.machine, address, False))
+    return catalog.cluster_backups(await read_snapshots(call, call.host.machine, address, create=False))
 
 
 async def backup_key(call: Call, _: Arguments) -> BackupKey:
@@ -99,21 +104,24 @@ def is_scheduled(scheduled: set[str]) -> bool:
 
 
 async def check(call: Call, findings: Findings, scheduled: set[str]) -> None:
-    """Add the doctor's findings.  A backup that has failed is a trouble, which it has already."""
+    """Add the doctor's findings, except for a failed backup, which it already reports as a trouble."""
     if is_scheduled(scheduled):
         findings.add(await call.read(key_problems, linearizable=False))
     else:
         findings.not_enabled("cluster backup")
-    if (item := await call.read(lambda store: store.live.get(REBUILD), linearizable=False)) is not None:
+    item = await call.read(lambda store: store.live.get(REBUILD), linearizable=False)
+    if item is not None:
         findings.made(Check.BACKUPS, problems.of_rebuild(Rebuild.load(item.value)))
 
 
 def _stored_task(fleet: FleetMirror) -> BackupTask | None:
+    """Return the settings of the cluster's backups, which are stored in the file of their service."""
     record = fleet.unit(_UNIT)
     return BackupTask.of_unit(record.content) if record is not None else None
 
 
 async def _repository_of(call: Call, args: RepositoryArguments) -> str:
+    """Bring the mirrors up to date, and return the repository that was named, or else the stored one."""
     await call.fleet.wait_until_ready()
     await call.read(lambda store: None)
     await call.actor.events_taken()
@@ -125,7 +133,7 @@ async def _repository_of(call: Call, args: RepositoryArguments) -> str:
 
 
 def checked_address(address: str) -> str:
-    """Return a valid address of a repository; raises :class:`BadRequest` for any other."""
+    """Return the address of a repository, or raise :class:`BadRequest` if it is invalid."""
     try:
         backups.check_repository(address)
     except ValueError as error:
@@ -149,6 +157,7 @@ def _changed_task(call: Call, args: BackupArguments, address: str, listed: list[
 
 
 async def _unit_files(call: Call, args: BackupArguments, address: str, listed: list[Snapshot]) -> dict[str, str]:
+    """Return the checked file of the service and, with ``--every``, that of its timer."""
     task = _changed_task(call, args, address, listed)
     files = {_UNIT: task.unit()}
     if args.every:
@@ -160,6 +169,7 @@ async def _unit_files(call: Call, args: BackupArguments, address: str, listed: l
 
 
 def _applications_without_schedule(fleet: FleetMirror) -> list[str]:
+    """Return the applications, other than clones, that have no backup timer."""
     names = [name_in(APPS, key) for key in fleet.items(APPS)]
     originals = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
     return [name for name in originals if fleet.unit(tasks.backup_timer(name)) is None]

@@ -1,4 +1,13 @@
-"""The steps of ``argosy cluster rebuild`` in the new cluster.  Each can be repeated."""
+"""The handlers with which ``argosy cluster rebuild`` makes a new cluster take the place of a lost one.
+
+1. :func:`examine`, :func:`list_snapshots` and :func:`open_backup` read the cluster and the backup, and store nothing.
+2. :func:`begin` adopts the recovery key, puts the cluster on hold, and stores the secrets that the restores need.
+3. :func:`advance` records each stage that the client reaches. Leaving the first one ends the hold.
+4. :func:`copy` stores the lost cluster's records, once the rebuild is confirmed.
+
+A crash leaves the last recorded stage, and perhaps a part of the keys, secrets or records of the next. Every handler
+can be repeated, so the operator continues by running the command again.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +65,7 @@ _FIGURES_S = 2 * SAMPLE_S
 
 
 async def examine(call: Call, args: ExamineArguments) -> Target:
-    """Describe this cluster; raises :class:`Failed` if it is in use, and so cannot take the place of another."""
+    """Describe this cluster. Raise :class:`Failed` if it is in use, and so cannot take the place of another."""
     fleet = call.fleet
     rebuild, _guard = await _stored_rebuild(call)
     fleet.require(BACKS_UP_ITSELF)
@@ -85,7 +94,7 @@ async def examine(call: Call, args: ExamineArguments) -> Target:
 
 
 async def _floating_problem(call: Call, addresses: list[str]) -> str:
-    """Make the checks of ``ingress enable``, and store nothing."""
+    """Return why ``ingress enable`` would refuse these floating addresses, or an empty string."""
     try:
         await ingress_front.floating_of(call, None, IngressConfig(), EnableArguments(floating_addresses=addresses))
     except (BadRequest, Failed) as error:
@@ -94,8 +103,10 @@ async def _floating_problem(call: Call, addresses: list[str]) -> str:
 
 
 def _require_unused(call: Call) -> None:
+    """Raise :class:`Failed` if the cluster has units other than those of the ingress and the storage."""
     for key in call.fleet.items(UNITS):
-        if (unit := name_in(UNITS, key)) not in INGRESS_UNITS and unit not in STORAGE_UNITS:
+        unit = name_in(UNITS, key)
+        if unit not in INGRESS_UNITS and unit not in STORAGE_UNITS:
             raise Failed(
                 f"this cluster is in use: it has the unit {unit}. A rebuild needs a new cluster, as "
                 "'argosy machine add --bootstrap' creates it; check that --context names the new one"
@@ -110,6 +121,7 @@ def _live_machines(call: Call) -> dict[str, MachineRecord]:
 
 
 def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
+    """Return what the client must know about a machine to decide whether the backups fit."""
     figures = call.fleet.figures.machine(machine)
     disks = figures.disks if figures is not None else ()
     return NewMachine(
@@ -125,6 +137,7 @@ def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
 
 
 async def _open_source(call: Call, args: SourceArguments) -> Repository:
+    """Open the lost cluster's repository for reading only."""
     await call.fleet.wait_until_ready()
     return backups.read_only(await open_repository(call.actor, checked_address(args.repository), args.credentials))
 
@@ -190,7 +203,8 @@ async def _adopt_keys(call: Call, text: str) -> None:
     """Continue with the newest key of a recovery key, so that the saved file also opens this cluster's backups."""
     await secrets.recover(call, RecoverArguments(text))
     keyring = Keyring(text)
-    await _commit(call, [], [commands.put(CURRENT_KEY, CurrentKey(list(keyring.keys)[-1]).dump())])
+    newest_key = list(keyring.keys)[-1]
+    await _commit(call, [], [commands.put(CURRENT_KEY, CurrentKey(newest_key).dump())])
 
     def with_other_keys(store: Store) -> list[tuple[bytes, Item]]:
         return [(key, item) for key, item in store.range(SECRETS, prefix_end(SECRETS)) if keyring.lacks(item.value)]
@@ -199,10 +213,11 @@ async def _adopt_keys(call: Call, text: str) -> None:
         name = name_in(SECRETS, key)
         values = await call.ask(secrets.keys_actor(call), Decrypt({name: item.value}), secrets.KEYS_S)
         await _put_secret(call, name, values[name], commands.modified_at(key, item.mod))
-    await _commit(call, [], [commands.put(RECOVERY_KEY_SAVED, list(keyring.keys)[-1].encode())])
+    await _commit(call, [], [commands.put(RECOVERY_KEY_SAVED, newest_key.encode())])
 
 
 async def _put_secret(call: Call, name: str, value: bytes, *guards: Compare) -> None:
+    """Encrypt a secret with the current key, and store it."""
     encrypted = await call.ask(secrets.keys_actor(call), Encrypt(name, value), secrets.KEYS_S)
     await _commit(call, list(guards), [commands.put(key_of(SECRETS, name), encrypted)])
 
@@ -226,9 +241,10 @@ async def copy(call: Call, args: CopyArguments) -> None:
     def wanted(store: Store) -> list[tuple[bytes, bytes]]:
         return [(key, value) for key, value in args.records if key not in store.live or key in contents.AUTHORITIES]
 
-    if new := await call.read(wanted):
-        guards = [guard, *(commands.absent(key) for key, _ in new if key not in contents.AUTHORITIES)]
-        await _commit(call, guards, [commands.put(key, value) for key, value in new])
+    records = await call.read(wanted)
+    if records:
+        guards = [guard, *(commands.absent(key) for key, _ in records if key not in contents.AUTHORITIES)]
+        await _commit(call, guards, [commands.put(key, value) for key, value in records])
 
 
 async def _stored_rebuild(call: Call) -> tuple[Rebuild | None, Compare]:
@@ -242,6 +258,7 @@ async def _stored_rebuild(call: Call) -> tuple[Rebuild | None, Compare]:
 
 
 async def _begun_rebuild(call: Call) -> tuple[Rebuild, Compare]:
+    """Return the record and its guard, or raise :class:`Failed` if no rebuild has begun."""
     rebuild, guard = await _stored_rebuild(call)
     if rebuild is None:
         raise Failed("no rebuild has begun in this cluster")
@@ -249,5 +266,6 @@ async def _begun_rebuild(call: Call) -> tuple[Rebuild, Compare]:
 
 
 async def _commit(call: Call, guards: list[Compare], steps: list[Operation]) -> None:
+    """Commit a transaction. If a guard fails, raise an error that asks the client to repeat its command."""
     if not await call.transaction(guards, steps):
         raise ReplicaError(OVERLOADED, "the cluster was changed at the same time; repeat the command")

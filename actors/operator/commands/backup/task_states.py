@@ -10,7 +10,7 @@ from ..unit.edits import finished_run
 
 
 def task_of(fleet: FleetMirror, unit: str) -> Task:
-    """The present run of a job."""
+    """Return the state of a job's present run. A job that was stopped or destroyed counts as failed."""
     record = fleet.unit(unit)
     if record is None or record.desired is not Desired.LAUNCHED:
         return Task(unit, "failed", f"it was {'destroyed' if record is None else 'stopped'}")

@@ -38,12 +38,15 @@ from .shipped import require_stored
 async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
     """Check the files of a release; those for a clone are sealed first."""
     await targets.check(call, args)
-    if (clone := sealing.target_of(call, args)) is None:
+    clone = sealing.target_of(call, args)
+    if clone is None:
         files, given = await read_files(call, args, is_plan)
         await _refuse_outdated(call, args)
         new, notes = await app_exposure.for_deployment(call, args, given)
         warnings = [*files.warnings, *notes]
-        return (files if new == given else await files_of(call, new))._replace(warnings=warnings), new
+        if new != given:
+            files = await files_of(call, new)
+        return files._replace(warnings=warnings), new
     _refuse_many_files(len(args.files), args.size)
     args, notes = await sealing.sealed(call, args, clone.source, args.name)
     files, new = await read_files(call, args, is_plan)
@@ -53,11 +56,12 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
 
 
 async def _refuse_outdated(call: Call, args: DeployArguments) -> None:
-    """Files that were derived from an earlier release would undo the deployments since then."""
+    """Refuse files that were derived from an earlier release, since they would undo the deployments after it."""
     if not args.based_on:
         return
     await catch_up(call, args.name)
-    if (live := find_app(call.fleet, args.name).current) != args.based_on:
+    live = find_app(call.fleet, args.name).current
+    if live != args.based_on:
         raise Failed(f"{args.name} was deployed meanwhile, as release {live}, and stays as it is; repeat the command")
 
 
@@ -94,11 +98,12 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
 
 
 async def read_restored(call: Call, name: str, saved: Contents) -> Contents:
-    """A backup's release, made from its files and numbers of instances alone, as that of a deployment is."""
+    """Rebuild a backup's release from its files and numbers of instances alone, as a deployment would."""
     _refuse_many_files(len(saved.parts), sum(map(len, saved.texts())) // 2)  # a deployment has added lines to them
     files = await files_of(call, saved)
     _refuse_foreign_units(name, files)
-    return (await read_stored(call, name, _contents_of(call, files, saved.replicas())))[1]
+    _, restored = await read_stored(call, name, _contents_of(call, files, saved.replicas()))
+    return restored
 
 
 async def read_earlier(call: Call, name: str, number: int, old_routes: bool) -> app_exposure.Carried:
@@ -110,7 +115,7 @@ async def read_earlier(call: Call, name: str, number: int, old_routes: bool) -> 
 
 
 async def read_stored(call: Call, name: str, old: Contents) -> tuple[CheckedFiles, Contents]:
-    """An earlier release as it can run now: it gets the volumes that have replaced its host paths since."""
+    """Return an earlier release with the volumes that have replaced its host paths since."""
     files, paths = await files_of(call, old), path_volumes.converted_paths(call.fleet, name)
     if any(paths.intersection(host_paths.mounted_by(spec)) for spec in files.services.values() if paths):
         return await reread(call, name, old, paths)
@@ -118,7 +123,7 @@ async def read_stored(call: Call, name: str, old: Contents) -> tuple[CheckedFile
 
 
 async def reread(call: Call, name: str, old: Contents, paths: Collection[str]) -> tuple[CheckedFiles, Contents]:
-    """A stored release with volumes in place of paths, exactly as a deployment of its project would have it."""
+    """Return a stored release with volumes in place of ``paths``, as a deployment of its project would have it."""
     submitted = [UnitFile(unit, as_submitted(part.content), unit) for unit, part in old.parts.items()]
     rewritten = await path_volumes.with_volumes(call, name, submitted, paths)
     files = await check_files(call, FilesArguments(rewritten), is_plan=True)
@@ -127,7 +132,7 @@ async def reread(call: Call, name: str, old: Contents, paths: Collection[str]) -
 
 
 async def files_of(call: Call, old: Contents) -> CheckedFiles:
-    """Parse the files of a stored release; raises if a machine is too old for one of them."""
+    """Parse the files of a stored release, and raise an error if a machine is too old for one of them."""
     files, pace = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, []), Pace(call.actor)
     outdated = call.fleet.outdated_machines()
     for unit, text in files.texts.items():
@@ -141,7 +146,10 @@ async def files_of(call: Call, old: Contents) -> CheckedFiles:
 
 
 def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -> None:
-    """Older clients and other programs know nothing of choices.  A rehearsed release was checked when it was sent."""
+    """Refuse a release that would silently lose a choice which is stored with the application.
+
+    Older clients and other programs know nothing of choices. A rehearsed release was checked when it was sent.
+    """
     record = call.fleet.find(AppRecord, APPS, args.name)
     if record is None or args.rehearsal or sealing.target_of(call, args) is not None:
         return
@@ -154,6 +162,7 @@ def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -
 
 
 def _refuse_many_files(count: int, size: int) -> None:
+    """Raise :class:`BadRequest` unless the number and the size of the unit files are within their limits."""
     if not 0 < count <= PARTS_MAX:
         raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {count}")
     if size > RELEASE_BYTES_MAX:
@@ -161,6 +170,7 @@ def _refuse_many_files(count: int, size: int) -> None:
 
 
 def _refuse_foreign_units(name: str, files: CheckedFiles) -> None:
+    """Raise :class:`BadRequest` if a unit's name or ``Application=`` is not that of this application."""
     for unit in files.texts:
         spec = files.services.get(unit)
         if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):
@@ -168,6 +178,7 @@ def _refuse_foreign_units(name: str, files: CheckedFiles) -> None:
 
 
 def _contents_of(call: Call, files: CheckedFiles, replicas: Mapping[str, int]) -> Contents:
+    """Turn checked files into the contents of a release, or raise :class:`BadRequest`."""
     _refuse_large(call.fleet.stored_units(), files, replicas)
     try:
         return parts.contents_of(files.texts, files.services, files.timers, replicas)
@@ -178,6 +189,7 @@ def _contents_of(call: Call, files: CheckedFiles, replicas: Mapping[str, int]) -
 def _refuse_other_project(
     args: DeployArguments, record: AppRecord, files: CheckedFiles, live: Mapping[str, Part]
 ) -> None:
+    """Raise :class:`BadRequest` if the files seem to belong to another project with the same name."""
     ours, theirs, texts = args.checkout, record.checkout, {unit: part.content for unit, part in live.items()}
     gone = sorted(live.keys() - files.texts.keys())
     if 2 * len(gone) > len(live) and not (ours and theirs and identity.only_renames(ours, theirs, files.texts, texts)):
@@ -197,5 +209,6 @@ def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str
     """Apply the limits of ``unit scale`` to the instances of a release, before they are parsed."""
     counts = {unit: min(count, UNITS_MAX) for unit, count in replicas.items() if unit in files.services}
     refuse_large_instances(sum(count * len(files.texts[unit]) for unit, count in counts.items()))
-    more = {unit: max(0, count - len(known.instances(unit))) for unit, count in counts.items()}
-    refuse_many_dependencies(known, sum(n * count_dependencies([files.services[unit]]) for unit, n in more.items()))
+    added = {unit: max(0, count - len(known.instances(unit))) for unit, count in counts.items()}
+    dependencies = sum(count * count_dependencies([files.services[unit]]) for unit, count in added.items())
+    refuse_many_dependencies(known, dependencies)
