@@ -194,6 +194,7 @@ WORKS: dict[str, Work] = {
     "ingresses": ingresses.updates,
     "cores-update": cores.updating,
     "cores-list": cores.listing,
+    "cores-day": cores.day,
     "cores-compose": cores.compose,
     "cores-plain": cores.plain,
     "held-million": held.million,
@@ -224,7 +225,7 @@ def _arguments() -> argparse.Namespace:
         "--compose",
         type=compose.parse_size,
         metavar="MACHINESxCONTAINERSxAPPLICATIONS",
-        help="the size of the rows 'compose-fleet', 'cores-list' and 'cores-compose'",
+        help="the size of the rows 'compose-fleet', 'cores-list', 'cores-day' and 'cores-compose'",
     )
     parser.add_argument("--seeds", type=faults.seeds, metavar="FIRST:END", help="a part of the row 'faults': 0:100")
     parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
@@ -280,7 +281,9 @@ def main() -> int:
     if arguments.hollow:
         effort = replace(effort, updated_fleet=arguments.hollow[0], cores_plain=arguments.hollow[0])
     if arguments.compose:
-        effort = replace(effort, compose_fleet=arguments.compose, cores_compose=arguments.compose)
+        effort = replace(
+            effort, compose_fleet=arguments.compose, cores_compose=arguments.compose, cores_day=arguments.compose
+        )
     rows: list[Row] = []
     known: dict[str, object] = {}
     try:

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import msgspec
 
+from fleet.apps.records import APPS_MAX
 from runners.machine import garbage_collector
 
 from ..hollow_apps import Size
@@ -45,6 +46,8 @@ def _arguments() -> argparse.Namespace:
         parser.error("use at least 5 machines, and no more light agents than machines")
     if not 1 <= options.applications <= options.units // 2 or options.starting < 1:
         parser.error("use at least 2 units for each application, and let at least 1 be starting")
+    if options.applications > APPS_MAX:
+        parser.error(f"a cluster holds at most {APPS_MAX:,} applications (apps_max); use fewer")
     if options.ingresses is not None and not 1 <= options.ingresses <= options.machines // 2:
         parser.error("use at least 1 ingress, on at most half of the machines")
     if options.scenario == "day" and (options.light or options.shared):
