@@ -154,7 +154,8 @@ def boot_replica(
     actors.router.may_say = partial(_voter_accepts, actors.raft, machine)
     if environment.ports.etcd is not None:
         prefix = f"{environment.store_prefix}/{environment.cluster}"
-        ports, raft = environment.ports, actors.raft
+        ports = environment.ports
+        raft = actors.raft
         actors.system.spawn(EtcdVoter, machine, prefix, ports.etcd, raft, actors.router, name="etcd", limit=LIMIT)
         actors.system.spawn(EtcdKeys, prefix, ports.etcd, ports, raft, name="etcd-keys", limit=LIMIT)
     return actors
@@ -163,7 +164,10 @@ def boot_replica(
 def boot(environment: Environment, identity: Identity, settings: PeerSettings | None = None) -> HostActors:
     """Start every actor of a voter."""
     actors = boot_replica(environment, identity.id, identity.name, identity.version, settings)
-    system, raft, router, ports = actors.system, actors.raft, actors.router, environment.ports
+    system = actors.system
+    raft = actors.raft
+    router = actors.router
+    ports = environment.ports
     assert ports.keyring is not None, "a voter keeps the keys of the secrets"
     actors.secret_keys = system.spawn(
         SecretKeys, identity.id, ports.rng, ports.keyring, raft, router, name="secret-keys", limit=LIMIT
@@ -223,7 +227,8 @@ def _start(
     *raft_arguments: Any,
 ) -> HostActors:
     """Start what every host has: access to the store, and the commands of operators."""
-    ports, dispatchers = environment.ports, {"loop": environment.dispatcher, "pool": environment.pool}
+    ports = environment.ports
+    dispatchers = {"loop": environment.dispatcher, "pool": environment.pool}
     system = System(name, dispatchers, environment.on_fatal)
     router = Router(system, ports.net, environment.dispatcher, machine)
     raft = system.spawn(raft_class, machine, ports, router, *raft_arguments, name="raft", limit=LIMIT)
@@ -251,7 +256,8 @@ def _unit_specs(system: System) -> list[UnitSpec]:
 
 def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None:
     """Start the actors that run units and install updates, on a machine with a vote or without."""
-    system, raft = actors.system, actors.raft
+    system = actors.system
+    raft = actors.raft
     if ports.proxy is not None:  # before the machine, whose units look for it
         system.spawn(
             Ingress, identity, ports.proxy, raft, ports.local_addresses, ports.clock.wall, name=INGRESS, limit=LIMIT
@@ -266,7 +272,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
         system.spawn(Mounter, identity.id, actors.desk is not None, ports.replicated, raft, name=MOUNTER, limit=LIMIT)
         system.spawn(SnapshotLender, identity.id, ports.replicated, raft, name=LENDER, limit=LIMIT)
     if ports.images is not None:  # likewise
-        is_member, router = actors.desk is not None, actors.router
+        is_member = actors.desk is not None
+        router = actors.router
         system.spawn(
             ImageCopier, identity.id, is_member, ports.images, ports.rng, raft, router, name=COPIER, limit=LIMIT
         )

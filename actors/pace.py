@@ -8,9 +8,12 @@ from typing import Any, TypeVar
 from kernel.turns import Turns
 
 #: The characters of unit files that are parsed in one turn, and how many each file counts for at least.
-TURN_CHARS, FILE_CHARS_MIN = 32 * 1024, 256
+TURN_CHARS = 32 * 1024
+FILE_CHARS_MIN = 256
 #: The records that are looked at in one turn, the rows that are made, and the entries that are freed.
-TURN_RECORDS, TURN_ROWS, TURN_FREED = 1_000, 100, 20_000
+TURN_RECORDS = 1_000
+TURN_ROWS = 100
+TURN_FREED = 20_000
 
 T = TypeVar("T")
 
@@ -61,7 +64,8 @@ def batches(items: Iterable[T], size_of: Callable[[T], int], count_max: int, siz
         size = size_of(item)
         if batch and (len(batch) == count_max or total + size > size_max):
             yield batch
-            batch, total = [], 0
+            batch = []
+            total = 0
         batch.append(item)
         total += size
     if batch:

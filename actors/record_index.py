@@ -30,7 +30,8 @@ class RecordIndex:
                 if key not in self._deleted:
                     self.update(key, True)
             if keys is None or len(some) < keys:
-                self._unread, self._deleted = None, set()
+                self._unread = None
+                self._deleted = set()
         return self._unread is None
 
     def update(self, key: bytes, exists: bool) -> None:

@@ -35,7 +35,8 @@ ANSWER_S = 3.0
 #: Seconds between two attempts to get the current key from the others.
 AGAIN_S = 5.0
 #: The requests between voters: to store keys, and to send the keys that they have.
-_KEEP, _SHARE = "keys.keep", "keys.share"
+_KEEP = "keys.keep"
+_SHARE = "keys.share"
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,7 +235,8 @@ class SecretKeys(StoreClient):
         def read(store: Store) -> list[tuple[bytes, str, Item]]:
             found = []
             for key, item in store.range(SECRETS, prefix_end(SECRETS)):
-                secret, name = EncryptedSecret.load(item.value), name_in(SECRETS, key)
+                secret = EncryptedSecret.load(item.value)
+                name = name_in(SECRETS, key)
                 if (secret is None or secret.key != current) and name not in unreadable:
                     found.append((key, name, item))
             for key, item in store.range(PIECES, prefix_end(PIECES)):

@@ -137,7 +137,8 @@ class Follower(ABC, Generic[Items]):
             self._owner.unwatch(watch)
 
     async def _begin(self, attempt: int) -> None:
-        owner, page = self._owner, PAGE_KEYS
+        owner = self._owner
+        page = PAGE_KEYS
         while attempt == self._attempt:
             feed = Feed(owner, partial(weakly(self._on_end), attempt))
             try:
@@ -159,8 +160,11 @@ class Follower(ABC, Generic[Items]):
                 owner.unwatch(watch)
                 continue
             self._unwatch()
-            self._watch, self._overflowed = watch, 0
-            self.items, self.revision, self.ready = found, revision, True
+            self._watch = watch
+            self._overflowed = 0
+            self.items = found
+            self.revision = revision
+            self.ready = True
             self._on_reset(self.items)
             self._take(early)
             return
@@ -208,7 +212,8 @@ class Mirror(Follower[dict[bytes, Item]]):
 
     async def _read(self, attempt: int, page: int, feed: Feed) -> tuple[int, dict[bytes, Item], Any]:
         items: dict[bytes, Item] = {}
-        key, revision = self.prefix, 0
+        key = self.prefix
+        revision = 0
         while attempt == self._attempt:
             # linearizable: a peer that has just restarted holds an old store until it has heard from the
             # leader, and a stale copy would miss placements on this machine, or show removed ones

@@ -33,7 +33,8 @@ from kernel.errors import BadRequest, Missing
 from .stored_units import StoredUnits
 
 #: The most versions of a unit that are retained, and their bytes; the newest two are always retained.
-VERSIONS_KEPT, VERSIONS_BYTES_MAX = 10, 256 * 1024
+VERSIONS_KEPT = 10
+VERSIONS_BYTES_MAX = 256 * 1024
 #: The most units whose files are replaced in one transaction.
 AT_ONCE_MAX = 50
 
@@ -202,7 +203,8 @@ def _surge_left(stored: StoredVersions, unit: str, active: RolloutRecord | None)
 
 def with_version(stored: StoredVersions, unit: str, digest: str, content: str, now: float) -> list[UnitVersion]:
     """The versions to keep of a unit: with the one that is stored and the one that comes."""
-    record, versions = stored.units[unit].record, stored.versions_of(unit)
+    record = stored.units[unit].record
+    versions = stored.versions_of(unit)
     if not any(version.hash == record.hash for version in versions):
         versions.append(UnitVersion(record.hash, record.content, 0.0, "good"))
     versions = [version for version in versions if version.hash != digest]

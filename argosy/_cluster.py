@@ -21,7 +21,8 @@ def connect(context: str | os.PathLike[str] = "", *, endpoint: str = "", timeout
     The first call opens the connection.  ``timeout``: the seconds for which a call waits.
     """
     if not context and not endpoint:
-        context, endpoint = os.environ.get("ARGOSY_CONTEXT", ""), os.environ.get("ARGOSY_ENDPOINT", "")
+        context = os.environ.get("ARGOSY_CONTEXT", "")
+        endpoint = os.environ.get("ARGOSY_ENDPOINT", "")
     return Cluster(Connection(os.fspath(context), endpoint, timeout))
 
 
@@ -48,7 +49,9 @@ class Cluster:
 
 class _Subject:
     def __init__(self, connection: Connection) -> None:
-        self._call, self._run, self._timeout = connection.call, connection.run, connection.timeout
+        self._call = connection.call
+        self._run = connection.run
+        self._timeout = connection.timeout
 
 
 class Apps(_Subject):

@@ -27,7 +27,8 @@ def refuse_shadows() -> None:
     from importlib.util import find_spec
 
     for name in PACKAGES:
-        spec, own = find_spec(name), os.path.realpath(os.path.join(ROOT, name))
+        spec = find_spec(name)
+        own = os.path.realpath(os.path.join(ROOT, name))
         if spec is not None and spec.origin and os.path.realpath(os.path.dirname(spec.origin)) != own:
             text = f"{spec.origin} hides Argosy's package {name!r}; rename it, or move it into a package of yours"
             raise ImportError(text, name=name, path=spec.origin)

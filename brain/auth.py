@@ -18,8 +18,10 @@ from .commands import AuthView
 from .keyspace import OWN_PREFIX, Keyspace, StoreError, prefix_end
 
 KEY = OWN_PREFIX + b"auth"
-ROOT, GUEST = "root", "guest"
-READ, WRITE = "r", "w"
+ROOT = "root"
+GUEST = "guest"
+READ = "r"
+WRITE = "w"
 #: Users, and roles, that one cluster may have.
 NAMES_MAX = 10_000
 #: Size of the stored auth state, in bytes, above which no change that enlarges it is proposed.
@@ -74,7 +76,8 @@ def covers(grants: Iterable[Grant], what: str, key: bytes, end: bytes | None) ->
     if key.startswith(OWN_PREFIX):
         return False
     spans = sorted((low, _above(low, high)) for right, low, high in grants if what in right)
-    at, goal = key, _above(key, end)
+    at = key
+    goal = _above(key, end)
     for low, high in spans:  # ranges that touch cover together
         if low <= at and (not high or at < high):
             if not high or (goal and high >= goal):

@@ -20,7 +20,8 @@ VERSION_BYTES: Final = 160
 #: What a retained revision costs beside its versions, in bytes (measured; see docs/internals/performance.md).
 REVISION_BYTES: Final = 300
 #: Changes, and bytes of superseded versions, at which a block is full.
-BLOCK_CHANGES, BLOCK_BYTES = 512, 4 * 1024 * 1024
+BLOCK_CHANGES = 512
+BLOCK_BYTES = 4 * 1024 * 1024
 _AT_MS: Final = attrgetter("at_ms")
 #: Changes from which a loop over them lets other threads run.
 MANY_CHANGES: Final = 1_000
@@ -158,11 +159,13 @@ class EventLog:
             whole = block.superseded + (after - revision) * event_bytes
             if whole >= size:
                 break
-            size, revision = size - whole, after
+            size = size - whole
+            revision = after
         for event in self.since(revision):
             if size <= 0:
                 break
-            size, revision = size - superseded_bytes(event) - event_bytes, event.revision + 1
+            size = size - superseded_bytes(event) - event_bytes
+            revision = event.revision + 1
         return revision
 
     def drop_oldest(self) -> int:

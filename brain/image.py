@@ -151,7 +151,8 @@ class Image:
                 size += prev_bytes
             if size >= RECORD_BYTES:
                 yield size, [*about, part]
-                part, size = [], ROW_BYTES
+                part = []
+                size = ROW_BYTES
         if part or not event.changes:
             yield size, [*about, part]
 
@@ -184,7 +185,9 @@ class View:
 
     def step(self, count: int) -> list[tuple[bytes, Item]]:
         """Those of the next ``count`` keys in the store that existed at the revision, which may be none."""
-        store, live, revision = self._store, self._store.live, self.revision
+        store = self._store
+        live = self._store.live
+        revision = self.revision
         keys = list(islice(store.known_keys(self._next, self._end), count))
         after = keys[-1] + b"\0" if len(keys) == count else None
         saved = {key: self._saved.pop(key) for key in list(self._saved.irange(None, after, inclusive=(True, False)))}
@@ -217,6 +220,7 @@ def _packed(kind: str, rows: Iterable[Row], rows_max: int = 0) -> Iterator[bytes
         size += row_bytes
         if size >= RECORD_BYTES or len(batch) >= (rows_max or ROWS_PER_RECORD):
             yield encode_own([kind, batch])
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield encode_own([kind, batch])

@@ -86,7 +86,8 @@ class Journal:
             self._disk.submit([("write", name, recovered.end, bytes(len(rest))), ("sync", name)], lambda error: None)
 
     def _after_snapshot(self, recovered: wal.Recovered, base: int, base_term: int) -> list[Entry]:
-        first, entries = recovered.first_index, recovered.entries
+        first = recovered.first_index
+        entries = recovered.entries
         last = first + len(entries) - 1
         if first > base + 1:
             raise DamagedLogError(

@@ -167,7 +167,9 @@ class Keyspace:
     def undo(self) -> None:
         """Roll back the changes of an unfinished revision."""
         for change in reversed(self._changes):
-            key, item, prev = change.key, change.item, change.prev
+            key = change.key
+            item = change.item
+            prev = change.prev
             has_text = key.startswith(TEXT_PREFIXES)
             if item is not None:
                 self.bytes_plain -= weight(key, item)
@@ -194,7 +196,9 @@ class Keyspace:
                 self.bytes_history -= moved
                 if prev.lease in self.leases:
                     self.leases[prev.lease].keys.add(key)
-        self._changes, self._superseded, self.note = [], 0, None
+        self._changes = []
+        self._superseded = 0
+        self.note = None
 
     def trim(self) -> None:
         """Compaction by count, bytes and age; by log time, so that every peer drops the same revisions."""
@@ -256,8 +260,10 @@ class Keyspace:
 
     def commit(self) -> int:
         """Close the revision that is being built; returns it."""
-        changes, self._changes = tuple(self._changes), []
-        note, self.note = self.note, None
+        changes = tuple(self._changes)
+        self._changes = []
+        note = self.note
+        self.note = None
         if not changes and note is None:
             return self.revision
         self.revision += 1

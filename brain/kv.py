@@ -166,7 +166,8 @@ def _first(store: Keyspace, key: bytes, end: bytes, options: Options, wanted: in
 
 def merge(runs: list[Found], options: Options) -> Iterator[Pair]:
     """Combine the results of :func:`pick` for consecutive parts of a range into that for the whole range."""
-    target, is_descending = options.target, options.order == "descend"
+    target = options.target
+    is_descending = options.order == "descend"
     items = [run.items for run in runs]
     merged: Iterator[Pair]
     if target == "key":
@@ -350,7 +351,8 @@ def _compare(store: Keyspace, outer: bool, compare: CompareView) -> bool:
     key = compare.key
     if compare.end is None:
         return _holds(None if outer and key.startswith(OWN_PREFIX) else store.live.get(key), compare)
-    spans, operand = _spans(key, compare.end, outer), compare.operand
+    spans = _spans(key, compare.end, outer)
+    operand = compare.operand
     if compare.target == "mod" and compare.operator == "<" and type(operand) is int and operand > 0:
         return not any(store.live.has_changed(low, high, operand) for low, high in spans)  # may span a whole fleet
     items = [item for low, high in spans for _, item in store.live.pairs(low, high)]
@@ -360,7 +362,9 @@ def _compare(store: Keyspace, outer: bool, compare: CompareView) -> bool:
 
 
 def _holds(item: Item | None, compare: CompareView) -> bool:
-    target, operator, operand = compare.target, compare.operator, compare.operand
+    target = compare.target
+    operator = compare.operator
+    operand = compare.operand
     if target == "value":
         if item is None:
             return False
@@ -438,7 +442,8 @@ class _Deleted:
             if not end:
                 self._all_from = key if self._all_from is None else min(key, self._all_from)
             elif key < end:
-                first, last = bisect_left(self._ends, key), bisect_right(self._starts, end)
+                first = bisect_left(self._ends, key)
+                last = bisect_right(self._starts, end)
                 self._starts[first:last] = [min([key, *self._starts[first:last]])]
                 self._ends[first:last] = [max([end, *self._ends[first:last]])]
 
@@ -513,7 +518,8 @@ def set_history(store: Keyspace, revisions: int, age_ms: int) -> dict[str, Any]:
     if age_ms < HISTORY_AGE_MS_MIN:
         raise StoreError("history", f"history reaches back {HISTORY_AGE_MS_MIN // 1000} seconds at least")
     horizon = store.horizon()
-    store.history_revisions, store.history_age_ms = revisions, age_ms
+    store.history_revisions = revisions
+    store.history_age_ms = age_ms
     if horizon > store.compacted and not store.keeps_all:  # by the block; trimming goes by the event
         store.forget_until(horizon)
     store.trim()

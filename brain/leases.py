@@ -78,7 +78,8 @@ class LeaseKeeper:
 
     def take_covered_s(self) -> float:
         """Seconds since the last call in which another thread answered renewals."""
-        before, self._counted_s = self._counted_s, self._covered_s
+        before = self._counted_s
+        self._counted_s = self._covered_s
         return self._counted_s - before
 
     def forgive(
@@ -148,7 +149,9 @@ class LogClock:
 
     def learn(self, log_ms: float, now: float) -> None:
         """Set the log's time as of ``now``."""
-        self._log_ms, self._at, self.is_known = log_ms, now, True
+        self._log_ms = log_ms
+        self._at = now
+        self.is_known = True
 
     def now_ms(self, floor_ms: int, wall_ms: int, now: float) -> int:
         """The log's time; at least ``floor_ms``, what the store has seen."""

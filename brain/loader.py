@@ -110,7 +110,8 @@ class Loader:
                 self._superseded(key, prev, revision)
 
     def _old_value(self, key: bytes, stored: Any) -> bytes:
-        store, value = self._store, self._value(stored)
+        store = self._store
+        value = self._value(stored)
         return store.old_texts.add(store.texts.find(value)) if key.startswith(TEXT_PREFIXES) else value
 
     def _superseded(self, key: bytes, prev: Item, revision: int) -> None:

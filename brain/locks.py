@@ -170,7 +170,8 @@ def merged(group: Group, value: bytes, revision: int, now_ms: int) -> Group:
         return group
     try:
         seen = json.loads(value)
-        most, names = seen["max"], seen["holders"] or []
+        most = seen["max"]
+        names = seen["holders"] or []
     except (ValueError, KeyError, TypeError):
         return group
     if not isinstance(names, list) or len(names) > QUEUE_MAX or not all(isinstance(n, str) and n for n in names):
@@ -191,7 +192,8 @@ def current(find: Callable[[bytes], Any], key: bytes, group: str, now_ms: int) -
 
     ``find`` gives the item of a key, or None.
     """
-    stored, shown = find(key), find(semaphore_key(group))
+    stored = find(key)
+    shown = find(semaphore_key(group))
     state = load(stored.value if stored is not None else None, group)
     return merged(state, shown.value, shown.mod, now_ms) if shown is not None else state
 
@@ -207,7 +209,8 @@ def quorum_refusal(group: Group, machine: str, voters: list[str], alive: Machine
     if machine not in voters or len(voters) < GUARDED_VOTERS_MIN:
         return ""
     down = (set(voters) - alive()) | ((set(group.holders) | elsewhere()) & set(voters)) | {machine}
-    left, needed = len(voters) - len(down), len(voters) // 2 + 1
+    left = len(voters) - len(down)
+    needed = len(voters) // 2 + 1
     if left >= needed:
         return ""
     return (
@@ -411,7 +414,9 @@ def take_over(store: Keyspace, path: str) -> None:
 def decide_in(store: Keyspace, group: str, verb: str, arguments: dict[str, Any]) -> tuple[Group, Group, dict[str, Any]]:
     """The stored state of a group, its state after a command, and the answer; changes nothing."""
     check_group(group)
-    state, token, now_ms = _current_in(store, group), store.revision + 1, store.log_time_ms
+    state = _current_in(store, group)
+    token = store.revision + 1
+    now_ms = store.log_time_ms
     final, result = decide(
         state, verb, arguments, token, now_ms, lambda: _alive_in(store), lambda: _holders_in(store, group)
     )

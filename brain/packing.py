@@ -33,7 +33,9 @@ def steps(store: Keyspace, revision: int) -> Iterator[None]:
     It waits for the store's images: one in the compact format relies on loose keys staying loose.
     """
     for prefix in SET_PREFIXES:
-        start, end, work = prefix, prefix_end(prefix), 0
+        start = prefix
+        end = prefix_end(prefix)
+        work = 0
         while start < end:
             if work >= KEYS_PER_STEP or store.images:
                 work = 0
@@ -58,7 +60,8 @@ def _pack_next(store: Keyspace, start: bytes, end: bytes, revision: int) -> tupl
     if not run:
         return after, seen
     key, item = run[0]
-    sets, most = store.live.sets, members_max(key)
+    sets = store.live.sets
+    most = members_max(key)
     before = sets.at_or_before(key)
     is_inside = before is not None and key <= before.last
     pairs = run
@@ -82,14 +85,17 @@ def _next_run(store: Keyspace, start: bytes, end: bytes, revision: int) -> tuple
     """Loose keys with one directory and lease, between which no set begins; the key after them; the keys looked at."""
     loose = store.live.loose
     run: list[Pair] = []
-    directory, limit, seen = b"", end, 0
+    directory = b""
+    limit = end
+    seen = 0
     for key in islice(loose.irange(start, end, (True, False)), KEYS_PER_STEP + 1):
         if seen == KEYS_PER_STEP or key >= limit:
             return run, key, seen
         item = loose[key]
         if item.mod <= revision and fits(key, item):
             if not run:
-                directory, limit = _directory(key), store.live.sets.first_after(key) or end
+                directory = _directory(key)
+                limit = store.live.sets.first_after(key) or end
             elif item.lease != run[0][1].lease or _directory(key) != directory:
                 return run, key, seen
             run.append((key, item))

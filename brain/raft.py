@@ -353,8 +353,10 @@ class Raft:
     def ready(self) -> Ready:
         """Everything to be done since the last call; each item is returned once."""
         out = Ready(self._messages, self._after_sync, self._reads_done, self._snapshots)
-        self._messages, self._after_sync = [], []
-        self._snapshots, self._reads_done = [], []
+        self._messages = []
+        self._after_sync = []
+        self._snapshots = []
+        self._reads_done = []
         if self._has_unsaved_state():
             out.hard_state = self._saved = HardState(self.term, self.vote)
         out.first_index, out.entries = self.log.take_unwritten()
@@ -468,7 +470,8 @@ class Raft:
 
     def _vote_requests(self, kind: int, term: int, forced: bool) -> list[Message]:
         """Requests to the voters that have not answered."""
-        last, last_term = self.log.last_index, self.log.last_term
+        last = self.log.last_index
+        last_term = self.log.last_term
         return [Message(kind, self.id, peer, term, last, last_term, context=int(forced)) for peer in self._unheard()]
 
     def _unheard(self) -> list[str]:
@@ -719,7 +722,8 @@ class Raft:
 
         While later entries are on their way to a follower, it learns of this commit together with theirs.
         """
-        commit, first = self.log.commit, self.log.snapshot_index
+        commit = self.log.commit
+        first = self.log.snapshot_index
         for peer, progress in self.progress.items():
             if (self.is_batching and progress.is_idle) or (progress.inflight and progress.inflight[-1] > commit):
                 continue
@@ -756,7 +760,9 @@ class Raft:
             progress.inflight.append(progress.next - 1)
 
     def _send_entries(self, to: str, before: int, entries: tuple[Entry, ...], context: int = 0) -> None:
-        progress, term_before, commit = self.progress[to], self.log.term(before), self.log.commit
+        progress = self.progress[to]
+        term_before = self.log.term(before)
+        commit = self.log.commit
         if self.is_batching and progress.is_idle:
             commit = max(progress.commit_sent, self._batch_commit)
         progress.commit_sent = commit
@@ -802,7 +808,8 @@ class Raft:
         self._read_round += 1
         self._read_round_index = self.log.commit
         self._read_acks = {self.id}
-        self._reads_in_round, self._reads_waiting = self._reads_waiting, []
+        self._reads_in_round = self._reads_waiting
+        self._reads_waiting = []
         if self._finish_read_round():
             return
         # A quorum is enough to confirm (6.4), so only the peers that answered first the last time are asked.

@@ -91,7 +91,8 @@ class RaftLog:
         return list(enumerate(self._slice(low, high, bytes_max), low)) if low < high else []
 
     def _slice(self, low: int, high: int, bytes_max: int) -> list[Entry]:
-        start, stop = low - self.snapshot_index - 1, high - self.snapshot_index - 1
+        start = low - self.snapshot_index - 1
+        stop = high - self.snapshot_index - 1
         if start >= stop:
             return []
         limit = self._offsets[start] + bytes_max
@@ -110,7 +111,8 @@ class RaftLog:
 
     def bytes_between(self, low: int, high: int) -> int:
         """Size of the data of entries low < index <= high."""
-        start, stop = max(low - self.snapshot_index, 0), min(high - self.snapshot_index, len(self._entries))
+        start = max(low - self.snapshot_index, 0)
+        stop = min(high - self.snapshot_index, len(self._entries))
         return self._offsets[stop] - self._offsets[start] if start < stop else 0
 
     def conflict_hint(self, index: int, term: int) -> int:
@@ -182,7 +184,8 @@ class RaftLog:
             raise AssertionError(f"cannot compact to {index}: only {self.applied} is applied")
         del self._entries[: index - self.snapshot_index]
         del self._offsets[: index - self.snapshot_index]
-        self.snapshot_index, self.snapshot_term = index, term
+        self.snapshot_index = index
+        self.snapshot_term = term
 
     def restore(self, index: int, term: int) -> None:
         """Start over after an installed snapshot; keep what follows it, if it fits."""
@@ -191,8 +194,10 @@ class RaftLog:
             self.applied = index
             self.compact(index, term)
         else:
-            self._entries, self._offsets = [], [0]
-            self.snapshot_index, self.snapshot_term = index, term
+            self._entries = []
+            self._offsets = [0]
+            self.snapshot_index = index
+            self.snapshot_term = term
             self.stable = self._written = index
             self.commit = self.applied = index
         self.stable = max(self.stable, index)

@@ -22,7 +22,8 @@ def _center(low: bytes, high: bytes) -> bytes:
     at = 0
     while at < len(low) and low[at] == high[at]:
         at += 1
-    below, above = (low[at] + 1 if at < len(low) else 0), high[at] + 1
+    below = low[at] + 1 if at < len(low) else 0
+    above = high[at] + 1
     level = (below ^ above).bit_length() - 1
     return high[:at] + bytes([(above >> level << level) - 1])
 
@@ -86,7 +87,8 @@ class Ranges:
         for _, number in self._endless.irange(None, (key, _LAST)):
             yield number
         for length in lengths_within(self._lengths, len(key) + 1):
-            prefix, step = key[: length - 1], key[length - 1] + 1 if length <= len(key) else 0
+            prefix = key[: length - 1]
+            step = key[length - 1] + 1 if length <= len(key) else 0
             for level in range(_LEVELS):
                 point = (step >> level | 1) << level
                 found = self._crossing.get(prefix + bytes([point - 1])) if point <= 256 else None

@@ -26,13 +26,16 @@ OWN_KEYS_MIN = 100_000
 #: It keeps revisions that change only such keys for so long (ms), apart from the last so many changes.  An
 #: agent continues its watches at another voter from a revision that is up to 20 s old, or older if busy voters
 #: have refused its requests for their status.
-OWN_KEPT_MS, OWN_KEPT_CHANGES = 120_000, 5_000
+OWN_KEPT_MS = 120_000
+OWN_KEPT_CHANGES = 5_000
 #: Changes that one compaction of those drops: at least, and about at most.
-OWN_DROPPED_MIN, OWN_DROPPED_MAX = 2_000, 20_000
+OWN_DROPPED_MIN = 2_000
+OWN_DROPPED_MAX = 20_000
 #: Retained revisions at which a host raises the limit of a new store, long before it is reached.
 EXTEND_FROM = 2_000
 #: etcd's intervals of automatic compactions, in seconds: the longest periodic one, and that by revisions.
-PERIODIC_S_MAX, BY_REVISION_S = 3600.0, 300.0
+PERIODIC_S_MAX = 3600.0
+BY_REVISION_S = 300.0
 #: A compaction also drops the events of its own revision if they hold more than the quota divided by this.
 SHARE_OF_QUOTA: Final = 16
 
@@ -124,7 +127,8 @@ def target_of_own(store: Keyspace, now_ms: int) -> int:
     if count_between(store.live, OWN_PREFIX, OWN_END) < OWN_KEYS_MIN:
         return 0
     most = min(store.events.changes - OWN_KEPT_CHANGES, OWN_DROPPED_MAX)
-    dropped, revision = 0, 0
+    dropped = 0
+    revision = 0
     for event in store.events:
         revision = event.revision
         if dropped >= most or event.at_ms > now_ms - OWN_KEPT_MS or event.note is not None:

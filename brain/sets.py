@@ -25,7 +25,8 @@ Pair = tuple[bytes, Item]
 TEXT_PREFIXES: Final = (b"/_argosy/place/", b"/_argosy/units/")
 SET_PREFIXES: Final = (b"/_argosy/place/", b"/_argosy/state/", b"/_argosy/units/")
 #: Most keys in a set whose values are texts, and in one whose values are deflated: reading one of those inflates all.
-MEMBERS_MAX, DEFLATED_MEMBERS_MAX = 256, 128
+MEMBERS_MAX = 256
+DEFLATED_MEMBERS_MAX = 128
 #: Longest key in a set, and longest value that is deflated.
 KEY_BYTES_MAX: Final = 1024
 DEFLATED_BYTES_MAX: Final = 4096
@@ -117,12 +118,14 @@ class KeySet:
 
     def all_shared(self) -> list[Item]:
         """All of them, in the order of their numbers."""
-        texts, lease = self.texts, self.lease
+        texts = self.texts
+        lease = self.lease
         return [Item(texts[row[3]], row[0], row[1], row[2], lease, 0) for row in self.row.iter_unpack(self.rows)]
 
     def position(self, key: bytes) -> int:
         """The position of a key; -1 if it is not in the set."""
-        start, end = len(self.prefix), len(key) - len(self.suffix)
+        start = len(self.prefix)
+        end = len(key) - len(self.suffix)
         if end < start or not key.startswith(self.prefix) or not key.endswith(self.suffix) or _SEPARATOR in key:
             return -1
         at = self.names.find(_SEPARATOR + key[start:end] + _SEPARATOR)
@@ -133,7 +136,9 @@ class KeySet:
 
     def members(self) -> list[tuple[int, bytes]]:
         """The position of each key, and the key."""
-        prefix, suffix, gone = self.prefix, self.suffix, self.gone
+        prefix = self.prefix
+        suffix = self.suffix
+        gone = self.gone
         names = self.names[1:-1].split(_SEPARATOR)
         return [(at, prefix + name + suffix) for at, name in enumerate(names) if not (gone and gone >> at & 1)]
 
@@ -161,7 +166,8 @@ def make_set(pairs: list[Pair]) -> KeySet:
 
 
 def _common_start(one: bytes, other: bytes) -> bytes:
-    length, most = 0, min(len(one), len(other))
+    length = 0
+    most = min(len(one), len(other))
     while length < most and one[length] == other[length]:
         length += 1
     return one[:length]
@@ -188,7 +194,8 @@ class _Inflated:
 
     def __init__(self, of: KeySet) -> None:
         """Raises ``ValueError``: a snapshot's data may be anything."""
-        inflater, count = zlib.decompressobj(), of.positions
+        inflater = zlib.decompressobj()
+        count = of.positions
         try:
             data = inflater.decompress(of.data, count * (_FIXED_BYTES + DEFLATED_BYTES_MAX + 1))
         except zlib.error as error:
@@ -272,7 +279,8 @@ class Sets:
     def pairs_of(self, one: KeySet) -> list[Pair]:
         """The keys of a set, with their versions."""
         if one.texts:
-            items, numbers = one.all_shared(), one.data
+            items = one.all_shared()
+            numbers = one.data
             return [(key, items[numbers[position]]) for position, key in one.members()]
         return [(key, self._item(one, position)) for position, key in one.members()]
 
@@ -340,7 +348,8 @@ class Sets:
         at = bisect_left(self._firsts, key) - 1
         if at < 0:
             return 0
-        counts, one = self._counts, self._sets[at]
+        counts = self._counts
+        one = self._sets[at]
         lower = counts[at] if one.last < key else len([member for member in one.members() if member[1] < key])
         return lower + (sum(counts[:at]) if 2 * at < len(counts) else self.count - sum(counts[at:]))
 
@@ -370,7 +379,8 @@ class Sets:
 
     def remove(self, one: KeySet) -> list[Pair]:
         """Remove a set; returns its keys."""
-        first, pairs = one.first, self.pairs_of(one)
+        first = one.first
+        pairs = self.pairs_of(one)
         at = bisect_left(self._firsts, first)
         del self._firsts[at]
         del self._sets[at]

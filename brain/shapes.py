@@ -81,7 +81,8 @@ def step(value: Any) -> bool:
     """Whether a value is an operation of a transaction."""
     if type(value) is not list or len(value) < 2 or not text(value[0]):
         return False
-    verb, rest = value[0], value[2:]
+    verb = value[0]
+    rest = value[2:]
     if verb == "txn":
         return len(value) == 4 and _compares(value[1]) and _steps(value[2]) and _steps(value[3])
     if not data(value[1]):
@@ -94,4 +95,5 @@ def step(value: Any) -> bool:
     return verb == "delete" and len(rest) <= 1 and all(map(optional(data), rest))
 
 
-_compares, _steps = each(compare), each(step)
+_compares = each(compare)
+_steps = each(step)

@@ -19,10 +19,12 @@ from .store import Store
 from .wal import RECORD_BYTES_MAX, DamagedLogError
 
 #: What a file begins with: in the plain format, and in the compact one (``brain/image.py``).
-MAGIC, COMPACT_MAGIC = b"argosy-snapshot-3\n", b"argosy-snapshot-4\n"
+MAGIC = b"argosy-snapshot-3\n"
+COMPACT_MAGIC = b"argosy-snapshot-4\n"
 _RECORD = struct.Struct("<II")
 #: The length of a sealed file is a multiple of the first number, plus the second.
-_SEAL_BLOCK, _SEAL_SUM = 512, 32
+_SEAL_BLOCK = 512
+_SEAL_SUM = 32
 #: Bytes of one piece on its way to disk or to another peer.
 CHUNK_BYTES = 256 * 1024
 #: Records in such a piece of the compact format: its bytes would hold more keys than can be loaded in one turn.
@@ -96,7 +98,8 @@ def seal(size: int, digest: Callable[[bytes], bytes]) -> bytes:
 
 def unseal(data: bytes) -> bytes:
     """A file without its trailer, if it has one."""
-    content, said = data[:-_SEAL_SUM], data[-_SEAL_SUM:]
+    content = data[:-_SEAL_SUM]
+    said = data[-_SEAL_SUM:]
     if len(data) % _SEAL_BLOCK != _SEAL_SUM or hashlib.sha256(content).digest() != said:
         return data
     return content[: len(content) - int.from_bytes(content[-2:])]

@@ -135,7 +135,8 @@ def _children(store: Keyspace, path: str, depth: int) -> list[Node]:
     """Visible children in the order of their names; skips their descendants."""
     prefix = "/" if path == "/" else path + "/"
     names: dict[str, Item | None] = {}
-    start, end = prefix.encode(), prefix.encode()[:-1] + b"0"
+    start = prefix.encode()
+    end = prefix.encode()[:-1] + b"0"
     while True:
         key = next(iter(store.live.irange(start, end, (True, False))), None)
         if key is None:
@@ -381,7 +382,8 @@ def _remove_file(store: Keyspace, path: str, item: Item, action: str) -> Outcome
 
 
 def _remove_dir(store: Keyspace, path: str, action: str) -> Outcome:
-    start, end = (path + "/").encode(), path.encode() + b"0"
+    start = (path + "/").encode()
+    end = path.encode() + b"0"
     for key in list(store.live.irange(start, end, (True, False))):
         store.erase(key)
     for below in list(store.dirs.irange(path + "/", path + "0", (True, False))):
@@ -394,7 +396,8 @@ def _remove_dir(store: Keyspace, path: str, action: str) -> Outcome:
 
 
 def _is_empty(store: Keyspace, path: str) -> bool:
-    start, end = (path + "/").encode(), path.encode() + b"0"
+    start = (path + "/").encode()
+    end = path.encode() + b"0"
     if next(iter(store.live.irange(start, end, (True, False))), None) is not None:
         return False
     return next(iter(store.dirs.irange(path + "/", path + "0", (True, False))), None) is None

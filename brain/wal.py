@@ -28,7 +28,9 @@ _RECORD: Final = struct.Struct("<II")
 _ENTRY: Final = struct.Struct("<BQQB")  # type, index, term, kind
 _STATE: Final = struct.Struct("<BQ")  # type, term; then the vote
 _MARK: Final = struct.Struct("<BQ")  # type, durable offset
-_T_ENTRY, _T_STATE, _T_MARK = 1, 2, 3
+_T_ENTRY = 1
+_T_STATE = 2
+_T_MARK = 3
 # Looked up once: they are needed for each entry.
 _pack_entry: Final = _ENTRY.pack
 _pack_record: Final = _RECORD.pack
@@ -115,7 +117,8 @@ class _Reader:
         if len(data) < HEADER_BYTES or not any(data[:HEADER_BYTES]):
             self.first_index = -1  # never became durable
             return
-        body, check = data[: HEADER.size], data[HEADER.size : HEADER_BYTES]
+        body = data[: HEADER.size]
+        check = data[HEADER.size : HEADER_BYTES]
         magic, number, self.first_index = HEADER.unpack(body)
         self.fresh = magic == FRESH_MAGIC
         if magic not in (MAGIC, FRESH_MAGIC) or struct.pack("<I", zlib.crc32(body)) != check:
@@ -204,7 +207,8 @@ def recover(segments: list[tuple[str, int, bytes]]) -> Recovered | None:
         starts[number] = reader.first_index
         has_state = False
         if base < 0 or reader.fresh:
-            base, entries = reader.first_index, []
+            base = reader.first_index
+            entries = []
         for body in reader.records():
             if body[0] == _T_STATE:
                 has_state = True
@@ -213,13 +217,16 @@ def recover(segments: list[tuple[str, int, bytes]]) -> Recovered | None:
                 _, index, term, kind = _ENTRY.unpack_from(body)
                 at = index - base
                 if not entries or at < 0:  # the first one counts, whatever the header says; or it replaces all of them
-                    base, at, entries = index, 0, []
+                    base = index
+                    at = 0
+                    entries = []
                 if at > len(entries):
                     raise DamagedLogError(path, reader.end, f"entry {index} does not follow")
                 del entries[at:]
                 entries.append((term, kind, body[_ENTRY.size :]))
         reader.check_tail(is_last)
-        sequence, end = number, reader.end
+        sequence = number
+        end = reader.end
     if not starts:
         return None
     return Recovered(state, base, entries, sequence, end, starts, has_state)

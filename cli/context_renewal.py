@@ -20,7 +20,8 @@ from transport.errors import RemoteError
 #: Seconds between checks of a certificate; the context file's modification time records the last one.
 CHECK_S = 86_400.0
 #: Seconds to wait for a signature, and for the list of voters.
-SIGN_S, VOTERS_S = 5.0, 1.0
+SIGN_S = 5.0
+VOTERS_S = 1.0
 #: A failed renewal is reported if the certificate expires within this many days.
 WARN_DAYS = 60
 _DAY_S = 86_400.0

@@ -55,7 +55,8 @@ def run(flags: Flags) -> int:
     check_data(folder, restore_options(flags), flags.text("wal-dir"))
     lock_directory(folder)
     addresses = member.peer_addresses(flags)
-    peer_tls, client_tls = tls.peer_tls(flags, folder, addresses), tls.client_tls(flags, folder)
+    peer_tls = tls.peer_tls(flags, folder, addresses)
+    client_tls = tls.client_tls(flags, folder)
     mode = replace(mode, peer_addresses=addresses, peer_tls=peer_tls, client_tls=client_tls)
     for warning in flags.warnings:
         logger.warning("%s", warning)

@@ -58,7 +58,8 @@ def _time_of_day(text: str, now: float, after: float) -> float:
     match = _CLOCK.fullmatch(text)
     if match is None or not text:
         raise ValueError(text)
-    day, written = match[1], match[2] or "00:00"
+    day = match[1]
+    written = match[2] or "00:00"
     clock = TimeOfDay.fromisoformat(written if written[1] != ":" else f"0{written}")
     today = datetime.fromtimestamp(now, UTC).astimezone(clock.tzinfo).date()
     moments = [datetime.combine(today - timedelta(days), clock).timestamp() for days in (0, 1)]
@@ -77,7 +78,8 @@ def _as_printed(text: str, now: float) -> float:
 
 def time_range(since: str, until: str) -> tuple[float, float]:
     """The Unix times of both options, 0 for one that is not given; exits if they are invalid."""
-    now, moments = time.time(), [0.0]
+    now = time.time()
+    moments = [0.0]
     for option, text in (("--since", since), ("--until", until)):
         try:
             moments.append(parse_moment(text, now, moments[-1]) if text else 0.0)

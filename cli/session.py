@@ -185,7 +185,8 @@ class ClientSession:
 
     def _where(self) -> tuple[list[str], Context | None]:
         """The endpoints, and the context file if there is one."""
-        path, context = Path(self.context) if self.context else default_context(), None
+        path = Path(self.context) if self.context else default_context()
+        context = None
         if self.context or path.exists():
             try:
                 context = Context.load(path)
@@ -275,7 +276,8 @@ class ClientSession:
         return answer
 
     def _ask_with_quorum(self, command: Command, seconds: float) -> Any:
-        started, left = time.monotonic(), seconds
+        started = time.monotonic()
+        left = seconds
         while True:
             try:
                 return self.try_ask(command.verb, left, **command.args)
@@ -288,7 +290,8 @@ class ClientSession:
 
     def _refresh(self) -> None:
         """Update the context file, once per run and only after an answer has shown that the connection works."""
-        context, self._stale = self._stale, None
+        context = self._stale
+        self._stale = None
         if context is not None and isinstance(self._client, Client):
             from .context_renewal import refresh
 
@@ -319,7 +322,8 @@ class ClientSession:
 
     def _ask_any(self, command: Command, seconds: float) -> Any:
         """Leave an endpoint that fails; a command that only reads is sent once more."""
-        client, deadline = self.client(), time.monotonic() + seconds
+        client = self.client()
+        deadline = time.monotonic() + seconds
         try:
             return _send(client, command, seconds)
         except RemoteError as error:

@@ -14,7 +14,8 @@ import sys
 from click.shell_completion import BashComplete, add_completion_class, split_arg_string
 
 #: Set by the script: the line up to the cursor, and the part of its last word that bash will replace.
-_LINE, _TAIL = "ARGOSY_COMPLETE_LINE", "ARGOSY_COMPLETE_TAIL"
+_LINE = "ARGOSY_COMPLETE_LINE"
+_TAIL = "ARGOSY_COMPLETE_TAIL"
 _SCRIPT = f"""\
 %(complete_func)s() {{
     local type value line="${{COMP_LINE:0:COMP_POINT}}" tail="$2"
@@ -46,7 +47,8 @@ class _Bash(BashComplete):
         """A line for each completion: its type, and the text that replaces the tail."""
         if _LINE not in os.environ:
             return super().complete()
-        line, tail = os.environ[_LINE], os.environ.get(_TAIL, "")
+        line = os.environ[_LINE]
+        tail = os.environ.get(_TAIL, "")
         *words, last = split_arg_string(line + "\0")  # the mark keeps an empty last word
         last = last.removesuffix("\0")
         typed = last.partition("=")[2] if last.startswith("-") and "=" in last else last

@@ -120,7 +120,8 @@ class _Move(Follower[TourProgress]):
         return Advice("the return of the address to its first holder", "argosy ingress list")
 
     def observe(self, answer: TourProgress) -> Pulse:
-        now, visitor = time.monotonic(), self._visitor
+        now = time.monotonic()
+        visitor = self._visitor
         if self._arrived is None and answer.has_arrived:
             self._arrived = now
         if self._arrived is None:

@@ -30,7 +30,8 @@ def of_release(app: str, record: AppRecord) -> Operation | None:
     """The deployment or removal of an application."""
     if record.deployment is None:
         return None
-    phase, release = record.deployment.phase, record.releases[-1]
+    phase = record.deployment.phase
+    release = record.releases[-1]
     if phase is Phase.REMOVING:
         return Operation("release", app, phase.value, application=app)
     cancel = f"argosy app rollback {quote(app)}" if phase in (Phase.FETCHING, Phase.ROLLING) else ""
@@ -77,7 +78,8 @@ def of_clone(name: str, clone: CloneRecord) -> Operation | None:
 
 def of_rollout(unit: str, record: RolloutRecord) -> Operation:
     """A rollout; its deadline is that of the first changed target that has yet to become healthy."""
-    phase, deadline = record.phase, None
+    phase = record.phase
+    deadline = None
     if phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING):
         starting = record.changed.keys() - {*record.healthy, *record.failed}
         deadline = min((record.changed[target] + record.policy.deadline for target in starting), default=None)
@@ -87,14 +89,17 @@ def of_rollout(unit: str, record: RolloutRecord) -> Operation:
 
 def of_restart(unit: str, record: RestartRecord) -> Operation:
     """A rolling restart."""
-    phase, left = "failed" if record.failure else "rolling", f"{len(record.units)} left"
+    phase = "failed" if record.failure else "rolling"
+    left = f"{len(record.units)} left"
     return Operation("restart", unit, phase, record.failure, progress=left, is_over=bool(record.failure))
 
 
 def of_volume(_: str, record: VolumeOperation) -> Operation:
     """An operation on a volume."""
     cancel = f"argosy volume cancel {quote(record.volume)}" if volumes.may_cancel(record) else ""
-    phase, deadline, progress = record.phase, volumes.deadline(record), volumes.summary(record)
+    phase = record.phase
+    deadline = volumes.deadline(record)
+    progress = volumes.summary(record)
     return Operation(
         "volume",
         record.volume,
@@ -151,7 +156,8 @@ def of_update(_: str, status: UpdateStatus) -> Operation | None:
 
 def of_reboots(_: str, current: rounds.RebootRound) -> Operation:
     """A round of reboots or security updates."""
-    cancel, left = rounds.CANCEL if current.left else "", f"{len(current.left)} left"
+    cancel = rounds.CANCEL if current.left else ""
+    left = f"{len(current.left)} left"
     reason = current.failure or current.subject
     return Operation("reboot", "cluster", current.state, reason, None, cancel, left, is_over=not current.left)
 
@@ -160,7 +166,8 @@ def of_storage(_: str, cluster: storage.StorageCluster) -> Operation | None:
     """The creation or removal of the storage's servers."""
     if not (changing := [one for one in cluster.members if one.phase is not storage.Phase.READY]):
         return None
-    phase, names = changing[0].phase, ", ".join(one.name for one in changing)
+    phase = changing[0].phase
+    names = ", ".join(one.name for one in changing)
     if phase is storage.Phase.REMOVING:
         return Operation("storage", "cluster", phase.value, cluster.failure, progress=names)
     cancel = "argosy storage disable" + (f" --machine {quote(changing[0].name)}" if cluster.is_ready else "")

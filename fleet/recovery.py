@@ -159,8 +159,10 @@ def is_start(step: str) -> bool:
 
 def recover(service: Service, notes: Notes, found: Found) -> list[Action]:
     """Bring a new service to where the run is; returns the actions to take, in order."""
-    spec, main_end = service.spec, found.ends.get("main")
-    service.restarts, service.must_restart = notes.restarts, notes.must_restart
+    spec = service.spec
+    main_end = found.ends.get("main")
+    service.restarts = notes.restarts
+    service.must_restart = notes.must_restart
     service.status = found.said.get("STATUS", "")
     if notes.finished:
         return service.settled(notes.finished, _exit(notes.exit))

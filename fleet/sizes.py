@@ -5,7 +5,9 @@ from __future__ import annotations
 
 def format_size(count: int) -> str:
     """A number of bytes with at most four significant digits, in base 1024: 512B, 1.5G."""
-    value, units = float(count), "BKMGT"
+    value = float(count)
+    units = "BKMGT"
     while value >= 1024 and len(units) > 1:
-        value, units = value / 1024, units[1:]
+        value = value / 1024
+        units = units[1:]
     return f"{value:.4g}{units[0]}"

@@ -42,7 +42,8 @@ class Feature(str):
     def __new__(cls, since: str, scope: Scope = Scope.ALL, what: str = "") -> Feature:
         """A row of the table."""
         feature = super().__new__(cls, since)
-        feature.scope, feature.what = scope, what
+        feature.scope = scope
+        feature.what = what
         return feature
 
 

@@ -10,7 +10,8 @@ DELAY_S = 1.0
 CONFIRM_S_MAX = 30.0
 #: The sub-states of a unit that is out of the traffic, and has not been signalled yet: it waits for its requests,
 #: and then for the units that stop before it.
-WITHDRAWING, WITHDRAWN = "withdrawing", "withdrawn"
+WITHDRAWING = "withdrawing"
+WITHDRAWN = "withdrawn"
 
 
 def may_have_traffic(spec: UnitSpec) -> bool:

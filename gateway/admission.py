@@ -13,7 +13,9 @@ Dispatch = Callable[[Request], None]
 
 def admitting(settings: ApiSettings, dispatch: Dispatch) -> Dispatch:
     """``dispatch`` behind the checks that the settings ask for; by default there are none."""
-    origins, names, hidden = settings.origins, settings.host_names, settings.hidden_paths
+    origins = settings.origins
+    names = settings.host_names
+    hidden = settings.hidden_paths
     if origins is None and names is None and not hidden:
         return dispatch
 

@@ -68,7 +68,8 @@ class Backend:
         self.peer = peer
         self.cluster_id = cluster[:16]
         #: whether members use TLS, and whether the cluster signs their certificates, so that they join with tokens
-        self.secure, self.signs = secure, secure and fleet is not None
+        self.secure = secure
+        self.signs = secure and fleet is not None
         self.started_ms = int(time.time() * 1000)
         #: These let pages of other web sites read answers; with a fleet, that would let them change things.
         self.cors = CORS if fleet is None and settings.origins is None else {}

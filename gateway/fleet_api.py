@@ -180,7 +180,8 @@ class FleetRequest:
             raise HttpError(409, "must provide DesiredState to update existing unit")
         if names.parse(name).is_template and desired not in ("", "inactive"):
             raise HttpError(400, f"cannot activate template {name!r}")
-        before, wanted = stored["desired"] if stored is not None else "inactive", desired or "inactive"
+        before = stored["desired"] if stored is not None else "inactive"
+        wanted = desired or "inactive"
         if not same:
             file = UnitFile(name, content)
             await self._ask(unit_verbs.SUBMIT(files=[file], replace=True, unload=wanted == "inactive"))
@@ -200,7 +201,8 @@ class FleetRequest:
 
     async def _states(self) -> Answer:
         query = dict(parse_qsl(self.request.query))
-        page, units = self._page(), [query["unitName"]] if "unitName" in query else None
+        page = self._page()
+        units = [query["unitName"]] if "unitName" in query else None
         found = await self._read_states(units, query.get("machineID", ""), page.begin, page.size + 1)
         return page.answer("states", found)
 
@@ -290,7 +292,8 @@ def _wanted_unit(name: str, body: Any) -> tuple[str, str]:
         raise HttpError(400, "a unit has name, desiredState and options")
     if body.get("name", name) != name:
         raise HttpError(400, f"the body is about {body['name']!r}, the path about {name!r}")
-    desired, options = body.get("desiredState") or "", body.get("options")
+    desired = body.get("desiredState") or ""
+    options = body.get("options")
     if not isinstance(desired, str) or (desired and desired not in _STATES):
         raise HttpError(400, f"desiredState {desired!r}: one of {', '.join(_STATES)}")
     try:
@@ -372,7 +375,9 @@ def _operation(operation: Any) -> tuple[str, str, str]:
     """(machine, key, value) of a JSON Patch operation; an empty value removes the key."""
     if not isinstance(operation, dict):
         raise HttpError(400, "an operation has op, path and value")
-    kind, path, value = operation.get("op"), operation.get("path"), operation.get("value")
+    kind = operation.get("op")
+    path = operation.get("path")
+    value = operation.get("value")
     if kind not in ("add", "remove", "replace"):
         raise HttpError(400, f"op {kind!r}: add, remove or replace")
     parts = path.split("/") if isinstance(path, str) else []
@@ -396,7 +401,8 @@ def _decoded(token: str) -> tuple[int, int]:
         raw = base64.b64decode(token, altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
         raw = b""
-    size, number = int.from_bytes(raw[:2], "little"), int.from_bytes(raw[2:4], "little")
+    size = int.from_bytes(raw[:2], "little")
+    number = int.from_bytes(raw[2:4], "little")
     if len(raw) != 4 or not 1 <= size <= PAGE or not number:
         raise HttpError(400, "invalid value for nextPageToken")
     return size, number

@@ -20,17 +20,21 @@ from .subscriptions import Turns
 logger = logging.getLogger("argosy.gateway")
 
 #: Keys that are read, or encoded, in one step, and bytes after which a piece of an answer is closed.
-KEYS_PER_STEP, PIECE_BYTES = 500, 256 * 1024
+KEYS_PER_STEP = 500
+PIECE_BYTES = 256 * 1024
 #: Bytes of keys and values above which an answer is not encoded at once.
 AT_ONCE_BYTES_MAX = 1024 * 1024
 #: Memory of all large answers under way, and what each needs for its buffers.
-READS_BYTES_MAX, BUFFER_BYTES = 128 * 1024 * 1024, 2 * 1024 * 1024
+READS_BYTES_MAX = 128 * 1024 * 1024
+BUFFER_BYTES = 2 * 1024 * 1024
 #: Answers that may wait for memory; those whose keys were read already may occupy as much again.
 WAITING_MAX = 1_000
 #: Bytes of compacted versions that stay in memory only because answers have yet to send them.
 COMPACTED_BYTES_MAX = 256 * 1024 * 1024
 #: Seconds in which a client must read a megabyte; the same while others wait; and between two checks.
-STALLED_S_MAX, CONTENDED_S_MAX, CHECK_S = 300.0, 10.0, 1.0
+STALLED_S_MAX = 300.0
+CONTENDED_S_MAX = 10.0
+CHECK_S = 1.0
 
 #: Yields after each step: True if the next one has to wait for ``wake``.
 Steps = Generator[bool, None, None]
@@ -88,7 +92,8 @@ class _Job:
         self._dropped = 0  # bytes that this store had dropped when it was last seen to retain the revision
 
     def start(self, store: Store) -> None:
-        self._store, self._dropped = id(store), store.bytes_dropped
+        self._store = id(store)
+        self._dropped = store.bytes_dropped
         self._steps = self.read.steps(self.wake)
         self.read.body.on_drain(self._drained)
         self.wake()
@@ -103,7 +108,8 @@ class _Job:
 
     def step(self) -> bool:
         """Continue, unless the client is behind."""
-        read, steps = self.read, self._steps
+        read = self.read
+        steps = self._steps
         if steps is None:
             return False
         if read.body.full and not read.body.done:

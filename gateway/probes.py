@@ -14,8 +14,10 @@ from kernel.address import Address
 from .http.request import Request
 from .status import HEALTH_S_MAX, TEXT
 
-_SERIALIZABLE, _LINEARIZABLE = "serializable_read", "linearizable_read"
-_CORRUPTION, _LEARNER = "data_corruption", "non_learner"
+_SERIALIZABLE = "serializable_read"
+_LINEARIZABLE = "linearizable_read"
+_CORRUPTION = "data_corruption"
+_LEARNER = "non_learner"
 _PROBES = {"/livez": (_SERIALIZABLE,), "/readyz": (_CORRUPTION, _SERIALIZABLE, _LINEARIZABLE, _LEARNER)}
 #: The checks of each path; each check also has a path of its own.
 CHECKS: dict[str, tuple[str, ...]] = {

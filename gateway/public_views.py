@@ -40,7 +40,8 @@ VERBS = frozenset(
 #: Seconds for which one answer is served to all visitors.
 SHARED_S = 0.5
 #: Different calls that are executed at once, and answers that are kept.
-CALLS_MAX, ANSWERS_MAX = 16, 32
+CALLS_MAX = 16
+ANSWERS_MAX = 32
 #: What a visitor learns of the reason of an event, by its cause.
 _REASONS = {**RESULTS, "exit-code": "", "health": "its health check failed", "machine-lost": "its machine was lost"}
 

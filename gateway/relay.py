@@ -33,11 +33,13 @@ from .http.request import Request
 from .http.server import HttpServer
 
 #: Requests of agents that may be under way on one voter, and of one agent.
-RELAYED_MAX, RELAYED_EACH_MAX = 20_000, 2_000
+RELAYED_MAX = 20_000
+RELAYED_EACH_MAX = 2_000
 #: Bytes of an answer that are handed over at once.
 PIECE_BYTES_MAX = 4 * 1024 * 1024
 #: Longest wait for the next piece, and after how many seconds without a poll a request is canceled.
-WAIT_S_MAX, ABANDONED_S = 20.0, 40.0
+WAIT_S_MAX = 20.0
+ABANDONED_S = 40.0
 #: The header of a request that has reached the agent with TLS.  It selects URLs in answers, and gives no rights.
 FORWARDED_TLS = (b"x-forwarded-proto", b"https")
 
@@ -150,7 +152,8 @@ class _RelayedConnection:
 
     def answer(self) -> None:
         """Reply to the agent's pending poll with what is buffered."""
-        asker, self.asker = self.asker, None
+        asker = self.asker
+        self.asker = None
         if self.poll_timer is not None:
             self.poll_timer.cancel()
             self.poll_timer = None
@@ -193,7 +196,8 @@ class Relay(Actor):
 
     @handles(FromAgent)
     def _from_agent(self, envelope: FromAgent) -> Promise | None:
-        message, agent = envelope.message, envelope.agent
+        message = envelope.message
+        agent = envelope.agent
         if not self._is_agent(agent):
             raise RelayError(f"machine {agent} is not an agent of this cluster")
         if isinstance(message, RelayOpen):
@@ -271,7 +275,8 @@ class Relay(Actor):
         request = relayed.request
         if request.held or request.on_body is None or request.unread is None:
             return
-        data, more = bytes(request.unread), request.open
+        data = bytes(request.unread)
+        more = request.open
         if data or not more:
             request.unread.clear()
             self._server().hand(request, data, more)

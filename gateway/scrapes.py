@@ -37,7 +37,8 @@ class Scrapes:
             self._begin()
 
     def _begin(self) -> None:
-        self._served, self._waiting = self._waiting, []
+        self._served = self._waiting
+        self._waiting = []
         if self._served:
             asyncio.get_running_loop().call_soon(self._render, self._exporter.pieces(), [])
 

@@ -63,7 +63,8 @@ class Gateway(ListeningActor):
         if fleet is not None:
             refusal = self.backend.policy.administrators_only
             self._fleet_api = fleet_api.FleetApi(fleet.control, fleet_api.Stops(loop.time), refusal)
-            overview, views = web.OverviewCache(fleet.control, loop.time), PublicViews(fleet.control, loop.time)
+            overview = web.OverviewCache(fleet.control, loop.time)
+            views = PublicViews(fleet.control, loop.time)
             self._page = web.Page(self.backend, overview, views)
 
     def on_start(self) -> None:

@@ -22,9 +22,12 @@ from kernel.errors import ArgosyError
 T = TypeVar("T")
 
 #: Steps of jobs in one turn of the loop, and the least and the most seconds that they get.
-STEPS_PER_TURN, TURN_S_MIN, TURN_S = 200, 0.001, 0.005
+STEPS_PER_TURN = 200
+TURN_S_MIN = 0.001
+TURN_S = 0.005
 #: Bytes of history that are delivered to a reader at a time, and events that are searched for them.
-PIECE_BYTES, EVENTS_SEARCHED_MAX = 1024 * 1024, 500
+PIECE_BYTES = 1024 * 1024
+EVENTS_SEARCHED_MAX = 500
 #: Bytes of events that wait to be matched with watchers; beyond that, events are read from history.
 EVENTS_BYTES_MAX = 16 * 1024 * 1024
 #: Events that wait for readers, counted once per range; beyond that, no further events are matched.
@@ -171,7 +174,8 @@ class _Range:
     def step(self) -> bool:
         """Deliver the events to one subscription."""
         if not self._left:
-            self._batch, self._events = Batch(self._events), []
+            self._batch = Batch(self._events)
+            self._events = []
             self._left = list(reversed(self.subscriptions))
         if self._left:
             self._left.pop().deliver(self._batch)
@@ -274,7 +278,8 @@ class WatchSubscriptions:
         self._events.clear()
         self._bytes = 0
         self._store_watch = None
-        early, self._early = self._early, []
+        early = self._early
+        self._early = []
         for subscription in early:
             subscription.open()
         if self._ranges:
@@ -387,7 +392,8 @@ class WatchSubscription:
         self._leave()
 
     def _leave(self) -> None:
-        joined, self._joined = self._joined, None
+        joined = self._joined
+        self._joined = None
         if joined is not None:
             self._source.subscriptions.leave(self, joined)
 

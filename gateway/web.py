@@ -111,7 +111,8 @@ class OverviewCache:
         self._control = control
         self._now = now
         self._taken = float("-inf")
-        self._body, self._tag = b"", ""
+        self._body = b""
+        self._tag = ""
         self._waiting: list[Callable[[bytes, str], None]] = []
 
     def get(self, then: Callable[[bytes, str], None]) -> None:
@@ -138,7 +139,8 @@ class OverviewCache:
         self._body = json.dumps(overview_of(parts), separators=(",", ":")).encode()
         self._tag = f'"{hashlib.sha256(self._body).hexdigest()[:32]}"'
         self._taken = self._now()
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for then in waiting:
             then(self._body, self._tag)
 

@@ -32,7 +32,8 @@ VOTERS_S = 30.0
 #: Seconds between two looks of a member at its own entry in the member list.
 ENTRY_S = 5.0
 #: Seconds between two searches at the addresses of ``--join``: doubling from the first to the last.
-SEARCH_S_FIRST, SEARCH_S_LAST = 1.0, 16.0
+SEARCH_S_FIRST = 1.0
+SEARCH_S_LAST = 16.0
 
 
 async def ask(actor: Ref, message: Any) -> Any:
@@ -120,7 +121,8 @@ async def find_moved(net: HostNet, addresses: Sequence[str]) -> None:
 
     Without a quorum, members that have moved cannot publish their new addresses.
     """
-    guest, pause = Hello("", "", "", GUEST, 0), SEARCH_S_FIRST
+    guest = Hello("", "", "", GUEST, 0)
+    pause = SEARCH_S_FIRST
     while net.client_tls is not None:
         await asyncio.sleep(pause)
         if not net.lacks_links():

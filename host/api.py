@@ -54,13 +54,16 @@ class ClientApi:
 
     async def serve(self, actors: HostActors, exporter: Exporter) -> None:
         """Start the actors and wait until they listen; raises :class:`HostError`."""
-        config, member, loop = self.config, self.membership, asyncio.get_running_loop()
+        config = self.config
+        member = self.membership
+        loop = asyncio.get_running_loop()
         listening: asyncio.Future[None] = loop.create_future()
         on_open = partial(self._on_open, listening)
         fleet = FleetAccess(
             actors.control, socket_paths(self.folder), host_names(config), config.locksmith_clients, config.open_keys
         )
-        system, raft = actors.system, actors.raft
+        system = actors.system
+        raft = actors.raft
         tls = dict.fromkeys(tls_addresses(config), self.tls) if self.tls is not None else {}
         if member.role == AGENT:
             gateway = system.spawn(

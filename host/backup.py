@@ -39,7 +39,9 @@ T = TypeVar("T")
 #: Seconds without output after which a dump command has failed, unless its time limit was raised.
 SILENT_S = 3600.0
 #: Seconds that a request waits for output, that the host has to answer, and between attempts to reach it.
-_WAIT_S, _ANSWER_S, _AGAIN_S = 5.0, 60.0, 0.5
+_WAIT_S = 5.0
+_ANSWER_S = 60.0
+_AGAIN_S = 0.5
 
 
 class _Exchanged(msgspec.Struct):
@@ -141,8 +143,11 @@ class LocalHost:
                 self._ask(unit_verbs.EXCHANGE_HERE(writer.unit, session), bool)
 
     def _output(self, writer: Writer, session: str) -> Iterator[bytes]:
-        size, heard, answer = 0, time.monotonic(), _Exchanged([], None, "")
-        deadline, remedy = heard + self._dump_s, "--dump-timeout raises the limit"
+        size = 0
+        heard = time.monotonic()
+        answer = _Exchanged([], None, "")
+        deadline = heard + self._dump_s
+        remedy = "--dump-timeout raises the limit"
         while answer.code is None:
             if time.monotonic() > deadline:
                 raise VolumeError(f"the dump command of {writer.unit} has not ended within {self._dump_s} s; {remedy}")
@@ -152,7 +157,8 @@ class LocalHost:
             for stream, data in answer.output:
                 if stream == STDOUT:
                     yield data
-                    size, heard = size + len(data), time.monotonic()
+                    size = size + len(data)
+                    heard = time.monotonic()
                 else:
                     click.echo(data, err=True, nl=False)
         if answer.code or not size:
@@ -196,7 +202,8 @@ def main(
         repository.restic().remove_dead_locks()
         return
     try:
-        address, text = os.environ.get("RESTIC_REPOSITORY", ""), os.environ.get(VARIABLE)
+        address = os.environ.get("RESTIC_REPOSITORY", "")
+        text = os.environ.get(VARIABLE)
         policy = Policy.parse(text) if text else Policy(keep)
         moment = os.environ.get(MOMENT_VARIABLE, "")
         job = BackupJob(volumes, address, keep, max_pause, series, tags, with_files, policy, moment)

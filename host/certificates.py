@@ -25,7 +25,8 @@ from transport.identity import IdentityFolder
 logger = logging.getLogger("argosy.certificates")
 
 #: Seconds between two checks, and before a failed one is retried.
-CHECK_S, AGAIN_S = 3600.0, 5.0
+CHECK_S = 3600.0
+AGAIN_S = 5.0
 #: Seconds between two checks whether this host has become a voter, and needs the authority's key.
 VOTE_S = 1.0
 #: Seconds between two looks at the wall clock, which may be set at any time.

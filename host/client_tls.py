@@ -37,7 +37,8 @@ def client_tls(config: HostConfig, folder: Path) -> ClientTls | None:
     if not config.client_tls:
         return None
     own = folder / "identity"
-    certificate, key = config.tls_certificate or str(own / _FILE_NAME), config.tls_key or str(own / "host.key")
+    certificate = config.tls_certificate or str(own / _FILE_NAME)
+    key = config.tls_key or str(own / "host.key")
 
     def with_certificate(path: str) -> UserTls:
         is_lenient = not config.tls_client_required
@@ -76,7 +77,8 @@ class ServerCertificate:
     async def run(self) -> None:
         """Until the task is cancelled.  With the authority's key, the first certificate is written at once."""
         validity: ca.Validity | None = None
-        pause, problem = _FIRST_AGAIN_S, ""
+        pause = _FIRST_AGAIN_S
+        problem = ""
         while True:
             try:
                 if validity is None or validity.is_due(ca.utc_now()) or not validity.includes(ca.utc_now()):

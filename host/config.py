@@ -181,7 +181,8 @@ def split_address(text: str, what: str, problems: list[str]) -> tuple[str, int]:
     try:
         host, port = split_host_port(text)
     except ValueError:
-        host, port = "", 0
+        host = ""
+        port = 0
     if text.startswith("https://") and what in ("--client", "--grpc"):
         problems.append(f"{what}: {text!r} is not HOST:PORT; --client-tls HOST:PORT serves HTTP and gRPC with TLS")
         return "", 0

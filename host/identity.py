@@ -24,7 +24,8 @@ from .membership import HostError, Membership
 logger = logging.getLogger("argosy.host")
 
 #: Seconds between two looks at a host's former address, and for how long after the move they go on.
-FORMER_S, FORMER_S_MAX = 20.0, 86_400.0
+FORMER_S = 20.0
+FORMER_S_MAX = 86_400.0
 #: Seconds for which a second holder is reported after its last sign of life.
 REPORT_S = 60.0
 
@@ -42,11 +43,14 @@ class IdentityGuard:
     """Checks a host's former address at its start, and watches for a second holder afterwards."""
 
     def __init__(self, config: HostConfig, folder: Path, membership: Membership) -> None:
-        self._config, self._folder, self._membership = config, folder, membership
+        self._config = config
+        self._folder = folder
+        self._membership = membership
         self._path = folder / "address.json"
         self._here = _Place(membership.machine, config.public_transport, config.transport)
         self._before = self._load()
-        self._twin, self._twin_seen = "", -math.inf
+        self._twin = ""
+        self._twin_seen = -math.inf
 
     def check(self) -> None:
         """Before the host listens or dials: raise :class:`HostError` if it is a copy of one that runs."""
@@ -80,7 +84,8 @@ class IdentityGuard:
 
     def saw_twin(self, address: str) -> None:
         """Another host has proved that it has this one's identity."""
-        self._twin, self._twin_seen = address, time.monotonic()
+        self._twin = address
+        self._twin_seen = time.monotonic()
 
     async def watch(self, report: Callable[[str], None], incarnation: str) -> None:
         """Report a second holder until the task is cancelled.  A machine that was replaced may boot again."""

@@ -19,9 +19,11 @@ from .config import HostConfig
 from .membership import HostError, Membership
 
 #: Seconds for which the join is retried while no voter can admit this host, and between two rounds.
-JOIN_S, RETRY_S = 15.0, 0.5
+JOIN_S = 15.0
+RETRY_S = 0.5
 #: Timeouts in seconds for fetching the cluster's authority, and for the admission.
-AUTHORITY_S, ADMIT_S = 10.0, 20.0
+AUTHORITY_S = 10.0
+ADMIT_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -89,7 +89,8 @@ def found_cluster(config: HostConfig, folder: Path) -> Membership:
     """Create a cluster with this host as its only voter (``--bootstrap``)."""
     from transport import ca
 
-    machine, cluster = secrets.token_hex(16), secrets.token_hex(16)
+    machine = secrets.token_hex(16)
+    cluster = secrets.token_hex(16)
     certificate, key = ca.make_authority(cluster)
     identity_dir = folder / "identity"
     tls.save(identity_dir, ca.issue(certificate, key, machine, "machine"))

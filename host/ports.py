@@ -59,7 +59,8 @@ class HostPorts:
 
     def __init__(self, config: HostConfig, folder: Path, membership: Membership, reboot: Callable[[], None]) -> None:
         """``reboot`` is called to boot the slot that the boot record names."""
-        loop, machine = asyncio.get_running_loop(), membership.machine
+        loop = asyncio.get_running_loop()
+        machine = membership.machine
         self._disk = RealDisk(loop, folder / "raft")
         try:
             self._processes = make_processes(config.supervisor, loop, folder)
@@ -84,7 +85,8 @@ class HostPorts:
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
         listeners = Address.parse(config.ingress_http), Address.parse(config.ingress_https)
-        self._proxy, self._announcer = HaproxyPort(folder, *listeners), KeepalivedPort(folder, *listeners)
+        self._proxy = HaproxyPort(folder, *listeners)
+        self._announcer = KeepalivedPort(folder, *listeners)
         self._addresses = HostAddresses(folder, listeners, config.public_address)
         address = network_address(config)
         self._network = HostNetwork(folder, machine, address, config.engine, config.public_address) if address else None

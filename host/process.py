@@ -176,7 +176,8 @@ class HostProcess:
             self.net.on_stranger = lineage.saw_stranger
             self._run(lineage.run())
             if self._client_tls is not None and not self.config.tls_certificate:
-                identity, status = IdentityFolder(self.folder / "identity"), partial(ask, self.actors.raft, Status())
+                identity = IdentityFolder(self.folder / "identity")
+                status = partial(ask, self.actors.raft, Status())
                 self._run(ServerCertificate(identity, tls_names(self.config), status, self._ask_control).run())
             await self._serve_clients(addresses)
             self._run(self._exchange_addresses())
@@ -184,10 +185,12 @@ class HostProcess:
             self._run(self._publish_and_serve(self._store_only, addresses))
 
     async def _open_transport(self, rng: RealRng) -> None:
-        member, identity_dir = self.membership, self.folder / "identity"
+        member = self.membership
+        identity_dir = self.folder / "identity"
         listening = dialing = None
         if member.secure:
-            listening, dialing = tls.server_context(identity_dir), tls.client_context(identity_dir)
+            listening = tls.server_context(identity_dir)
+            dialing = tls.client_context(identity_dir)
             self._keeper = CertificateKeeper(
                 IdentityFolder(identity_dir),
                 member.machine,
@@ -225,7 +228,8 @@ class HostProcess:
         self._host_ports = HostPorts(self.config, self.folder, self.membership, self._reboot)
         if self._store_only is not None:
             return self._host_ports.for_store(rng, self.net)
-        ports, is_service = self._host_ports.for_actors(rng, self.net, keyring), is_system_service()
+        ports = self._host_ports.for_actors(rng, self.net, keyring)
+        is_service = is_system_service()
         if command := self.config.reboot_command or ("systemctl reboot" if is_service else ""):
             distribution = HostDistribution(
                 lambda: self._run(reboot(command)),
@@ -237,7 +241,8 @@ class HostProcess:
 
     def _boot(self, ports: Ports, addresses: list[tuple[str, int]], dispatcher: LoopDispatcher) -> HostActors:
         """Start the actors."""
-        config, member = self.config, self.membership
+        config = self.config
+        member = self.membership
         pool = PoolDispatcher(config.name)
         authority = IdentityFolder(self.folder / "identity") if member.secure else None
         environment = Environment(member.cluster, ports, dispatcher, pool, authority, self.end, config.store_prefix)
@@ -255,7 +260,8 @@ class HostProcess:
 
     async def _exchange_addresses(self) -> None:
         """Publish this host's addresses, and save those of the other members."""
-        raft, member = self.actors.raft, self.membership
+        raft = self.actors.raft
+        member = self.membership
         guard = IdentityGuard(self.config, self.folder, member)
         guard.settle()
         self.net.on_twin = guard.saw_twin
@@ -273,7 +279,8 @@ class HostProcess:
             self.end(error)
 
     async def _publish_and_serve(self, store_only: StoreOnly, addresses: list[tuple[str, int]]) -> None:
-        raft, config = self.actors.raft, self.config
+        raft = self.actors.raft
+        config = self.config
         try:
             self._metrics = await serve_metrics(store_only, raft, self._exporter())
             member = (config.name, config.transport, store_only.urls)

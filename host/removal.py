@@ -48,7 +48,9 @@ class Removal:
     """Each public method is a step, and can be repeated."""
 
     def __init__(self, folder: Path, engine: str, membership: Membership | None) -> None:
-        self._folder, self._engine, self._membership = folder, engine, membership
+        self._folder = folder
+        self._engine = engine
+        self._membership = membership
 
     def stop_host(self) -> None:
         """The host withdraws its units from the traffic, and stops them in order."""
@@ -188,7 +190,8 @@ def main() -> int:
     """Take every step, even after one has failed."""
     settings, _ = read_file(SETTINGS)
     folder = Path(settings.get("data-dir") or JOINED_DATA_DIR)
-    removal, status = Removal(folder, settings.get("engine") or HostConfig().engine, Membership.load(folder)), 0
+    removal = Removal(folder, settings.get("engine") or HostConfig().engine, Membership.load(folder))
+    status = 0
     for step in (
         removal.stop_host,
         removal.stop_units,

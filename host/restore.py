@@ -76,7 +76,8 @@ def restore(
         _void_grants(store)
         forget_machines(store, membership.machine)
         _install(folder, source, bump)
-    context, locked = str(folder / "context.toml"), _locked(store, keyring)
+    context = str(folder / "context.toml")
+    locked = _locked(store, keyring)
     return Restored(store.revision, _count(source), context, locked, membership.cluster, source.notes + _missing(store))
 
 
@@ -130,7 +131,8 @@ def _filling(folder: Path, source: Source) -> Iterator[None]:
     """Lock and mark a directory while it is filled, and remove what was written if that fails."""
     try:
         _check_is_free(folder, source)
-        existed, had_lock = folder.exists(), (folder / "lock").exists()
+        existed = folder.exists()
+        had_lock = (folder / "lock").exists()
         lock = lock_directory(folder)
         try:
             _check_is_free(folder, source)  # again, now that nobody else can change it

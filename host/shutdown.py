@@ -22,7 +22,8 @@ logger = logging.getLogger("argosy.host")
 #: Seconds after which the reboot command is run again if the machine is still up.
 REBOOT_AGAIN_S = 30.0
 #: Seconds that preparing a restart may take, and the transfer of leadership.
-PREPARE_S, TRANSFER_S = 3.0, 1.0
+PREPARE_S = 3.0
+TRANSFER_S = 1.0
 #: Seconds that the ingress may take to bind its records to the lease of the restart.
 SERVING_S = 1.0
 #: Seconds between two polls for the leader during the transfer.
@@ -30,7 +31,8 @@ TRANSFER_CHECK_S = 0.01
 #: Seconds that systemd's answer may take.
 SYSTEMCTL_S = 5.0
 #: Seconds that all units together have to stop when the machine shuts down, and that the host needs afterwards.
-STOP_UNITS_S, END_S = 900.0, 15.0
+STOP_UNITS_S = 900.0
+END_S = 15.0
 #: Seconds that canceled tasks have to end, before they are canceled again.
 _CANCEL_S = 2.0
 #: Exists while the removal of the package stops the host.

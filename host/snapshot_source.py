@@ -24,7 +24,8 @@ from .etcd_data.log import missing_writes
 from .etcd_data.v2_keys import some_v2_key
 from .membership import HostError
 
-_SHA256_BYTES, _BLOCK_BYTES = 32, 512
+_SHA256_BYTES = 32
+_BLOCK_BYTES = 512
 _NO_V2_KEYS = "keys of etcd's v2 API are not in its database, and were not imported"
 
 

@@ -51,9 +51,12 @@ class Watchdog:
 
     def _watch(self) -> None:
         """One tick."""
-        began, is_held, is_active = time.monotonic(), self._meter.look(), False
+        began = time.monotonic()
+        is_held = self._meter.look()
+        is_active = False
         if (cpu_s := self._meter.cpu_s()) != self._cpu_s:
-            self._cpu_s, self._computed_at = cpu_s, began
+            self._cpu_s = cpu_s
+            self._computed_at = began
         with self._net.lock:
             if began - self._computed_at < BLOCKED_S:
                 is_active = self._stand_in.tick()

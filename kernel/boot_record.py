@@ -193,7 +193,8 @@ class BootRecord(_Stored):
 
     def cancel_trial(self) -> None:
         """Forget a trial whose slot was never started."""
-        self.trial, self.tries = "", 0
+        self.trial = ""
+        self.tries = 0
 
     def commit(self, running: str, pending_probes: Iterable[str] = ()) -> None:
         """Keep the running version, if it is still on trial."""

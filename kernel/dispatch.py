@@ -136,7 +136,8 @@ class Deadlines:
         if self.first() > now:
             return None
         pending = heapq.heappop(self._heap)[2]
-        action, pending.action = pending.action, None
+        action = pending.action
+        pending.action = None
         return action
 
 
@@ -157,7 +158,8 @@ class LoopDispatcher:
         self._turn = Turn()
         self.clock = time.monotonic
         self.turns = 0
-        self._longest_run_s, self._longest_run_of = 0.0, ""
+        self._longest_run_s = 0.0
+        self._longest_run_of = ""
 
     def adopt_thread(self) -> None:
         """Call once from the thread that runs the loop."""
@@ -187,7 +189,8 @@ class LoopDispatcher:
             for _ in range(RUNS_PER_TURN_MAX * (1 + int(more_s / TURN_S_MAX))):
                 if not ready or turn.now >= end:
                     break
-                mailbox, began = ready.popleft(), turn.now
+                mailbox = ready.popleft()
+                began = turn.now
                 try:
                     mailbox.run(MAILBOX_BUDGET, turn)
                 except Exception:  # a fault of the kernel itself must not end everybody's thread
@@ -202,7 +205,8 @@ class LoopDispatcher:
 
     def take_longest_run(self) -> tuple[float, str]:
         """The seconds and the path of the longest run of a mailbox since the last call."""
-        seconds, self._longest_run_s = self._longest_run_s, 0.0
+        seconds = self._longest_run_s
+        self._longest_run_s = 0.0
         return seconds, self._longest_run_of
 
     def call_later(self, delay: float, action: Callable[[], None]) -> Cancellable:
@@ -232,7 +236,9 @@ class LoopDispatcher:
 
     def _ring(self) -> None:
         """Call what is due.  The loop counts whole milliseconds, so that it may be early by one."""
-        self._alarm, self._alarm_at = None, -math.inf  # set again at the end, and not meanwhile
+        # set again at the end, and not meanwhile
+        self._alarm = None
+        self._alarm_at = -math.inf
         now = self.clock()
         try:
             while action := self._deadlines.take(now + LOOP_TIMER_S):

@@ -126,7 +126,8 @@ class Future(pykka.Future[T], Generic[T]):
             self._value = value
             self._exc_info = exc_info
             self._done = True
-            event, callbacks = self._event, self._callbacks
+            event = self._event
+            callbacks = self._callbacks
             self._callbacks = None
         if event is not None:
             event.set()

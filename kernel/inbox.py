@@ -143,7 +143,8 @@ class Inbox:
             with lock:
                 if self.user is NOTHING:
                     user: deque[Any] = deque()
-                    self.append, self.take = user.append, user.popleft
+                    self.append = user.append
+                    self.take = user.popleft
                     self.user = user
                     if not self.closed:
                         self.room = self.actor_class.mailbox_messages_max

@@ -122,7 +122,8 @@ class Mailbox(Inbox):
 
     def run(self, budget: int, turn: Turn) -> None:
         """Handle at most ``budget`` messages; called by the dispatcher only, which sets ``turn.now``."""
-        previous, begun = turn.mailbox, turn.now
+        previous = turn.mailbox
+        begun = turn.now
         turn.mailbox = self
         try:
             if not self.started:
@@ -147,8 +148,10 @@ class Mailbox(Inbox):
 
     def _handle(self, budget: int, until: float) -> int:
         """Handle messages until there are no more of them, or something else comes first; how many."""
-        queue, take = self.user, self.take
-        actor, handlers = self.actor, self.actor_class._handlers
+        queue = self.user
+        take = self.take
+        actor = self.actor
+        handlers = self.actor_class._handlers
         for count in range(budget):
             if count & 7 == 2 and self.dispatcher.clock() >= until:  # the clock costs as much as a short handler
                 return count
@@ -159,7 +162,9 @@ class Mailbox(Inbox):
                     actor = self.actor
                     continue
                 if not queue:
-                    queue, take = self.user, self.take  # the first message creates them
+                    # the first message creates them
+                    queue = self.user
+                    take = self.take
                     if not queue:
                         return count
                 try:
@@ -305,7 +310,8 @@ class Mailbox(Inbox):
 
     def _discard_life(self) -> None:
         """End the timers, children and waiting handlers of this incarnation, and fail its unanswered asks."""
-        tasks, self.tasks = self.tasks, None
+        tasks = self.tasks
+        self.tasks = None
         for task in tasks or ():
             task.close()
         if self.timers:
@@ -313,7 +319,8 @@ class Mailbox(Inbox):
                 timer.cancel()
             self.timers = None
         if self.promises or tasks:
-            owed, self.promises = self.promises, None
+            owed = self.promises
+            self.promises = None
             error = ActorDeadError(f"{self.ref} ended before it answered")
             for debt in (*(tasks or ()), *(owed or ())):
                 debt.fail(error)
@@ -345,7 +352,8 @@ class Mailbox(Inbox):
                 del self.parent.children[self.path]
         if self.supervision is not None:
             self.supervision.forget(self)
-        watchers, self.watchers = self.watchers, None
+        watchers = self.watchers
+        self.watchers = None
         for watcher in watchers or ():
             watcher.push(Terminated(self.path, self.incarnation, reason))
         if self.actor_class.is_dismantled:

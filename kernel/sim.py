@@ -216,7 +216,8 @@ class World:
 
     def carry(self, source: SimMachine, target: str, lane: int, frame: bytes) -> None:
         """Take a frame across a link, with this run's faults."""
-        faults, draw = self.faults, self.random.random
+        faults = self.faults
+        draw = self.random.random
         if not self.healed and draw() < faults.loss:
             return
         copies = 2 if not self.healed and draw() < faults.duplicate else 1
@@ -329,7 +330,8 @@ class SimMachine:
         def resume() -> None:
             if self.life == incarnation and self.paused:
                 self.paused = False
-                held, self.held = self.held, []
+                held = self.held
+                self.held = []
                 for action in held:
                     action()
 
@@ -439,8 +441,10 @@ class SimNet(Net):
 
     def silent_s(self, machine: str) -> float:
         """A link is probed once a second, and a probe's fate is drawn when somebody asks."""
-        world, name = self._machine.world, self._machine.name
-        last, probed_at = self._acknowledged_at.get(machine, -math.inf), float(math.floor(world.now))
+        world = self._machine.world
+        name = self._machine.name
+        last = self._acknowledged_at.get(machine, -math.inf)
+        probed_at = float(math.floor(world.now))
         is_linked = machine in self._peers or world.calls(machine, name)
         if is_linked and last < probed_at and (other := world.round_trip(name, machine)) is not None and other.alive:
             last = self._acknowledged_at[machine] = probed_at
@@ -449,7 +453,8 @@ class SimNet(Net):
     def knock(self, address: str) -> None:
         """A machine's address is its name."""
         world = self._machine.world
-        other, took_s = world.round_trip(self._machine.name, address), self.round_trip_s(address)
+        other = world.round_trip(self._machine.name, address)
+        took_s = self.round_trip_s(address)
         if other is not None and took_s < KNOCK_S:
             world.call_later(took_s, partial(self._knocked, address, other.alive))
 
@@ -457,7 +462,8 @@ class SimNet(Net):
         self._knocks[address] = is_accepted
 
     def knocks(self) -> dict[str, bool]:
-        knocks, self._knocks = self._knocks, {}
+        knocks = self._knocks
+        self._knocks = {}
         return knocks
 
     def peer_addresses(self) -> list[str]:
@@ -592,7 +598,8 @@ class SimDisk(Disk):
             self._files[name] = _File(bytes(operation[2]))
         elif verb == "write":
             file = self._files[name]
-            offset, data = operation[2], operation[3]
+            offset = operation[2]
+            data = operation[3]
             _write(file.cached, offset, data)
             file.unsynced.append((offset, data))
         elif verb == "keep":

@@ -97,7 +97,9 @@ class Stats:
         Each message is booked with the run's mean; the wait is that of the oldest one.
         """
         self.handled += count
-        handling, waiting = self.handling, self.waiting  # as Histogram.observe does, for each run of each actor
+        # as Histogram.observe does, for each run of each actor
+        handling = self.handling
+        waiting = self.waiting
         handling.buckets[_bucket(BOUNDS_S, took / count)] += count
         handling.sum += took
         waiting.buckets[_bucket(BOUNDS_S, waited)] += 1

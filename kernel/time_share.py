@@ -8,7 +8,8 @@ from __future__ import annotations
 from .turns import Turns
 
 #: After a pause that has ended late, the work continues for this share of the delay, and at most for so many seconds.
-SHARE, SLICE_S_MAX = 0.5, 0.02
+SHARE = 0.5
+SLICE_S_MAX = 0.02
 
 
 class TimeShare:

@@ -28,7 +28,8 @@ SLOTS = ("A", "B")
 #: The name of the only file of an image that is a file system.
 IMAGE = "image"
 #: Its mount options, and the timeout of mounting in seconds.
-MOUNT_OPTIONS, MOUNT_S = "ro,nodev,nosuid", 60.0
+MOUNT_OPTIONS = "ro,nodev,nosuid"
+MOUNT_S = 60.0
 
 
 def _copies(folder: Path) -> list[Path]:
@@ -97,7 +98,8 @@ def root_of(folder: Path, slot: str, record: BootRecord) -> Path:
 
 def mount(folder: Path, slot: str, record: BootRecord) -> None:
     """Mount a slot that is a file system, read-only; raises ``OSError`` with the message of mount(8)."""
-    source, target = record.image(slot).source, root_of(folder, slot, record)
+    source = record.image(slot).source
+    target = root_of(folder, slot, record)
     if not source:
         return
     target.mkdir(exist_ok=True, mode=0o755)

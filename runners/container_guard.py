@@ -57,7 +57,8 @@ ENDED_MAX = 1000
 _DOUBT_S = 2.6
 #: Seconds for which a signal waits for the disk.
 _DISK_S_MAX = 0.05
-LOCK_FILE, ENDED_FILE = "guard.lock", "guard.ended"
+LOCK_FILE = "guard.lock"
+ENDED_FILE = "guard.ended"
 #: The lock that only a guard of this version holds.  Guards of all versions hold :data:`LOCK_FILE`.
 CURRENT_LOCK_FILE = "guard.3.lock"
 #: A guard holds this lock while it has signalled containers that are not recorded yet.
@@ -186,7 +187,8 @@ class Guard:
                 with suppress(RuntimeError):
                     firewall = Firewall(process.pid, partial(is_same_process, process.pid, process.start))
                     self._watches[container] = StorageWatch(process.follows, firewall)
-        has_lease, is_in_doubt = not self._lease.is_over(), self._lease.seconds_to_kill() < _DOUBT_S
+        has_lease = not self._lease.is_over()
+        is_in_doubt = self._lease.seconds_to_kill() < _DOUBT_S
         self._kill([one for one, watch in self._watches.items() if watch.must_end(has_lease, is_in_doubt)])
         if self._cut_off_path and not has_lease and any(watch.verdict.refuses for watch in self._watches.values()):
             self._announcing.run()
@@ -394,13 +396,16 @@ def _take_office(lock: int, lease_path: str, ready: int) -> None:
 
 def main() -> None:
     """Become a daemon, unless the machine has a guard already."""
-    path, lease_path, machine = sys.argv[1], sys.argv[2], sys.argv[3]
+    path = sys.argv[1]
+    lease_path = sys.argv[2]
+    machine = sys.argv[3]
     ready = daemonize({b".": 0})
     for ignored in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
         signal.signal(ignored, signal.SIG_IGN)
     os.chdir("/")
     folder = os.path.dirname(lease_path)
-    lock, current = _open_lock(folder, LOCK_FILE), _open_lock(folder, CURRENT_LOCK_FILE)
+    lock = _open_lock(folder, LOCK_FILE)
+    current = _open_lock(folder, CURRENT_LOCK_FILE)
     guard = Guard(path, lease_path, machine, *sys.argv[4:5])
     try:
         fcntl.flock(current, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -86,7 +86,8 @@ class LeaseFile:
             return file.read(LEASE.size)
 
     def _read_mapped(self) -> bytes:
-        status, mapped = os.stat(self._path), self._mapped
+        status = os.stat(self._path)
+        mapped = self._mapped
         if status.st_size < LEASE.size:
             return b""
         if mapped is None or not os.path.samestat(status, mapped[0]):
@@ -149,12 +150,15 @@ class Fence:
 
     def check(self) -> tuple[int, str]:
         """The signal that is due now for all processes, or 0, and a line for the log, which may be empty."""
-        due, before = self._lease.stage(), self.stage
+        due = self._lease.stage()
+        before = self.stage
         if due is Stage.KILL:
-            self.stage, self.signalled = due, True
+            self.stage = due
+            self.signalled = True
             return signal.SIGKILL, "" if before is due else "the machine's lease is over: killed"
         if due is Stage.STOP and before is Stage.RUN:
-            self.stage, self.signalled = due, True
+            self.stage = due
+            self.signalled = True
             return signal.SIGTERM, "the machine's lease runs out: stopping"
         if due is Stage.RUN and before is not Stage.RUN:
             self.stage, self._renewed_at = due, boottime()

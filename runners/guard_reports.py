@@ -86,7 +86,8 @@ class Reporter:
 
     def step(self, refused: Mapping[str, bool], has_lease: bool) -> None:
         """Do what is due; call it several times a second.  The arguments are those of :meth:`Findings.is_due`."""
-        now, contacts = boottime(), self._contacts
+        now = boottime()
+        contacts = self._contacts
         if refused and now - self._read_at >= _READ_S:
             self._read_at = now
             self._reading.run()

@@ -23,9 +23,11 @@ from .fence import boottime
 #: The label with the mount points of the volumes that a container follows, as a list in JSON.
 STORAGE_LABEL = "argosy.follows"
 #: Seconds between two probes, and without an answer after which the storage counts as silent.
-PROBE_S, SILENT_S = 0.25, 2.5
+PROBE_S = 0.25
+SILENT_S = 2.5
 #: Seconds that the firewall has to refuse a container's traffic, and that a container may then stay without an answer.
-REFUSE_S, CUT_OFF_S_MAX = 0.8, 60.0
+REFUSE_S = 0.8
+CUT_OFF_S_MAX = 60.0
 #: Beside the volume's data, where no container sees it.
 _PROBE_FILE = "argosy-probe"
 _BLOCK = 4096
@@ -159,7 +161,8 @@ class StorageWatch:
         self._mounts = mounts
         self._firewall = firewall
         self._is_refused = self._is_closed = False
-        self._doubts, self._changed = threading.Event(), threading.Event()
+        self._doubts = threading.Event()
+        self._changed = threading.Event()
         try:
             for work in (self._probe, self._filter):
                 threading.Thread(target=work, daemon=True).start()
@@ -209,7 +212,8 @@ class StorageWatch:
                     self._firewall.lift()
                 pause_s = _LAPSE_S / 3 if self._is_refused else None
             except OSError:
-                self._is_refused, pause_s = False, PROBE_S
+                self._is_refused = False
+                pause_s = PROBE_S
             if not self._is_closed:
                 self._changed.wait(pause_s)
         with suppress(OSError):

@@ -70,7 +70,8 @@ class Attendant:
 
     def _ready(self, seconds: float) -> list[Stream]:
         """Voters come first, because their heartbeats cannot wait; then whoever has waited longest."""
-        poll, readable = select.poll(), self._readable
+        poll = select.poll()
+        readable = self._readable
         with self._lock:
             for stream in (*self._voters.values(), *self._backed_up.values()):
                 poll.register(stream.descriptor, select.POLLIN | (select.POLLOUT if stream.unsent_bytes else 0))

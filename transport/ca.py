@@ -114,7 +114,8 @@ def _load_key(key: bytes) -> ec.EllipticCurvePrivateKey:
 def _load_request(request: bytes) -> x509.CertificateSigningRequest:
     try:
         csr = x509.load_pem_x509_csr(request)
-        is_signed, key = csr.is_signature_valid, csr.public_key()
+        is_signed = csr.is_signature_valid
+        key = csr.public_key()
     except _UNREADABLE as error:
         raise IdentityError(f"not a signing request: {error}") from None
     if not is_signed:

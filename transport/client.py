@@ -197,7 +197,8 @@ class Client:
             self._connect_one(deadline)
 
     def _connect_one(self, deadline: float) -> None:
-        endpoint, tunnel = self._endpoints[0], self._route.tunnel
+        endpoint = self._endpoints[0]
+        tunnel = self._route.tunnel
         wait = _connect_s(deadline)
         if tunnel is not None:
             left = max(wait, deadline - time.monotonic())
@@ -238,7 +239,9 @@ class Client:
 
     def _rival(self, endpoint: str, route: _Route) -> Client:
         rival = Client([endpoint], self._credentials, self._guest)
-        rival._hello, rival._sent_on, rival._route = self._hello, True, route
+        rival._hello = self._hello
+        rival._sent_on = True
+        rival._route = route
         return rival
 
     def _choose(self, rivals: list[Client], deadline: float) -> None:
@@ -266,7 +269,10 @@ class Client:
 
     def _take_over(self, rival: Client) -> None:
         assert rival._socket is not None
-        self._socket, self._ssh, self._reader, self.server = rival._socket, rival._ssh, rival._reader, rival.server
+        self._socket = rival._socket
+        self._ssh = rival._ssh
+        self._reader = rival._reader
+        self.server = rival.server
         self.distance_s = rival.distance_s
         if self._ssh is None and len(self._endpoints) > 1:
             probe_when_idle(self._socket, 1, 1, SILENT_S - 1)
@@ -389,7 +395,8 @@ class Client:
 
     def close(self) -> None:
         """Drop the link; the next ask opens one again."""
-        ssh, self._ssh = self._ssh, None
+        ssh = self._ssh
+        self._ssh = None
         if ssh is not None and self._is_abandoned:
             ssh.release()
         elif ssh is not None:

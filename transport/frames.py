@@ -43,7 +43,8 @@ class FrameReader:
             self._buffer += data
             if len(self._buffer) < self._needed:
                 return []
-            data, self._buffer = bytes(self._buffer), bytearray()
+            data = bytes(self._buffer)
+            self._buffer = bytearray()
         out: list[bytes] = []
         at = 0
         self._needed = 4

@@ -59,7 +59,8 @@ class GuardReports:
         while True:
             with suppress(BlockingIOError):
                 return connection.recv(len(PREFIX), socket.MSG_PEEK)
-            is_readable, descriptor = asyncio.Event(), connection.fileno()
+            is_readable = asyncio.Event()
+            descriptor = connection.fileno()
             self._loop.add_reader(descriptor, is_readable.set)
             try:
                 await is_readable.wait()

@@ -20,7 +20,10 @@ HANDSHAKE_S_MAX = 5.0
 HELLO_BYTES_MAX = 4096
 
 #: Roles: a voter or learner, a machine without a vote, an operator, and a machine that wants to join.
-MACHINE, AGENT, CLIENT, GUEST = "machine", "agent", "client", "guest"
+MACHINE = "machine"
+AGENT = "agent"
+CLIENT = "client"
+GUEST = "guest"
 
 
 class HandshakeError(FrameError):

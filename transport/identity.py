@@ -128,7 +128,8 @@ class IdentityFolder:
         """Add authorities and keys from a voter; returns whether any was new."""
         if self._clock() >= ca.validity(self.certificate).end:
             return False  # a clock that is years ahead would drop every authority as expired, with its key
-        known, known_keys = self.certificates, self.keys
+        known = self.certificates
+        known_keys = self.keys
         merged = ca.merge(known, certificates, self._clock())
         merged_keys = ca.merge_keys(merged, known_keys, keys)
         if merged_keys != known_keys:

@@ -55,7 +55,8 @@ class Knocker:
     def outcomes(self) -> dict[str, bool]:
         """By address, whether a knock was accepted or refused since the last call."""
         self._collect()
-        outcomes, self._outcomes = self._outcomes, {}
+        outcomes = self._outcomes
+        self._outcomes = {}
         return outcomes
 
     def close(self) -> None:
@@ -89,7 +90,8 @@ class Knocker:
             self._outcomes[address] = False  # of several addresses, a host listens only on one
 
     def _collect(self) -> None:
-        poll, oldest = select.poll(), time.monotonic() - KNOCK_S
+        poll = select.poll()
+        oldest = time.monotonic() - KNOCK_S
         for descriptor in self._open:
             poll.register(descriptor, select.POLLOUT)
         ended = {descriptor for descriptor, _ in poll.poll(0)}

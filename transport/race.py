@@ -34,7 +34,8 @@ def race(
     ``extra_s``: how much longer than usual the attempts need, because of their distance.
     Raises an ``ExceptionGroup`` if all fail.
     """
-    begun, chosen = _Attempts(close), None
+    begun = _Attempts(close)
+    chosen = None
     try:
         for attempt in attempts:
             begun.add(attempt)

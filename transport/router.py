@@ -33,8 +33,11 @@ from .frames import FRAME_BYTES_MAX
 from .handshake import AGENT, GUEST
 
 #: The kinds of frames.
-TELL, ASK, REPLY = 0, 1, 2
-CONTROL, BULK = 0, 1
+TELL = 0
+ASK = 1
+REPLY = 2
+CONTROL = 0
+BULK = 1
 _AGENT: Final = AGENT + "-"
 #: Actors that agents may reach: their server, the relay of HTTP requests, the source of releases, and the collector
 #: of figures.
@@ -191,7 +194,8 @@ class Router:
     def receive(self, sender: str, frame: bytes) -> None:
         """Handle one frame of a machine or client; raises :class:`FrameError` if it is invalid."""
         try:
-            is_agent, sender = sender.startswith(_AGENT), sender.removeprefix(_AGENT)
+            is_agent = sender.startswith(_AGENT)
+            sender = sender.removeprefix(_AGENT)
             parts = decode(frame)
             if type(parts) is not list or not parts:
                 raise FrameError("a frame is an array")

@@ -19,7 +19,9 @@ def keep_self_signed(folder: Path, hosts: list[str], days: int) -> tuple[str, st
 
     Raises ``OSError`` and ``IdentityError``.
     """
-    certificate, key, now = folder / "cert.pem", folder / "key.pem", ca.utc_now()
+    certificate = folder / "cert.pem"
+    key = folder / "key.pem"
+    now = ca.utc_now()
     if certificate.exists() and key.exists() and now < ca.validity(certificate.read_bytes()).end:
         return str(certificate), str(key)
     private = ec.generate_private_key(ec.SECP256R1())

@@ -22,7 +22,8 @@ _DESTINATION = re.compile(r"[\w\[][\w.@:/%+\[\]-]*", re.ASCII)
 _ADDRESS = re.compile(r"[\w\[][\w.:%\[\]-]*:\d+", re.ASCII)
 #: What ssh says if it would have needed a password, a passphrase, or the confirmation of a host key.
 _NEEDS_ANSWER = re.compile("Permission denied|Host key verification failed")
-_COMPLAINT_BYTES_MAX, _COMPLAINT_LINES = 4096, 2
+_COMPLAINT_BYTES_MAX = 4096
+_COMPLAINT_LINES = 2
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,7 +46,8 @@ async def accept(loop: asyncio.AbstractEventLoop, listener: socket.socket) -> so
             return listener.accept()[0]
         except BlockingIOError:
             pass
-        is_readable, descriptor = asyncio.Event(), listener.fileno()
+        is_readable = asyncio.Event()
+        descriptor = listener.fileno()
         loop.add_reader(descriptor, is_readable.set)
         try:
             await is_readable.wait()
@@ -92,7 +93,8 @@ class Stream:
         self._lock = lock
         self.descriptor = connection.fileno()
         self.session: ssl.SSLObject | None = None
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._receiver: Receiver | None = None
         self._unsent = bytearray()
         self._is_reading = self._is_writing = False  # whether the loop watches the socket for that
@@ -162,7 +164,8 @@ class Stream:
     def _on_readable(self) -> None:
         if not self._is_reading:
             return
-        before, self._read_at = self._read_at, self._loop.time()
+        before = self._read_at
+        self._read_at = self._loop.time()
         with self._lock:
             is_drained = self._read(self._read_at - before > RECHECK_S)
         self._deliver()
@@ -177,7 +180,8 @@ class Stream:
     def _read(self, was_quiet: bool = False) -> bool:
         """Read a turn's share; whether the socket has said that it has no more."""
         assert self._receiver is not None
-        session, pieces = self.session, 0
+        session = self.session
+        pieces = 0
         try:
             if session is not None and self._incoming.pending:
                 self._decrypt(session, b"")
@@ -319,6 +323,8 @@ class Stream:
             self._unsent = bytearray()
             self._watch_writes()
             self.socket.close()
-            receiver, self._receiver = self._receiver, None  # a cycle with it might never be collected
+            # a cycle with it might never be collected
+            receiver = self._receiver
+            self._receiver = None
         if receiver is not None:
             self._loop.call_soon(receiver.connection_lost)

@@ -45,7 +45,8 @@ from .user_tls import describe
 logger = logging.getLogger("argosy.transport")
 
 #: Lanes: separate links, so that snapshots, blobs and other large frames never delay a heartbeat.
-CONTROL, BULK = 0, 1
+CONTROL = 0
+BULK = 1
 LANES = (CONTROL, BULK)
 #: Bytes that may wait on one link; beyond it frames are dropped and counted.
 SEND_QUEUE_BYTES_MAX = 32 * 1024 * 1024
@@ -54,23 +55,31 @@ HELD_BYTES_MAX = 64 * 1024 * 1024
 #: Frames that may wait for an agent's new bulk link to a voter.
 EARLY_FRAMES_MAX = 100
 #: Links that others may open to this host, and the share of this process's file descriptors that they may use.
-INBOUND_LINKS_MAX, DESCRIPTORS_PART = 16_384, 0.3
+INBOUND_LINKS_MAX = 16_384
+DESCRIPTORS_PART = 0.3
 #: Links whose TLS or hello is not complete, and links of guests, who have no certificate.
-STRANGERS_MAX, GUESTS_MAX = 128, 32
+STRANGERS_MAX = 128
+GUESTS_MAX = 32
 #: Limits of a guest: bytes of a frame, frames, and seconds.  Guests ask for the cluster's authority, or to join.
-GUEST_FRAME_BYTES_MAX, GUEST_FRAMES_MAX, GUEST_S_MAX = 16 * 1024, 100, 60.0
+GUEST_FRAME_BYTES_MAX = 16 * 1024
+GUEST_FRAMES_MAX = 100
+GUEST_S_MAX = 60.0
 #: Connections that wait to be accepted, and seconds to wait when there are no free file descriptors.  The queue
 #: must hold the leader's knocks, and the attempts of other voters, for as long as a host may stall.
-BACKLOG_MAX, ACCEPT_AGAIN_S = 512, 0.1
+BACKLOG_MAX = 512
+ACCEPT_AGAIN_S = 0.1
 #: While more connections than this wait to be accepted, those that have waited for so many seconds are closed.
-_CONGESTED, _STALE_S = 32, 2.0
+_CONGESTED = 32
+_STALE_S = 2.0
 #: Longest reason for refusing a link, in characters: the peer may have chosen some of them.
 REASON_CHARS_MAX = 300
 #: Seconds between attempts to open a link: doubling from the first to the last, with jitter.
-RECONNECT_S_FIRST, RECONNECT_S_LAST = 0.05, 1.0
+RECONNECT_S_FIRST = 0.05
+RECONNECT_S_LAST = 1.0
 #: Seconds without an acknowledgement after which a link between machines is given up: for control, and for bulk data,
 #: which may also wait for a busy host.  A new link works as soon as the network does; TCP's pauses would keep growing.
-SILENT_S, BULK_SILENT_S = 5, 20
+SILENT_S = 5
+BULK_SILENT_S = 20
 #: Seconds after which an idle link between machines is probed.
 IDLE_S = 30
 
@@ -147,7 +156,8 @@ class _Link:
         try:
             host, port = self.stream.socket.getpeername()[:2]
         except OSError:  # reset already, which the first read reports
-            host, port = "", 0
+            host = ""
+            port = 0
         self.client = ClientIdentity(identity[0] if identity is not None else "", join_host_port(host, port))
         self.deadline = self.net.loop.call_later(HANDSHAKE_S_MAX, self._hello_overdue)
         self.stream.write(frame(self.net.hello(self.lane).encode()))
@@ -180,7 +190,9 @@ class _Link:
 
     def deliver(self) -> None:
         """Handle the frames that have arrived."""
-        held, stream, net = self._held, self.stream, self.net
+        held = self._held
+        stream = self.stream
+        net = self.net
         assert stream is not None
         try:
             while held and not stream.is_closed:
@@ -248,7 +260,8 @@ class _Link:
         self.waiting_bytes += len(data)
 
     def _flush(self) -> None:
-        waiting, self.waiting = self.waiting, []
+        waiting = self.waiting
+        self.waiting = []
         if self.closed or self.stream is None or not waiting:
             return
         self.net.counters.bytes_sent += self.waiting_bytes
@@ -465,7 +478,8 @@ class TcpNet:
 
         Many agents never need one, and thousands would cost each voter as many TLS sessions and descriptors.
         """
-        control, peer = self._peers.get((machine, CONTROL)), self._peers.get((machine, BULK))
+        control = self._peers.get((machine, CONTROL))
+        peer = self._peers.get((machine, BULK))
         if control is None or control.link is None or control.link.peer is None:
             return False
         if peer is None:
@@ -657,7 +671,8 @@ class TcpNet:
                 peer.failures = 0
                 peer.last_error = ""
                 peer.link = link
-                early, peer.early = peer.early, []
+                early = peer.early
+                peer.early = []
                 for payload in early:
                     link.send(payload)
             if link.lane == CONTROL:

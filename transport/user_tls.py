@@ -78,7 +78,8 @@ class UserTls:
 
     def refusal(self, subject: Subject) -> str:
         """Why a verified certificate is not accepted; empty if it is."""
-        settings, name = self.settings, subject.common_name
+        settings = self.settings
+        name = subject.common_name
         if self._revoked is not None and subject.serial in self._revoked.current():
             return f"the certificate of {name!r} is revoked in {settings.revocations}"
         if settings.common_names and name not in settings.common_names:
@@ -109,7 +110,8 @@ class UserTls:
     def _new_context(self) -> ssl.SSLContext:
         settings = self.settings
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if self._is_server else ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version, context.maximum_version = settings.min_version, settings.max_version
+        context.minimum_version = settings.min_version
+        context.maximum_version = settings.max_version
         context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, an intermediate authority may be trusted
         if settings.ciphers:
@@ -164,7 +166,8 @@ class _Reloaded(Generic[_T]):
                 value = self._load(contents)
                 if self._value is not None:
                     logger.info("reloaded %s", ", ".join(self._paths))
-                self._value, self._contents = value, contents
+                self._value = value
+                self._contents = contents
             self._problem = ""
         except IdentityError as error:
             if self._value is not None and str(error) != self._problem:

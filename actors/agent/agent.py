@@ -74,28 +74,36 @@ from .voter_choice import emptier_follower, is_comparison_due, relieving_followe
 logger = logging.getLogger("argosy.agent")
 
 #: Seconds that one voter has to answer before another is asked; at most, where voters are slow.
-VOTER_S, VOTER_S_MAX = 1.0, 8.0
+VOTER_S = 1.0
+VOTER_S_MAX = 8.0
 #: How many times longer than the last answer took the next one may take.
 SLACK = 3.0
 #: While the machine's lease rests: the seconds that a voter has at least, and the share of a longer time that is left
 #: after a quick answer.
-_RESTING_S, _DECAY = 2.0, 0.9
+_RESTING_S = 2.0
+_DECAY = 0.9
 #: Seconds for which a machine whose lease rests waits for a follower's answer to anything but a renewal.
 _RESTING_WAIT_S = 20.0
 #: Followers that such a machine tries without getting an answer, before it also chooses the leader.
 _SPARING_CHOICES = 2
 #: Seconds that a request for events may wait, and that its answer may take beyond that.
-FOLLOW_S, FOLLOW_GRACE_S = 600.0, 3.0
+FOLLOW_S = 600.0
+FOLLOW_GRACE_S = 3.0
 #: Seconds that it waits at most at a voter before 0.5.0, whose status lacks the progress of watches.
 _OLD_FOLLOW_S = 30.0
 #: Seconds between two checks that the voter's kernel answers, and of silence after which another voter is chosen.
-PROBE_S, _SILENT_S = 1.0, 2.25
+PROBE_S = 1.0
+_SILENT_S = 2.25
 #: Seconds before a failed request is repeated, and between two checks whether the status is due.
-AGAIN_S, POLL_S = 0.1, 5.0
+AGAIN_S = 0.1
+POLL_S = 5.0
 #: Seconds after which an agent asks again who votes, unless a voter has failed meanwhile; and for an answer.
-VOTERS_S, STATUS_S = 20.0, 4.0
+VOTERS_S = 20.0
+STATUS_S = 4.0
 #: Seconds for a read, and the first and the longest pause of reads after one that no voter has answered.
-_READ_S, _READ_PAUSE_S, _READ_PAUSE_S_MAX = 6.0, 4.0, 32.0
+_READ_S = 6.0
+_READ_PAUSE_S = 4.0
+_READ_PAUSE_S_MAX = 32.0
 #: Seconds during which every voter must say that this machine is not an agent before it stops.
 REMOVED_S = 3.0
 #: Seconds between two searches for a voter with room for more watches, or for a follower.
@@ -221,7 +229,8 @@ class Agent(Actor):
 
     def _probe(self) -> None:
         """Leave a voter that has lost power.  The renewals of a large fleet are too rare to notice that in time."""
-        voter, before = self._voters.asked, self._probed
+        voter = self._voters.asked
+        before = self._probed
         if voter != before:
             self._probed = voter
             self._ports.net.stop_probing()
@@ -247,7 +256,8 @@ class Agent(Actor):
 
         Voters that are slow get more time for each answer: retries of thousands of agents would keep them slow.
         """
-        until, pause_s = self.now() + patience, AGAIN_S
+        until = self.now() + patience
+        pause_s = AGAIN_S
         while True:
             asked = self.now()
             left = until - asked
@@ -336,7 +346,8 @@ class Agent(Actor):
         """Learn who votes now, and where, and how far the watches have got."""
         if self.now() < self._status_due or (self._is_resting and self.now() < self._status_paused_until):
             return
-        sent, patience = self.now(), max(STATUS_S, self._voter_s)
+        sent = self.now()
+        patience = max(STATUS_S, self._voter_s)
         self._status_due = sent + (_RESTING_WAIT_S if self._is_resting else patience)
         try:
             status = convert(await self._ask(AgentStatus(), patience), VoterStatus)
@@ -346,7 +357,8 @@ class Agent(Actor):
             return
         if self._voters.status is None or status.is_large != self._voters.is_large:
             self.system.publish(FleetSize(status.is_large))
-        self._voters.status, self._voters.is_large = status, status.is_large
+        self._voters.status = status
+        self._voters.is_large = status.is_large
         self._sends_batches = status.is_large and status.takes_batches
         if status.is_large and not self._probed:
             self._probe()
@@ -444,7 +456,9 @@ class Agent(Actor):
             revision, items = reading
             return revision, items[: message.limit or None]
         found: list[tuple[bytes, Item | None]] = []
-        key, revision, more = message.key, message.revision, True
+        key = message.key
+        revision = message.revision
+        more = True
         while more and not (message.limit and len(found) >= message.limit):
             answer = await self._read_in_turn(AgentRange(key, message.end, revision))
             try:
@@ -572,7 +586,8 @@ class Agent(Actor):
             self.start_task(self._follow_on(watch, follower, follower.round))
 
     async def _follow_on(self, watch: int, follower: FollowedRange, now: int) -> None:
-        wanted, pause_s = follower.message, AGAIN_S
+        wanted = follower.message
+        pause_s = AGAIN_S
         while self._follows.get(watch) is follower and follower.round == now:
             follower.asked, follower.voter = self.now(), self._voters.asked
             wait_s = FOLLOW_S if follower.opening is None else 0.0  # any answer shows that the voter accepts it

@@ -25,12 +25,14 @@ WAIT_S_MAX = 600.0
 #: Ranges that all agents may follow at once.
 FOLLOWS_MAX = 50_000
 #: Events that are kept for an agent, and seconds after which a range that it does not ask about is dropped.
-EVENTS_MAX, UNUSED_S = 2_000, 60.0
+EVENTS_MAX = 2_000
+UNUSED_S = 60.0
 #: Seconds to wait for the progress of a watch.
 PROGRESS_S = 1.0
 #: Requests whose waits end within so many seconds are answered together, up to so many: those of one agent then share
 #: a write, and its next ones a read.
-TOGETHER_S, TOGETHER_MAX = 0.25, 100
+TOGETHER_S = 0.25
+TOGETHER_MAX = 100
 #: Past events that are read for one request; an agent that lacks more reads its range again.
 BEHIND_MAX = 1_000
 
@@ -65,7 +67,8 @@ class Follows:
 
     def ask(self, agent: str, message: AgentFollow) -> Promise:
         """The next events of a range."""
-        key, now = (agent, message.watch), self._owner.now()
+        key = (agent, message.watch)
+        now = self._owner.now()
         follow = self._follows.get(key)
         if follow is not None and (follow.since > message.start or follow.range != (message.key, message.end)):
             self._end(key)
@@ -140,7 +143,8 @@ class Follows:
         self._groups.pop(due, None)
         if not group:
             return
-        owner, asked = self._owner, [(key, follow, follow.watch) for key, follow in group.items()]
+        owner = self._owner
+        asked = [(key, follow, follow.watch) for key, follow in group.items()]
         try:
             revisions = await owner.ask(owner.raft_ref, WatchesProgress([one[2] for one in asked]), PROGRESS_S)
         except Exception:  # the peer is busy or starting
@@ -166,7 +170,8 @@ class Follows:
 
     def _answer(self, key: tuple[str, int], follow: _Follow) -> None:
         _leave_group(key, follow)
-        asker, follow.asker = follow.asker, None
+        asker = follow.asker
+        follow.asker = None
         if asker is not None:
             asker.reply(_answer_of(follow.agent, follow.events))
 
@@ -184,7 +189,8 @@ class Follows:
             self._owner.unwatch(follow.watch)
         _leave_group(key, follow)
         if follow.asker is not None:
-            asker, follow.asker = follow.asker, None
+            asker = follow.asker
+            follow.asker = None
             asker.fail(error or ReplicaError(OVERLOADED, "too many events in the meantime; ask again"))
 
     def keep(self, agent: str) -> None:

@@ -18,7 +18,8 @@ from . import rights
 
 #: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.  The
 #: longer leases of a large fleet allow this share of their TTL.
-COLLECT_S, COLLECT_SHARE = 0.02, 0.01
+COLLECT_S = 0.02
+COLLECT_SHARE = 0.01
 #: Renewals wait for an election for this share of the time that a large fleet adds to its leases.  Otherwise
 #: thousands of agents would move their watches to other voters while the new leader begins its work.
 ELECTION_SHARE = 0.25
@@ -62,7 +63,8 @@ class Renewals:
             self._owner.after(max(COLLECT_S, COLLECT_SHARE * self._lease_ms() / 1000), self._send)
 
     async def _send(self) -> None:
-        batch, self._waiting = self._waiting, []
+        batch = self._waiting
+        self._waiting = []
         owner = self._owner
         try:
             own = await owner.ask(owner.raft_ref, Query(lambda store: [_is_own(store, one) for one in batch]), 3.0)
@@ -79,7 +81,8 @@ class Renewals:
                 owner.start_task(self._send_alone(one))
 
     def _repeat_or_fail(self, batch: list[_Renewal], error: Exception) -> None:
-        lacks_leader, now = isinstance(error, ReplicaError) and error.code == NO_LEADER, self._owner.now()
+        lacks_leader = isinstance(error, ReplicaError) and error.code == NO_LEADER
+        now = self._owner.now()
         for one in batch:
             if lacks_leader and now < one.deadline:
                 self._collect(one)

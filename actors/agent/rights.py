@@ -213,7 +213,8 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
         return True
     if name == CLIENT_KEY:
         return volume_rights.is_client(store, agent)
-    prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
+    prefix = key_of(PLACES, agent) + b"/"
+    machine = _machine(store, agent)
     placed = {key[len(prefix) :].decode(): item.value for key, item in store.range(prefix, prefix_end(prefix))}
     if any(
         name in _claims(unit, value, machine).secrets
@@ -239,7 +240,8 @@ def _receives_image(store: Store, agent: str, login: str) -> bool:
 
 def uses_file(store: Store, agent: str, version: str) -> bool:
     """Whether a unit that is placed on a machine has this version of a shipped file."""
-    prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
+    prefix = key_of(PLACES, agent) + b"/"
+    machine = _machine(store, agent)
     digest = version.rpartition("/")[2].encode()
     return any(
         version in _claims(key[len(prefix) :].decode(), item.value, machine).files
@@ -250,7 +252,8 @@ def uses_file(store: Store, agent: str, version: str) -> bool:
 
 def has_files_of(store: Store, agent: str, owner: str) -> bool:
     """Whether a unit that is placed on a machine has a shipped file of this owner."""
-    prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
+    prefix = key_of(PLACES, agent) + b"/"
+    machine = _machine(store, agent)
     return any(
         version.partition("/")[0] == owner
         for key, item in store.range(prefix, prefix_end(prefix))
@@ -262,7 +265,8 @@ def has_files_of(store: Store, agent: str, owner: str) -> bool:
 def _next_files(store: Store, unit: str) -> list[bytes]:
     """The file that a rollout brings a unit: its machine fetches the image before the unit is placed with it."""
     for owner in {unit, names.parse(unit).template} - {""}:
-        item, kept = store.live.get(key_of(ROLLOUTS, owner)), store.live.get(key_of(VERSIONS, owner))
+        item = store.live.get(key_of(ROLLOUTS, owner))
+        kept = store.live.get(key_of(VERSIONS, owner))
         if item is not None and kept is not None and not Phase((record := json.loads(item.value))["phase"]).is_over:
             return [to_json(version) for version in json.loads(kept.value) if version["hash"] == record["to"]]
     return []
@@ -276,7 +280,8 @@ def has_lease(store: Store, agent: str, lease: int, granted: int) -> bool:
 
 def announces(store: Store, agent: str, key: bytes) -> bool:
     """Whether a unit that is placed on a machine is announced with this key."""
-    prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
+    prefix = key_of(PLACES, agent) + b"/"
+    machine = _machine(store, agent)
     for place, item in store.range(prefix, prefix_end(prefix)):
         unit = names.parse(place[len(prefix) :].decode())
         is_named_so = key.endswith(f"/{unit.instance or unit.prefix}".encode())
@@ -305,7 +310,8 @@ def _leads_home(store: Store, agent: str, put: PutView) -> bool:
     """Whether an endpoint record has no address of the private network but those of its machine."""
     assert put.value is not None, "check_command has read the record"
     record = EndpointRecord.load(put.value)
-    config, subnet = store.live.get(CONFIG), store.live.get(key_of(SUBNETS, agent))
+    config = store.live.get(CONFIG)
+    subnet = store.live.get(key_of(SUBNETS, agent))
     if config is None:
         return not record.container_address
     own = SubnetRecord.load(subnet.value).subnet if subnet is not None else ""
@@ -315,7 +321,8 @@ def _leads_home(store: Store, agent: str, put: PutView) -> bool:
 def _may_put_member(store: Store, agent: str, put: PutView) -> bool:
     """Whether a unit that is placed on a machine names the network in a key, and the address is that machine's."""
     network, _, unit = names_in_member_key(put.key)
-    placed, subnet = store.live.get(key_of(PLACES, agent, unit)), store.live.get(key_of(SUBNETS, agent))
+    placed = store.live.get(key_of(PLACES, agent, unit))
+    subnet = store.live.get(key_of(SUBNETS, agent))
     if placed is None or subnet is None or put.value is None:
         return False
     is_own_address = IPv4Address(MemberRecord.load(put.value).address) in IPv4Network(
@@ -387,7 +394,8 @@ def _with_stored_fields(store: Store, write: Operation) -> Operation:
         return write
     put = PutView(write)
     assert put.value is not None, "check_command has read the record"
-    record, item = json.loads(put.value), store.live.get(put.key)
+    record = json.loads(put.value)
+    item = store.live.get(put.key)
     if put.key.startswith(MACHINES):
         record["role"] = AGENT
         if item is not None:
@@ -404,7 +412,8 @@ def _with_stored_fields(store: Store, write: Operation) -> Operation:
 
 
 def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool:
-    key, is_put = commands.key_of(write), commands.name_of(write) == commands.PUT
+    key = commands.key_of(write)
+    is_put = commands.name_of(write) == commands.PUT
     lease = PutView(write).lease if is_put else 0
     if lease and lease not in store.leases:
         raise StoreError("lease_not_found", f"lease {lease:x} does not exist")
@@ -497,7 +506,8 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
 
 
 #: Larger numbers overflow in the arithmetic of other hosts, and later times (the year 10000) have no date.
-NUMBERS_MAX, TIMES_MAX = 2**63, 253_402_300_800
+NUMBERS_MAX = 2**63
+TIMES_MAX = 253_402_300_800
 #: The records that an agent writes about itself.  Every voter reads them, so an invalid one would crash them all.
 _RECORDS: dict[bytes, type[Record]] = {
     MACHINES: MachineRecord,

@@ -69,7 +69,8 @@ from .writes import SharedWrites, can_share, too_many_writes
 _PREVIOUS = frozenset({"prev", "prevs", "responses"})
 #: The minimum TTL of agents' leases, in ms for each agent of the cluster, and the limit of that minimum:
 #: together they then renew at most about 2,000 leases a second.
-LEASE_MS_PER_AGENT, LEASE_MS_LONGEST = 4, 16_000
+LEASE_MS_PER_AGENT = 4
+LEASE_MS_LONGEST = 16_000
 #: Agents whose names are kept decoded.
 AGENTS_MAX = 16_384
 #: Keys in one answer.
@@ -169,7 +170,8 @@ class AgentServer(StoreClient):
     @handles(FromAgent)
     def _from_agent(self, envelope: FromAgent) -> Awaitable[Any]:
         """No coroutine: the requests of an idle fleet need none."""
-        agent, message = envelope.agent, envelope.message
+        agent = envelope.agent
+        message = envelope.message
         if type(message) is dict:
             message = _as_reads(message) if "ranges" in message else _as_stream_request(message)
         kind = type(message).__name__
@@ -240,7 +242,8 @@ class AgentServer(StoreClient):
 
     async def _range(self, agent: str, message: AgentRange) -> list[Any]:
         rights.check_range(agent, message.key, message.end)
-        secret, file = rights.secret_named(message.key), version_in(message.key)
+        secret = rights.secret_named(message.key)
+        file = version_in(message.key)
         application = rights.application_named(message.key)
 
         def read(store: Store) -> list[Any]:

@@ -149,7 +149,8 @@ class StreamClient:
         return wanted[:STREAM_ADDED_MAX]
 
     async def _ask(self, request: AgentStream) -> None:
-        turns, sent = self._turns, self._turns.now()
+        turns = self._turns
+        sent = self._turns.now()
         is_change = not request.stream or bool(request.added)
         self._waiting_since = None if is_change else sent
         repetition = turns.after(self._repeat_s, partial(self._repeat, request.request)) if is_change else None

@@ -307,7 +307,8 @@ class Streams:
         self._answer(stream, [], [])
 
     def _answer(self, stream: _Stream, accepted: list[int], ended: list[list[Any]]) -> None:
-        asker, logs = stream.asker, self._logs
+        asker = stream.asker
+        logs = self._logs
         if asker is None or logs is None:
             return
         self._release(stream)

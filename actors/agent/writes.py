@@ -121,7 +121,8 @@ class SharedWrites:
 
     async def commit(self, agent: str, command: Command, granted: int) -> dict[str, Any] | None:
         """Commit a transaction that :func:`can_share`; None if nothing was written: it may still succeed alone."""
-        txn, now = TxnView(command), self._owner.now()
+        txn = TxnView(command)
+        now = self._owner.now()
         gather_s = 0.0
         if self._agents is not None and _only_confirms(txn):
             gather_s = min(self._agents() * _GATHER_S_PER_AGENT, _GATHER_S_MAX)

@@ -8,9 +8,11 @@ from fleet.updates.release import MANIFEST_BYTES_MAX
 from kernel.errors import BadRequest
 
 #: The number of chunks of a release that a transfer requests at once, and the most that a host accepts.
-CHUNKS_BATCH, CHUNKS_BATCH_MAX = 8, 64
+CHUNKS_BATCH = 8
+CHUNKS_BATCH_MAX = 64
 #: Seconds to wait for a batch of chunks, and for a piece of a volume.
-CHUNKS_TIMEOUT_S, VOLUME_TIMEOUT_S = 20.0, 60.0
+CHUNKS_TIMEOUT_S = 20.0
+VOLUME_TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)

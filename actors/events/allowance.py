@@ -11,7 +11,8 @@ from fleet.records import ALIVE, STATES
 #: Changes in a minute of each kind of record; states with signs of trouble are a kind of their own.
 CHANGES_MAX = 10_000
 #: Changes of one unit's state in a minute, and changes of one revision.
-UNIT_CHANGES_MAX, REVISION_CHANGES_MAX = 60, 1_000
+UNIT_CHANGES_MAX = 60
+REVISION_CHANGES_MAX = 1_000
 #: A record counts once more for each so many bytes.
 RECORD_BYTES = 4096
 _MINUTE_MS = 60_000
@@ -70,7 +71,8 @@ class Allowance:
 
     def take_losses(self) -> list[Loss]:
         """What was left out since the last call."""
-        left_out, self._left_out = self._left_out, {}
+        left_out = self._left_out
+        self._left_out = {}
         last, until = self._last_left_out
         return [
             Loss(Why.RATE, first, last, since, until, unit.decode(errors="replace"))

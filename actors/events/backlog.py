@@ -8,7 +8,8 @@ from fleet.events.port import Found, Head, Stretch
 from fleet.events.rows import Selection
 
 #: Events in one write, and in memory while the disk is full; the oldest ones then become a gap.
-WRITTEN_ROWS_MAX, ROWS_MAX = 2_000, 20_000
+WRITTEN_ROWS_MAX = 2_000
+ROWS_MAX = 20_000
 
 
 def _size(stretch: Stretch) -> int:
@@ -62,7 +63,9 @@ class Backlog:
 
 def joined(stored: Found, unwritten: list[Stretch], selection: Selection) -> Found:
     """One page of the archive's events and of those that follow them."""
-    rows, losses, head = list(stored.rows), list(stored.losses), stored.head
+    rows = list(stored.rows)
+    losses = list(stored.losses)
+    head = stored.head
     for stretch in unwritten:
         if stretch.last <= head.revision:  # it was written meanwhile
             continue

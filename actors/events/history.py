@@ -34,7 +34,9 @@ Descriptions = Iterator[Note]
 Admit = Callable[[bytes, bytes, bytes], bool]
 
 #: The most events of one change, and the most characters of a text and of a name in one.  Agents write some of them.
-NOTES_MAX, TEXT_CHARS_MAX, NAME_CHARS_MAX = 16, 600, 256
+NOTES_MAX = 16
+TEXT_CHARS_MAX = 600
+NAME_CHARS_MAX = 256
 #: Seconds by which the log's time may differ from this host's clock, and still count as the time of an event.
 DRIFT_S = 2.0
 
@@ -156,7 +158,8 @@ def _owner(value: bytes) -> str:
 
 
 def _of_lock(group: str, now: Group | None, before: Group | None) -> Descriptions:
-    now, before = now or Group(group), before or Group(group)
+    now = now or Group(group)
+    before = before or Group(group)
     for machine, holder in sorted(now.holders.items()):
         if machine not in before.holders:
             reason = f" ({holder.reason})" if holder.reason else ""

@@ -35,15 +35,22 @@ logger = logging.getLogger("argosy.events")
 T = TypeVar("T")
 
 #: Seconds between two writes, between two that have no events, and after one that has failed.
-WRITE_S, HEAD_S, RETRY_S = 1.0, 10.0, 5.0
+WRITE_S = 1.0
+HEAD_S = 10.0
+RETRY_S = 5.0
 #: One turn describes so many changes, or passes over so many; then the event loop is left to others for some seconds.
-DESCRIBED_MAX, PASSED_MAX, PAUSE_S = 200, 2_000, 0.002
+DESCRIBED_MAX = 200
+PASSED_MAX = 2_000
+PAUSE_S = 0.002
 #: Revisions that wait to be described; later ones are read from the store's history.
 QUEUE_MAX = 20_000
 #: Seconds that a reader waits for the newest revisions, and readers that may wait.
-CURRENT_S, READERS_MAX = 2.0, 32
+CURRENT_S = 2.0
+READERS_MAX = 32
 #: Seconds between two attempts to fill the gaps, at first and at last; and how many gaps are tried.
-FILL_S, FILL_S_MAX, GAPS_MAX = 1.0, 600.0, 20
+FILL_S = 1.0
+FILL_S_MAX = 600.0
+GAPS_MAX = 20
 
 
 class EventRecorder(StoreClient):
@@ -64,7 +71,8 @@ class EventRecorder(StoreClient):
         self._is_advancing = True  # until the archive's head is known
         self._problem = ""  # why the last write has failed
         self._readers = 0
-        self._fill_s, self._fill_at = FILL_S, 0.0
+        self._fill_s = FILL_S
+        self._fill_at = 0.0
 
     def on_start(self) -> None:
         """Continue at the head of the archive."""
@@ -75,7 +83,8 @@ class EventRecorder(StoreClient):
             self._described = await self._call(self._archive.head)
         except ArchiveError as error:
             self._set_problem(str(error))
-        self._received, self._is_advancing = self._described.revision, False
+        self._received = self._described.revision
+        self._is_advancing = False
         self.start_task(self._fill_gaps())
         written_at = -HEAD_S
         while True:
@@ -141,7 +150,8 @@ class EventRecorder(StoreClient):
             until = store.events.oldest.at_ms / 1000 + offset if len(store.events) else self._clock.wall()
             self._received, self._described = store.compacted, Head(store.compacted, until)
             self._backlog.add(self._mark())
-            self._fill_s, self._fill_at = FILL_S, 0.0
+            self._fill_s = FILL_S
+            self._fill_at = 0.0
         if store.revision - self._received > PASSED_MAX:
             self._take(store.events_from(self._received + 1, PASSED_MAX))
             return
@@ -172,10 +182,13 @@ class EventRecorder(StoreClient):
 
     def _describe(self, replica: Replica) -> None:
         """Turn the first revisions of the queue into events."""
-        allowance, names, head = self._allowance, history.Names(replica.store), self._described
+        allowance = self._allowance
+        names = history.Names(replica.store)
+        head = self._described
         offset = history.clock_offset(replica, self._clock.wall())
         rows: list[EventRow] = []
-        enough, passed = allowance.spent + DESCRIBED_MAX, 0
+        enough = allowance.spent + DESCRIBED_MAX
+        passed = 0
         while self._queue and allowance.spent < enough and passed < PASSED_MAX:
             event = self._queue.popleft()
             allowance.begin(event, offset)
@@ -209,7 +222,8 @@ class EventRecorder(StoreClient):
             logger.warning("new events are kept in memory: %s", text)
         elif self._problem and not text:
             logger.info("events are written to the disk again")
-            self._fill_s, self._fill_at = FILL_S, 0.0
+            self._fill_s = FILL_S
+            self._fill_at = 0.0
         self._problem = text
 
     @handles(Find)
@@ -239,7 +253,8 @@ class EventRecorder(StoreClient):
 
     async def _become_current(self) -> bool:
         """Wait until the revisions that the replica has now are described."""
-        replica, deadline = self._replica, self.now() + CURRENT_S
+        replica = self._replica
+        deadline = self.now() + CURRENT_S
         wanted = replica.store.revision if replica is not None else 0
         while self._described.revision < wanted and self.now() < deadline:
             self._advance_soon()
@@ -249,7 +264,8 @@ class EventRecorder(StoreClient):
     async def _lag(self, selection: Selection) -> list[str]:
         """A notice if the newest of the selected events may not have reached this voter."""
         is_current = await self._become_current()
-        replica, known = self._replica, self._described.time
+        replica = self._replica
+        known = self._described.time
         if is_current and replica is not None and (replica.raft.leader or 0 < selection.until <= known):
             return []
         after = f" after {utc(known)}" if known else ""
@@ -282,7 +298,8 @@ class EventRecorder(StoreClient):
         replica = self._replica
         members = replica.raft.config.hosts if replica is not None else frozenset[str]()
         for member in sorted(members - {self._machine}):
-            last, is_whole = gap.last, True
+            last = gap.last
+            is_whole = True
             while last >= gap.first and (stretch := await self._fetch(member, gap.first, last)) is not None:
                 await self._call(partial(self._archive.add, stretch))
                 last, is_whole = stretch.first - 1, is_whole and stretch.last == last

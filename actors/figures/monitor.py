@@ -31,7 +31,8 @@ logger = logging.getLogger("argosy.figures")
 #: The path of the actor.
 MONITOR = "monitor"
 #: Seconds between the first samples, so that a host has rates soon after its start; and how many those are.
-FIRST_S, FIRST_SAMPLES = 1.0, 3
+FIRST_S = 1.0
+FIRST_SAMPLES = 3
 #: Seconds that a voter has to answer a report.
 ANSWER_S = 4.0
 #: Seconds until the next report to a voter of a version that takes none.
@@ -120,6 +121,7 @@ class Monitor(Actor):
         if isinstance(error, RemoteError) and error.code == "not_found":
             self._due[member] = self.now() + OLD_VOTER_S
         elif isinstance(interval, float):
-            self._due[member], self._interval_s = self.now() + interval, interval
+            self._due[member] = self.now() + interval
+            self._interval_s = interval
         else:  # the voter may be overloaded, so it gets no more reports than usual
             self._due[member] = self.now() + self._interval_s - ANSWER_S

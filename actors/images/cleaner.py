@@ -34,7 +34,8 @@ logger = logging.getLogger("argosy.images")
 
 T = TypeVar("T")
 #: Seconds between checks of the free space, and between cleanings while there is enough.
-CHECK_S, CLEAN_S = 30.0, 600.0
+CHECK_S = 30.0
+CLEAN_S = 600.0
 #: Seconds between looks at a cleaning that another has to wait for.
 TURN_S = 0.1
 
@@ -150,7 +151,8 @@ class ImageCleaner(StoreClient):
             await self._work(engine.remove_replaced)
             candidates = brought
         unused = await self._unused(candidates[: image_verbs.NAMES_MAX]) if candidates else []
-        kept, removed = set(brought).difference(unused), []
+        kept = set(brought).difference(unused)
+        removed = []
         for name in sorted(unused, key=lambda name: not names.local_digest(name)):
             may_go = names.local_digest(name) or await is_short()
             if may_go and await self._work(partial(engine.remove, name, kept)):
@@ -176,7 +178,8 @@ class ImageCleaner(StoreClient):
 
         The cluster has another copy of a pushed image.  A registry may have deleted its own, so the last one stays.
         """
-        engine, removed = self._images.engine, list[str]()
+        engine = self._images.engine
+        removed = list[str]()
 
         async def is_short() -> bool:
             return await self._work(partial(engine.is_short_of_space, needed))

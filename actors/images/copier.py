@@ -39,11 +39,13 @@ from .messages import UNAVAILABLE, Gather
 logger = logging.getLogger("argosy.images")
 
 #: Seconds between checks of the copies, and until an image that could not be copied is tried again.
-CHECK_S, RETRY_S = 5.0, 30.0
+CHECK_S = 5.0
+RETRY_S = 30.0
 #: With more images, the checks are further apart, so that their share of a processor does not grow.
 _IMAGES_PER_PERIOD = 2_000
 #: Seconds that the answer to :class:`Gather` waits for the copy, and between looks at it.
-GATHER_S, LOOK_S = 5.0, 0.05
+GATHER_S = 5.0
+LOOK_S = 0.05
 #: Seconds to wait for the store when sources are chosen; without an answer, all are tried.
 SOURCES_S = 2.0
 
@@ -110,7 +112,8 @@ class ImageCopier(StoreClient):
 
     @handles(Gather)
     async def _on_gather(self, message: Gather) -> bool:
-        ticket, until = message.ticket, self.now() + GATHER_S
+        ticket = message.ticket
+        until = self.now() + GATHER_S
         if ticket not in self._gathering and ticket not in self._failures:
             self._gathering.add(ticket)
             self.start_task(self._gather(ticket, message.blobs))
@@ -161,14 +164,17 @@ class ImageCopier(StoreClient):
 
     async def _check(self) -> None:
         """Give up images whose blobs are gone from this disk, and copy those that are due."""
-        items, able = dict(self._items()), await self._keepers()  # before the disk: a record follows its blobs
+        # before the disk: a record follows its blobs
+        items = dict(self._items())
+        able = await self._keepers()
         domains = await self._domains(able)
         sizes = await in_thread(self, self._images, self._images.layers.sizes)
         due: dict[str, float] = {}
         pace = Pace(self)
         for key, item in items.items():
             await pace.count()
-            digest, image = name_in(IMAGES, key), ImageRecord.load(item.value)
+            digest = name_in(IMAGES, key)
+            image = ImageRecord.load(item.value)
             if self._machine in image.holders:
                 if not image.blobs.items() <= sizes.items():
                     logger.warning("this machine's copy of the image %s is incomplete", image.name)
@@ -184,7 +190,8 @@ class ImageCopier(StoreClient):
                 self._due[digest] = self.now() + RETRY_S
 
     async def _replace_copy(self, key: bytes) -> None:
-        able, ticket = await self._keepers(), self._rng.token()
+        able = await self._keepers()
+        ticket = self._rng.token()
         domains = await self._domains(able)
 
         def is_wanted() -> bool:

@@ -17,7 +17,8 @@ if TYPE_CHECKING:  # A client that pushes an image does not need to import the a
 
 T = TypeVar("T")
 #: The size of the samples that show whether a piece is worth compressing, and their distance.
-SAMPLE_BYTES, SAMPLE_STEP = 4 * 1024, 128 * 1024
+SAMPLE_BYTES = 4 * 1024
+SAMPLE_STEP = 128 * 1024
 
 
 def packed(name: str, offset: int, data: bytes, is_last: bool) -> Piece:

@@ -10,7 +10,8 @@ from pykka import ActorDeadError
 from kernel.actor import AskTimeout
 from kernel.errors import ArgosyError
 
-COPIER, CLEANER = "images", "image-cleaner"
+COPIER = "images"
+CLEANER = "image-cleaner"
 #: What their work raises if a machine, its disk, its engine or the store is unavailable.
 UNAVAILABLE = (ArgosyError, AskTimeout, ActorDeadError)
 

@@ -150,7 +150,8 @@ def _newest_versions(limits: dict[str, int], recent: int, store: Store, low: byt
 
 def _newest_releases(recent: int, store: Store, low: bytes, high: bytes) -> list[bytes]:
     """Always with the live release, to which a deployment may return."""
-    found, numbers = [], dict[str, set[int]]()
+    found = []
+    numbers = dict[str, set[int]]()
     for key, item in store.range(low, high):
         name, number = names_in(RELEASES, key)
         if name not in numbers and (app := store.live.get(key_of(APPS, name))) is not None:
@@ -166,7 +167,9 @@ async def usage_of(turns: Turns, read: Read, recent: int = 0) -> Usage:
 
     With ``recent``, only so many of each application's newest releases count, and of each unit's newest versions.
     """
-    usage, pace, seen = Usage(), Pace(turns), set[str]()
+    usage = Usage()
+    pace = Pace(turns)
+    seen = set[str]()
     finders: dict[bytes, Callable[[Store, bytes, bytes], list[bytes]]] = {}
     if (limits := dict(await in_parts(turns, read, APPS, _limits))) or recent:
         finders[VERSIONS] = partial(_newest_versions, limits, recent)

@@ -40,9 +40,11 @@ from .certificate_writes import delete_order, delete_secret, put_certificate, pu
 logger = logging.getLogger("argosy.certificates")
 
 #: Seconds between two requests about an order: at least, and at most unless the server asks for more.
-POLL_S, POLL_S_MAX = 1.0, 60.0
+POLL_S = 1.0
+POLL_S_MAX = 60.0
 #: Seconds between two probes of a host name: before its first order, and during a back-off.
-FIRST_PROBES_S, PROBE_S = 1.0, 60.0
+FIRST_PROBES_S = 1.0
+PROBE_S = 60.0
 
 
 async def create_account(job: Job, *guards: Compare) -> None:
@@ -106,7 +108,8 @@ class OrderStep:
 
     async def _order_by_dns(self, account: Account) -> float:
         """No other leader can continue it, and none begins another while it may still change the DNS."""
-        job, now = self._job, self._job.now()
+        job = self._job
+        now = self._job.now()
         if not self._config.acme_dns:
             remedy = "argosy ingress enable --acme-dns PROVIDER --acme-dns-secret SECRET"
             raise AcmeError(f"a wildcard certificate requires DNS validation: {remedy}", is_refusal=False)
@@ -118,7 +121,8 @@ class OrderStep:
         return 0.0
 
     async def _begin(self, account: Account) -> float:
-        job, host = self._job, self._host
+        job = self._job
+        host = self._host
         doubt = await job.run(lambda: job.issuer.probe(host, self._account.thumbprint))
         order, is_due = orders.after_probe(self._order, doubt, job.now())
         if order != self._order:
@@ -133,7 +137,9 @@ class OrderStep:
         return POLL_S  # also for ingresses that lag behind the one which answered the probe
 
     async def _advance(self, account: Account) -> float:
-        job, host, url = self._job, self._host, self._order.url
+        job = self._job
+        host = self._host
+        url = self._order.url
         try:
             key = await job.secret(self._key_name)
         except SecretError:

@@ -116,7 +116,8 @@ class AddressKeeper(SteeringActor):
     async def reconcile(self) -> Round:
         """Store the choice, and once it is stored, have it carried out."""
         items = self.items(STEERING)
-        item, stored = items.get(ELECTION), items.get(HOLDER)
+        item = items.get(ELECTION)
+        stored = items.get(HOLDER)
         if item is None or stored is None or (election := Election.load(item.value)).cluster != self._cluster:
             self._reset(0, Holder())
             return Round()
@@ -235,7 +236,8 @@ class AddressKeeper(SteeringActor):
     async def _step_at_provider(self, plan: _Plan) -> float:
         """Read before writing, and move one address at a time.  Returns the pause before the next step."""
         plan.token = plan.token or (await read_secret(self, TOKEN_SECRET)).decode()
-        account, api = Account(plan.election, plan.token), self._providers
+        account = Account(plan.election, plan.token)
+        api = self._providers
         action, awaited_until = self._action
         if self.now() < awaited_until:
             if not await self._request(plan, partial(api.has_finished, account, action)):
@@ -304,7 +306,8 @@ class AddressKeeper(SteeringActor):
         return _ALERT_S
 
     async def _run_command(self, plan: _Plan) -> None:
-        election, name = plan.election, plan.names[plan.chosen]
+        election = plan.election
+        name = plan.names[plan.chosen]
         secret = await read_secret(self, election.secret) if election.secret else b""
         await self._confirm(plan)
         command = steering_verbs.RUN_COMMAND_HERE(secret)

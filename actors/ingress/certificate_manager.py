@@ -34,12 +34,17 @@ logger = logging.getLogger("argosy.certificates")
 #: The longest time between two plans, in seconds: the wall clock may be set.
 PLAN_S_MAX = 60.0
 #: Seconds by which a plan follows a change; longer for each route, so that plans take a small share of the time.
-SETTLE_S, SETTLE_S_PER_ROUTE = 0.02, 0.0001
+SETTLE_S = 0.02
+SETTLE_S_PER_ROUTE = 0.0001
 #: Seconds before a job is repeated whose transaction was refused, and one that has failed otherwise.
-CONFLICT_S, RETRY_S = 0.2, 5.0
+CONFLICT_S = 0.2
+RETRY_S = 5.0
 #: Certificates in one transaction, and jobs that talk to the outside at a time.
-BATCH, REQUESTS_MAX = 20, 8
-_UPKEEP, _SIGNING, _NEW_ACCOUNT = "upkeep", "signing", "account"
+BATCH = 20
+REQUESTS_MAX = 8
+_UPKEEP = "upkeep"
+_SIGNING = "signing"
+_NEW_ACCOUNT = "account"
 
 #: Does a job; returns the seconds before the next one of the same name, or None for no pause.
 Work = Callable[[Job], Awaitable[float | None]]
@@ -68,11 +73,15 @@ class CertificateManager(LeaderActor):
 
     def on_lead(self) -> None:
         """Forget what was read in the previous term."""
-        self._inventory, self._paused, self._failures, self._metrics = Inventory(), {}, {}, None
+        self._inventory = Inventory()
+        self._paused = {}
+        self._failures = {}
+        self._metrics = None
 
     def on_mirror_ready(self) -> None:
         """Read all records."""
-        self._inventory, self._metrics = Inventory(), None
+        self._inventory = Inventory()
+        self._metrics = None
         for key, item in self.items(INGRESS).items():
             self.on_change(key, item, None)
 
@@ -101,7 +110,9 @@ class CertificateManager(LeaderActor):
         return Round(again_s=min(*waits, PLAN_S_MAX)) if min(waits) < math.inf else Round()
 
     def _start_local_jobs(self, plan: Plan) -> None:
-        updates, removals, forgotten = plan.updates[:BATCH], plan.removals[:BATCH], plan.forgotten[:BATCH]
+        updates = plan.updates[:BATCH]
+        removals = plan.removals[:BATCH]
+        forgotten = plan.forgotten[:BATCH]
         changes = [commands.put(record.key, record.dump()) for record in updates]
         changes += [change for record in removals for change in delete_certificate(record)]
         changes += [change for host in forgotten for change in delete_order(host)]
@@ -119,7 +130,8 @@ class CertificateManager(LeaderActor):
 
     def _start_acme_jobs(self, plan: Plan) -> None:
         """Orders that are under way come first, then those whose turn has come, and last the probes of a back-off."""
-        inventory, config = self._inventory, self._inventory.config
+        inventory = self._inventory
+        config = self._inventory.config
 
         def urgency(host: str) -> tuple[bool, float]:
             order = inventory.orders.get(host)
@@ -154,7 +166,8 @@ class CertificateManager(LeaderActor):
         except Exception as error:  # no quorum, or a lost key: the plan still has this job
             if self._failures.get(name) != str(error):
                 logger.warning("certificates: %s: %s", name, error)
-            self._failures[name], pause = str(error), RETRY_S
+            self._failures[name] = str(error)
+            pause = RETRY_S
         self._running.discard(name)
         if pause:
             self._paused[name] = self.now() + pause

@@ -15,12 +15,14 @@ class CertificateMetrics:
 
     def __init__(self, inventory: Inventory, now: float) -> None:
         times = [time for record in inventory.certificates.values() for time in (record.renew_at, record.not_after)]
-        self._since, self._until = now, min((time for time in times if time > now), default=math.inf)
+        self._since = now
+        self._until = min((time for time in times if time > now), default=math.inf)
         self._ends: list[tuple[float, tuple[str, str]]] = []  # with their labels
         self._constant: list[Sample] = []
         for row in rows(inventory, now, {}):
             if row.serves and row.not_before and row.not_after:
-                labels, lifetime = (row.source, row.name), row.not_after - row.not_before
+                labels = (row.source, row.name)
+                lifetime = row.not_after - row.not_before
                 self._ends.append((row.not_after, labels))
                 self._constant.append(Sample("argosy_ingress_certificate_lifetime_seconds", lifetime, labels))
             for host in row.hosts if row.state is State.MISSING else row.serves:

@@ -17,9 +17,11 @@ from ..unit.messages import ReadSecrets
 logger = logging.getLogger("argosy.certificates")
 
 #: Secrets that are read at a time, and the seconds that this may take.
-BATCH, READ_S = 16, 15.0
+BATCH = 16
+READ_S = 15.0
 #: Seconds before a failed read is repeated; longer if the secret cannot be decrypted.
-RETRY_S, UNREADABLE_RETRY_S = 1.0, 10.0
+RETRY_S = 1.0
+UNREADABLE_RETRY_S = 10.0
 #: Errors that last until an administrator acts.
 _UNREADABLE = ("missing_key", "damaged_secret")
 
@@ -65,7 +67,8 @@ class CertificateMirror:
 
     def stop(self) -> None:
         """Stop following, and forget the keys."""
-        self._is_stopped, self._bundles = True, {}
+        self._is_stopped = True
+        self._bundles = {}
         self._owner.drop_mirror(self._records)
         self._owner.drop_mirror(self._account)
 
@@ -81,7 +84,8 @@ class CertificateMirror:
     async def _read_stale(self) -> None:
         await self._owner.sleep(0.0)  # the other changes of the same transaction
         while self._stale and not self._is_stopped:
-            keys, self._stale = sorted(self._stale), set()
+            keys = sorted(self._stale)
+            self._stale = set()
             wanted = [record for key in keys if (record := self._update(key)) is not None]
             for start in range(0, len(wanted), BATCH):
                 if not await self._read(wanted[start : start + BATCH]):
@@ -95,7 +99,8 @@ class CertificateMirror:
 
     def _update(self, key: bytes) -> CertificateRecord | None:
         """Apply a change of a record; returns the record if its secret must be read."""
-        item, known = self._records.items.get(key), self._bundles.get(key)
+        item = self._records.items.get(key)
+        known = self._bundles.get(key)
         if item is None:
             self._bundles.pop(key, None)
             self.problems.pop(key.removeprefix(CERTIFICATES).decode(), None)

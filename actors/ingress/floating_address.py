@@ -20,7 +20,8 @@ from .messages import PrepareProxy, ReadHolding, ReleaseProxy
 #: Seconds between two looks at keepalived.  A new machine must hear from the holder within 3 s.
 LOOK_S = 1.0
 #: Seconds that a start waits for the store, and between two looks at it.
-READ_S, POLL_S = 2.0, 0.02
+READ_S = 2.0
+POLL_S = 0.02
 #: Seconds after the loss or arrival of an ingress at which the holder repeats its command: when the other's has most
 #: likely ended, and when it surely has.
 REPEAT_AFTER_S = (5.0, 40.0)

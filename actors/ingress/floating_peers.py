@@ -25,12 +25,15 @@ class FloatingPeers(LeaderActor):
 
     async def reconcile(self) -> Round:
         """Store the list if it has changed."""
-        item, settings = self.items(FLOATING).get(FLOATING), self.items(CONFIG).get(CONFIG)
+        item = self.items(FLOATING).get(FLOATING)
+        settings = self.items(CONFIG).get(CONFIG)
         if item is None or settings is None:
             return Round()
-        config, machines = IngressConfig.load(settings.value), {}
+        config = IngressConfig.load(settings.value)
+        machines = {}
         for key, stored in self.items(MACHINES).items():
-            machine, record = name_in(MACHINES, key), MachineRecord.load(stored.value)
+            machine = name_in(MACHINES, key)
+            record = MachineRecord.load(stored.value)
             orders = self.items(ORDERS).get(key_of(ORDERS, machine))
             if is_selected(config, (Orders.load(orders.value) if orders else Orders()).merged(record.metadata)):
                 machines[machine] = record

@@ -49,11 +49,14 @@ from .steered_machine import SteeredMachine
 logger = logging.getLogger("argosy.ingress")
 
 #: Seconds between two looks at the proxy: while something is awaited, and otherwise.
-BUSY_S, IDLE_S = 0.02, 2.0
+BUSY_S = 0.02
+IDLE_S = 2.0
 #: The pause between the looks for something that is awaited grows by this factor, up to this many seconds.
-BUSY_GROWTH, BUSY_S_MAX = 1.3, 0.25
+BUSY_GROWTH = 1.3
+BUSY_S_MAX = 0.25
 #: Seconds that a start waits for the store, and that HAProxy is then expected at any moment.
-READ_S, START_S = 2.0, 30.0
+READ_S = 2.0
+START_S = 30.0
 #: Seconds after which a proxy that cannot be changed is a problem of the machine.
 PATIENCE_S = 10.0
 #: Seconds between two readings of HAProxy's counters.
@@ -121,7 +124,8 @@ class Ingress(StoreClient):
 
     @handles(PrepareProxy)
     async def _on_prepare(self, _: PrepareProxy) -> str:
-        sources, deadline = self._activate(), self.now() + READ_S
+        sources = self._activate()
+        deadline = self.now() + READ_S
         self._prepared_at = self.now()
         sources.notice.withdraw()
         while ((wanted := sources.wanted(self._is_large)) is None or wanted.layout is None) and self.now() < deadline:
@@ -202,7 +206,8 @@ class Ingress(StoreClient):
 
     async def _apply(self, sources: Sources) -> bool:
         """Apply the current state; returns whether something is awaited."""
-        wanted, withdrawn = sources.wanted(self._is_large), dict(sources.table.withdrawn)
+        wanted = sources.wanted(self._is_large)
+        withdrawn = dict(sources.table.withdrawn)
         if wanted is None:
             return False
         if self._stalled is not None and (remaining := self._stalled.remaining(wanted.servers)):
@@ -218,7 +223,8 @@ class Ingress(StoreClient):
             return True
         if sources is not self._sources or self._presence is None:
             return False
-        self._failing_since, self._reloads = None, applied.reloads
+        self._failing_since = None
+        self._reloads = applied.reloads
         self._applied = applied
         if wanted.must_reload:
             self._must_reload = False

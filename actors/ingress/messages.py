@@ -8,7 +8,8 @@ from fleet.ingress.request_log import Search
 from fleet.problem_codes import ProblemCode
 
 #: The paths of the actors of HAProxy and keepalived on their host.
-INGRESS, FLOATING_ADDRESS = "ingress", "floating-address"
+INGRESS = "ingress"
+FLOATING_ADDRESS = "floating-address"
 #: What the problem of a machine begins with whose HAProxy serves an earlier state.
 OUTDATED = f"{ProblemCode.INGRESS_OUTDATED}: "
 

@@ -44,7 +44,8 @@ class PasswordMirror:
 
     def follow(self, names: set[str]) -> None:
         """Keep exactly these secrets."""
-        added, self._names = names - self._names, names
+        added = names - self._names
+        self._names = names
         self._found = {name: found for name, found in self._found.items() if name in names}
         if added:
             self._owner.start_task(self._read(sorted(added)))

@@ -32,7 +32,8 @@ class Presence:
         self._owner = owner
         self._store = StoreAccess(owner, owner.raft_ref)
         self._machine = machine
-        self._alive_key, self._serving_key = key_of(ALIVE, machine), key_of(SERVING, machine)
+        self._alive_key = key_of(ALIVE, machine)
+        self._serving_key = key_of(SERVING, machine)
         self._wanted: dict[bytes, bytes] | None = None  # None: what an earlier host process wrote stays
         self._stored: dict[bytes, tuple[int, bytes]] | None = None  # lease and value; None until they are read
         self._lease = 0
@@ -87,7 +88,8 @@ class Presence:
                 logger.debug("the records of the ingress are not written yet: %s", error)
                 await self._owner.sleep(RETRY_S)
         self._is_writing = False
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for written in waiting:
             written.reply(None)
 
@@ -96,7 +98,9 @@ class Presence:
         if self._stored is None:
             own = [key for key in await self._store.keys(CONFIRMATIONS) if key.endswith(f"/{self._machine}".encode())]
             self._stored = dict.fromkeys([self._serving_key, *own], _UNKNOWN)
-        stored, wanted, lease = self._stored, self._wanted or {}, self._lease
+        stored = self._stored
+        wanted = self._wanted or {}
+        lease = self._lease
         outdated = [key for key, value in wanted.items() if lease and stored.get(key) != (lease, value)]
         keys = [*outdated, *sorted(stored.keys() - wanted.keys())][:TXN_OPERATIONS_MAX]
         if not keys:

@@ -53,7 +53,8 @@ class RecordKeeper(SteeringActor):
 
     async def reconcile(self) -> Round:
         """Store the result of the last update, and begin the next one when it is due."""
-        item, stored = self.items(STEERING).get(DNS_SETTINGS), self.items(STEERING).get(DNS_STATE)
+        item = self.items(STEERING).get(DNS_SETTINGS)
+        stored = self.items(STEERING).get(DNS_STATE)
         if item is None or stored is None or (settings := DnsSettings.load(item.value)).cluster != self._cluster:
             self._revision = 0
             return Round()
@@ -79,8 +80,11 @@ class RecordKeeper(SteeringActor):
         return Round()
 
     async def _update(self, settings: DnsSettings, healthy: dict[str, Candidate]) -> None:
-        began, version = self.now(), (self.term, self._revision)
-        state, is_complete, failure = self._state, False, None
+        began = self.now()
+        version = (self.term, self._revision)
+        state = self._state
+        is_complete = False
+        failure = None
         try:
             state, is_complete = await self._with_addresses(healthy)
             addresses = dns.addresses_of(healthy, state.addresses)
@@ -109,7 +113,8 @@ class RecordKeeper(SteeringActor):
             state = replace(state, problem=str(failure))
         if state.problem and state.problem != self._state.problem:
             logger.warning("DNS records: %s", state.problem)
-        self._state, self._applied = state, healthy
+        self._state = state
+        self._applied = healthy
         self._earliest = self.now() + _PAUSE_S
         if failure is not None:
             self._due_at = self.now() + min(_PAUSE_S * 2 ** min(self._failures - 1, 10), _CHECK_S)

@@ -139,7 +139,8 @@ class RouteKeeper(LeaderActor):
 
     def _search(self, unread: Iterator[tuple[bytes, Item]]) -> None:
         """Look for claims in the next units."""
-        some, mark = list(islice(unread, TURN_KEYS)), MARK.encode()
+        some = list(islice(unread, TURN_KEYS))
+        mark = MARK.encode()
         self._units.update(name_in(UNITS, key) for key, item in some if mark in item.value)
         if len(some) < TURN_KEYS:
             self._unread = None
@@ -147,11 +148,13 @@ class RouteKeeper(LeaderActor):
     def _read(self, unit: str) -> int:
         """Bring the claims of a unit up to date; returns the bytes of its record."""
         item = self.items(UNITS).get(key_of(UNITS, unit))
-        old, new = set(self._by_unit.pop(unit, ())), stored_claims(unit, item)
+        old = set(self._by_unit.pop(unit, ()))
+        new = stored_claims(unit, item)
         self._created.pop(unit, None)
         was_idle = self._idle.pop(unit, None) is not None
         if item is not None and new:
-            self._by_unit[unit], self._created[unit] = new, item.create
+            self._by_unit[unit] = new
+            self._created[unit] = item.create
             if (record := unit_record(item.value)).desired is not Desired.LAUNCHED:
                 self._idle[unit] = owner_of(record)
         if was_idle != (unit in self._idle):

@@ -94,9 +94,12 @@ class Sources:
             return None
         if self._is_outdated and self._certificates.ready and (front := self.front) is not None:
             self._update(front)
-        now, handovers = self._owner.now(), self._handovers
-        held, stopping = handovers.held(now), handovers.stopping(now)
-        servers, required = {**self.table.servers(), **self._closed}, self.table.protections()
+        now = self._owner.now()
+        handovers = self._handovers
+        held = handovers.held(now)
+        stopping = handovers.stopping(now)
+        servers = {**self.table.servers(), **self._closed}
+        required = self.table.protections()
         return Wanted(
             layout=self._layout,
             servers=servers,
@@ -156,7 +159,8 @@ class Sources:
 
     def _on_endpoints(self, items: dict[bytes, Item]) -> None:
         for key in {*self.table.endpoint_keys(), *items}:
-            before, after = self.table.endpoint(key), routed_endpoint(items.get(key))
+            before = self.table.endpoint(key)
+            after = routed_endpoint(items.get(key))
             self.table.set_endpoint(key, after)
             self._lost.note(before, after)
             if before != after and (before is not None or key in self.table.withdrawn):  # not all, at the first reading
@@ -164,7 +168,8 @@ class Sources:
         self._on_change()
 
     def _on_endpoint(self, key: bytes, item: Item | None, _: Item | None) -> None:
-        before, after = self.table.endpoint(key), routed_endpoint(item)
+        before = self.table.endpoint(key)
+        after = routed_endpoint(item)
         if self.table.set_endpoint(key, after):
             self._handovers.note(key, before, after, self._owner.now())
             self._lost.note(before, after)

@@ -40,7 +40,8 @@ class SteeredMachine:
 
     def notice_s(self) -> float:
         """The seconds from the announcement of a stop to the stop.  The answer falls once the address has moved."""
-        seconds, items = 0.0, self._mirror.items
+        seconds = 0.0
+        items = self._mirror.items
         if (election := self._election()) is not None and HOLDER in items:
             holder = Holder.load(items[HOLDER].value)
             if holder.chosen == self._machine:

@@ -95,7 +95,8 @@ class UnitStates:
         if name not in stored:
             is_foreign = any(self.owner(unit) != application for unit in units)
             return Seen(runs=runs, is_foreign=is_foreign, writes=self._writes(units, set()))
-        record, item = stored[name].record, self.items(ROLLOUTS).get(key_of(ROLLOUTS, name))
+        record = stored[name].record
+        item = self.items(ROLLOUTS).get(key_of(ROLLOUTS, name))
         is_own = item is not None and item.mod > stored.created(name)  # else it is that of a destroyed unit
         last = RolloutRecord.load(item.value) if item is not None and is_own else None
         extra = [unit for unit in rollout.surge_names(name, last) if unit in stored] if last is not None else []
@@ -150,7 +151,8 @@ def transaction(
     host_names: Mapping[str, str] | None = None,
 ) -> Transaction:
     """The conditions and operations that make the edits of a step of release ``number``."""
-    guards, steps = [], []
+    guards = []
+    steps = []
     for edit in edits:
         unit = edit.unit
         guards.append(known.units.guard(unit))
@@ -178,7 +180,8 @@ def transaction(
 def _put(
     application: str, number: int, edit: Put, known: StoredVersions, now: float, host_names: Mapping[str, str]
 ) -> list[commands.Operation]:
-    unit, part = edit.unit, edit.part
+    unit = edit.unit
+    part = edit.part
     exists = unit in known.units
     # a machine may still report a destroyed unit of this name, whose runs had lower numbers
     before = known.units[unit].record if exists else replace(new_record(part.content), run=number)

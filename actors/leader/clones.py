@@ -22,7 +22,9 @@ from .leader_actor import LeaderActor, Round
 logger = logging.getLogger("argosy.clones")
 
 #: Seconds between two checks of a clone, and between two steps of its removal; and the timeout of either.
-CHECK_S, STEP_S, TEND_S = 5.0, 0.25, 600.0
+CHECK_S = 5.0
+STEP_S = 0.25
+TEND_S = 600.0
 
 
 class Clones(LeaderActor):
@@ -39,7 +41,8 @@ class Clones(LeaderActor):
         records = {key: CloneRecord.load(item.value) for key, item in self.items(CLONES).items()}
         present = {key: one for key, one in records.items() if one.phase is not ClonePhase.ENDED}
         self._tended = {one.id: self._tended.get(one.id, -math.inf) for one in present.values()}
-        now, waits = self._ports.clock.wall(), []
+        now = self._ports.clock.wall()
+        waits = []
         for key, record in present.items():
             wait = self._tended[record.id] + (CHECK_S if record.is_live or record.problem else STEP_S) - self.now()
             if wait > 0.001:

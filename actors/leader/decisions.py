@@ -69,7 +69,9 @@ class Steps:
             keys = {commands.key_of(step) for step in steps}
             if changes and (most > TXN_OPERATIONS_MAX or keys & written):
                 yield list(compares.values()), changes
-                compares, changes, written = {}, [], set()
+                compares = {}
+                changes = []
+                written = set()
             compares.update(own)
             changes += steps
             written |= keys
@@ -159,7 +161,8 @@ class Pass:
 
     def place(self, unit: str, machine: str, instead_of: list[str] | None = None, chosen_by: str = "") -> None:
         """Place a unit; ``instead_of``: lost machines, on which it must have no state any more."""
-        view, key = self.view, key_of(PLACES, machine, unit)
+        view = self.view
+        key = key_of(PLACES, machine, unit)
         conditions = [
             commands.absent(key),
             view.stored.guard(unit),

@@ -20,9 +20,11 @@ USERS_MAX = 5_000
 
 def mark_volumes(turn: Pass) -> None:
     """Mark the volumes that are replicated, and unmark those that no longer are."""
-    view, known = turn.view, turn.view.placements.volumes
+    view = turn.view
+    known = turn.view.placements.volumes
     for volume in {**known.markers, **known.replicated}:
-        kind, listed = known.kind(volume), known.markers.get(volume)
+        kind = known.kind(volume)
+        listed = known.markers.get(volume)
         for machine, copy in list(known.copies(volume).items()):
             if copy.is_home != (kind == "block") and not copy.target:
                 view.assume_copy(volume, machine, replace(copy, is_home=kind == "block"))

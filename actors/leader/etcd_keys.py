@@ -18,7 +18,8 @@ from .leader_actor import LeaderActor, Round
 logger = logging.getLogger("argosy.raft")
 
 #: Keys, and bytes of values, that are written together; a longer value is not copied.
-KEYS_MAX, BYTES_MAX = 100, 1024 * 1024
+KEYS_MAX = 100
+BYTES_MAX = 1024 * 1024
 #: Copies that are compared at a time.
 PAGE_KEYS = 500
 #: Seconds for which changes are collected before they are copied.
@@ -88,7 +89,8 @@ class EtcdKeys(LeaderActor):
 
     async def _compare(self, reading: int) -> None:
         """Find the copies that differ from the store."""
-        start, end = self._prefix, prefix_end(self._prefix)
+        start = self._prefix
+        end = prefix_end(self._prefix)
         missing = set(self.items(b""))
         while reading == self._reading:
             page = EtcdRange(start, end, PAGE_KEYS)
@@ -111,7 +113,8 @@ class EtcdKeys(LeaderActor):
         size = 0
         while self._changed and len(puts) + len(deletes) < KEYS_MAX:
             key = next(iter(self._changed))
-            item, copy = self.items(b"").get(key), self._prefix + key
+            item = self.items(b"").get(key)
+            copy = self._prefix + key
             if item is None or len(item.value) > BYTES_MAX:
                 deletes.append((copy, copy + b"\0"))
             elif size and size + len(item.value) > BYTES_MAX:

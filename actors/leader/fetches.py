@@ -59,7 +59,8 @@ class Fetches:
         return self._answers.get(what)
 
     async def _ask(self, what: Fetch, content: str) -> None:
-        actor, why = self._actor, None
+        actor = self._actor
+        why = None
         control = control_of(actor, self._here, self._router, what.machine)
         request = deploy_verbs.FETCH_HERE(unit=what.unit, content=content, within=REPORT_S)
         try:

@@ -28,7 +28,8 @@ _WITH_TEXTS = (UNITS, VERSIONS, PLACES, RELEASES, CANDIDATES)
 #: The version of a file, and the id of the version of a secret.
 _NAMED_FILE = re.compile(rb" ([^ /]+/[0-9a-f]{64})")
 _NAMED_SECRET = re.compile(rb"@[0-9a-f]{32}")
-_FILE_MARK, _SECRET_MARK = FILE_VERSION_KEY.encode(), SECRET_VERSION_KEY.encode()
+_FILE_MARK = FILE_VERSION_KEY.encode()
+_SECRET_MARK = SECRET_VERSION_KEY.encode()
 #: Searching a record is this many times faster than parsing it.
 _FASTER = 16
 
@@ -54,7 +55,8 @@ class FileCollector(LeaderActor):
         old = {key: item for key, item in offers.items() if now - Offer.load(item.value).offered > GRACE_S}
         if not old:
             return
-        named, pace = set[bytes](), Pace(self)
+        named = set[bytes]()
+        pace = Pace(self)
         for value in await self.ask(self.raft_ref, Query(_records_with_versions, True), WRITE_S):
             named.update(_NAMED_SECRET.findall(value))
             if _FILE_MARK in value:

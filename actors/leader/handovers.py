@@ -43,7 +43,8 @@ class Handovers:
         """Apply a change of any key."""
         if key.startswith((PLACES, STATES)):
             prefix = PLACES if key.startswith(PLACES) else STATES
-            item, known = self._items(prefix).get(key), self._machines[prefix]
+            item = self._items(prefix).get(key)
+            known = self._machines[prefix]
             has_storage = item is not None and _FIELD in item.value
             if has_storage or known:
                 machine, unit = names_in(prefix, key)

@@ -42,9 +42,11 @@ from ..stored_geography import note_geography
 from ..stored_verdicts import verdict_on
 
 #: Why units left machines, where that matters for later decisions.
-LOST, FAILED_THERE = "its machine was lost", "it failed there"
+LOST = "its machine was lost"
+FAILED_THERE = "it failed there"
 #: A machine that was lost so many times within so many seconds is avoided.
-FLAPS, FLAP_WINDOW_S = 3, 600.0
+FLAPS = 3
+FLAP_WINDOW_S = 600.0
 #: Seconds for which a unit avoids a machine on which it failed.
 AVOID_S = 600.0
 
@@ -80,7 +82,8 @@ class Setbacks:
 
     def update(self, key: bytes, item: Item | None) -> None:
         """Update the moves of a unit; None: they were deleted."""
-        unit, moves = name_in(MOVES, key), moves_of(item)
+        unit = name_in(MOVES, key)
+        moves = moves_of(item)
         self._failures.pop(unit, None)
         for loss in self._lost.pop(unit, ()):
             self._losses[loss] -= 1
@@ -98,11 +101,14 @@ class Setbacks:
 
         The units of one loss may move in several passes.  Another loss takes at least a lease.
         """
-        losses, last_machine, last_time = Counter[str](), "", 0.0
+        losses = Counter[str]()
+        last_machine = ""
+        last_time = 0.0
         for machine, time in sorted([loss for loss in self._losses if now - loss[1] < FLAP_WINDOW_S]):
             if machine != last_machine or time - last_time >= LEASE_S:
                 losses[machine] += 1
-            last_machine, last_time = machine, time
+            last_machine = machine
+            last_time = time
         return {machine for machine, count in losses.items() if count >= FLAPS}
 
     def failed_on(self, now: float) -> dict[str, set[str]]:

@@ -28,7 +28,8 @@ INSPECT_S = 5.0
 
 def giving_up(store: Store, operation_id: str) -> Transaction | None:
     """The transaction after which a restore's own cleanup deletes its kept data; None while its volume is busy."""
-    operations, key = volume_operations(storage_ledger.items_in(store)), key_of(VOLUME_OPERATIONS, operation_id)
+    operations = volume_operations(storage_ledger.items_in(store))
+    key = key_of(VOLUME_OPERATIONS, operation_id)
     own = next((one for one in operations if one.id == operation_id and one.kept_until), None)
     if own is None or any(own.volume in one.volumes and _is_at_work(one, own.target) for one in operations):
         return None
@@ -126,7 +127,8 @@ class KeptData:
             guards, steps = reporting(store, [early]) if early is not None else ([], [])
             return own and (own[0] + guards, own[1] + steps)
 
-        actor, term = self._actor, self._actor.term
+        actor = self._actor
+        term = self._actor.term
         if transaction := await actor.ask(actor.raft_ref, Query(decide, True), WRITE_S):
             result = await actor.change(commands.txn(*transaction), term=term)
             if early is not None and result["succeeded"]:

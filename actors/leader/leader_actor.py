@@ -86,7 +86,9 @@ class LeaderActor(StoreClient):
         if not self.STANDS_BY:
             self.drop_mirrors()
             self._pictures = {}
-        self.active, self.term, self._writing = message.leading, message.term, False
+        self.active = message.leading
+        self.term = message.term
+        self._writing = False
         self._is_current = not self._pictures
         self.on_lead()
         if message.leading and not self._is_current:
@@ -171,7 +173,8 @@ class LeaderActor(StoreClient):
             self._round_timer = self.after(max(self._round_at - self.now(), 0.0), self._run_round)
 
     async def _run_round(self) -> None:
-        self._round_at, self._is_reconciling = math.inf, True
+        self._round_at = math.inf
+        self._is_reconciling = True
         is_busy = bool(self._pictures) and self.is_busy
         for prefix in self.WHILE_BUSY:
             self.follow(prefix, is_busy or (self._KEEPS_MIRRORS and prefix in self._pictures))

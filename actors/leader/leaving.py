@@ -23,14 +23,17 @@ from .relations import awaited_job, must_linger
 from .view import View
 
 #: Reschedule= counts the failures within this time; the delay before a move doubles with each.
-RESCHEDULE_WINDOW_S, RESCHEDULE_S, RESCHEDULE_S_MAX = 3600.0, 5.0, 300.0
+RESCHEDULE_WINDOW_S = 3600.0
+RESCHEDULE_S = 5.0
+RESCHEDULE_S_MAX = 300.0
 
 
 def drop_unwanted(turn: Pass) -> None:
     """Units that were stopped or destroyed leave; so do those that their rules forbid to stay."""
     view = turn.view
     for machine, unit, item in view.places_of(turn.units):
-        wanted, spec = view.units.get(unit), view.specs.get(unit)
+        wanted = view.units.get(unit)
+        spec = view.specs.get(unit)
         if wanted is None or wanted.desired is Desired.INACTIVE or spec is None:
             if not must_linger(view, unit, item, machine):
                 turn.remove(unit, machine)
@@ -56,7 +59,8 @@ def leave_halted(turn: Pass) -> None:
     """A service that has ended on a machine that shuts down does not wait for the slower ones there."""
     view = turn.view
     for machine, unit, _ in view.places_of(turn.units) if view.shutting_down else ():
-        spec, state = view.specs.get(unit), view.states(unit).get(machine)
+        spec = view.specs.get(unit)
+        state = view.states(unit).get(machine)
         if machine not in view.shutting_down or spec is None or state is None or not state.is_halted:
             continue
         stays = (
@@ -73,7 +77,8 @@ def leave_stalled(turn: Pass) -> None:
     """A unit that a stalled machine has not claimed yet does not wait for it."""
     view = turn.view
     for machine, unit, _ in view.places_of(turn.units):
-        known, spec = view.placements.machines.get(machine), view.specs.get(unit)
+        known = view.placements.machines.get(machine)
+        spec = view.specs.get(unit)
         if known is None or not known.is_stalled or spec is None or spec.is_global or spec.volumes:
             continue
         if machine not in view.states(unit) and not must_stay(view, unit, machine):
@@ -86,7 +91,8 @@ def drain(turn: Pass) -> None:
     A unit that can run nowhere else stays until the deadline and is stopped then.  The storage's daemons stay.
     An updater's drain stops nothing for good while the services that have left are being tested.
     """
-    view, here = turn.view, turn.view.placements
+    view = turn.view
+    here = turn.view.placements
     for machine in sorted(view.draining):
         order = view.order(machine).drain
         assert order is not None
@@ -156,13 +162,15 @@ def rebalance(turn: Pass, item: Item | None) -> None:
     """Execute the rebalancing plan, at the requested rate."""
     if item is None:
         return
-    view, plan = turn.view, RebalancePlan.load(item.value)
+    view = turn.view
+    plan = RebalancePlan.load(item.value)
     turn.is_pending = True
     if view.now < plan.next:
         return
     left = list(plan.moves)
     while left:
-        unit, machine = left[0].unit, left[0].source
+        unit = left[0].unit
+        machine = left[0].source
         if (machine, unit) in view.places and machine in view.alive and view.specs.get(unit) is not None:
             if too_many_down(view, unit):
                 return

@@ -36,7 +36,9 @@ def free(turn: Pass, spec: UnitSpec) -> str:
 
 def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
     """Begin to move the volumes of a unit from a live machine to one that takes the unit, if that can be done now."""
-    view, state, unit = turn.view, turn.view.placements, spec.name.full
+    view = turn.view
+    state = turn.view.placements
+    unit = spec.name.full
     volumes = movable.by_machine(spec, state).get(source)
     if not volumes or turn.moves_volumes or not movable.may_begin(spec, volumes, source, state):
         return False
@@ -78,7 +80,8 @@ def _is_admitted(view: View, volumes: list[str]) -> bool:
 
 def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) -> bool:
     """Turn the volumes on a lost machine into old copies, if the unit can then start on another."""
-    view, known = turn.view, turn.view.placements.volumes
+    view = turn.view
+    known = turn.view.placements.volumes
     patience = movable.patience(spec, turn.losses.is_expected(view, machine))
     if (past := view.kept(PAST_STALLS, machine)) is not None:  # a shorter grace period must not cost data
         patience += PastStalls.load(past.value).early_ms / 1000
@@ -86,7 +89,8 @@ def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) 
         return False
     if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec, may_evict=True):
         return False
-    guards, steps = [commands.absent(key_of(ALIVE, machine)), view.unchanged(LAST_VOLUME_OPERATION, "")], []
+    guards = [commands.absent(key_of(ALIVE, machine)), view.unchanged(LAST_VOLUME_OPERATION, "")]
+    steps = []
     for volume in volumes:
         name, old = old_copies.of(volume, known.copies(volume)[machine], view.now)
         guards.append(view.unchanged(VOLUMES, f"{machine}/{volume}"))
@@ -115,7 +119,8 @@ def _is_dispensable(view: View, volume: str, machine: str) -> bool:
 
 def _target(view: View, spec: UnitSpec, may_evict: bool = False) -> str:
     """The machine that a unit would get if its movable volumes were new; empty if none takes it."""
-    state, unit = view.placements, spec.name.full
+    state = view.placements
+    unit = spec.name.full
     places = sorted(state.where.get(unit, ()))
     for machine in places:
         view.unassume(unit, machine)

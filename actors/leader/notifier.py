@@ -83,7 +83,8 @@ class CheckNotifier:
 
 
 def _departures(reported: Reported, store: Store) -> Departures:
-    removed, moved = set[str](), set[str]()
+    removed = set[str]()
+    moved = set[str]()
     for key, trouble in reported.open.items():
         if trouble.kind in _OF_MACHINES and trouble.machine and trouble.name == trouble.machine:
             if key_of(MACHINES, key.split("/")[1]) not in store.live:
@@ -95,7 +96,8 @@ def _departures(reported: Reported, store: Store) -> Departures:
 
 def _last_success(store: Store, unit: str) -> str:
     """Return the name of the machine on which a job has completed its current run; empty if it has not."""
-    stored, done = store.live.get(key_of(UNITS, unit)), store.live.get(key_of(DONE, unit))
+    stored = store.live.get(key_of(UNITS, unit))
+    done = store.live.get(key_of(DONE, unit))
     if (
         stored is None
         or done is None
@@ -271,7 +273,8 @@ class Notifier(LeaderActor):
         """Each target has a task of its own, so that none waits for another."""
         notices = sorted(self._below(NOTICES).items())
         for key, item in self._below(TARGETS).items():
-            name, target = name_in(TARGETS, key), Target.load(item.value)
+            name = name_in(TARGETS, key)
+            target = Target.load(item.value)
             pending = [stored for at, stored in notices if at > notice_key(target.sent)]
             if pending and self._is_due(name, target, item.mod):
                 self._sending.add(name)

@@ -64,7 +64,8 @@ def _outlasts_loss(view: View, spec: UnitSpec, machine: str) -> bool:
     unit = spec.name.full
     if unit not in INGRESS_UNITS:
         return unit in STORAGE_UNITS
-    lost, item = view.candidate(machine), view.places[machine, unit]
+    lost = view.candidate(machine)
+    item = view.places[machine, unit]
     if lost.draining or lost.shuts_down:
         return False
     is_current = item.value == place_value(view, unit, machine, item)
@@ -77,7 +78,8 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
     ``stuck``: the number of units that earlier passes could not place.
     """
     view = turn.view
-    series, is_replacing = placement.Series(view.placements), False
+    series = placement.Series(view.placements)
+    is_replacing = False
     for unit, spec in view.wanted(turn.units).items():
         if spec.is_global:
             continue
@@ -167,7 +169,8 @@ def _why_refused(spec: UnitSpec, refusals: dict[str, str], state: Placements) ->
 
 def is_stranded(view: View, unit: str) -> bool:
     """Whether a unit waits for a lost or drained machine, for a silent engine, or for an operation on its volume."""
-    spec, state = view.specs.get(unit), view.placements
+    spec = view.specs.get(unit)
+    state = view.placements
     if spec is None:
         return False
     if any(not one.phase.is_over for volume in spec.volumes for one in state.volumes.operations(volume)):

@@ -39,7 +39,8 @@ def react(turn: Pass, upheld: dict[str, float]) -> None:
 
 def _react_to_end(turn: Pass, unit: str, spec: UnitSpec) -> None:
     """Start what OnFailure= or OnSuccess= names, once for each exit: the handled exits are stored."""
-    view, key = turn.view, key_of(REACTED, unit)
+    view = turn.view
+    key = key_of(REACTED, unit)
     item = view.kept(REACTED, unit)
     seen = load_ends(item.value) if item is not None else {}
     ends = {m: end for m, end in seen.items() if m in view.states(unit)}
@@ -51,7 +52,8 @@ def _react_to_end(turn: Pass, unit: str, spec: UnitSpec) -> None:
         kind = dependencies.outcome(view.units[unit], state)
         if not spec.related.get(kind) or seen.get(machine) == end:
             continue
-        ends[machine], is_news = end, True
+        ends[machine] = end
+        is_news = True
         for target in spec.related[kind]:
             logger.info("%s has ended: %s=%s", unit, kind, target)
             guards, steps = start(view.stored, target, view.is_over)
@@ -79,7 +81,8 @@ def finish_jobs(turn: Pass) -> None:
     view = turn.view
     once = set(filter(view.runs_once, filter(view.dependencies.is_involved, turn.units)))
     for unit in sorted(view.watched.intersection(turn.units) | once):
-        spec, wanted = view.specs.get(unit), view.units[unit]
+        spec = view.specs.get(unit)
+        wanted = view.units[unit]
         if spec is None or not (spec.is_job or unit in once) or wanted.desired is not Desired.LAUNCHED:
             continue
         end = view.job_end(unit)
@@ -92,7 +95,8 @@ def finish_jobs(turn: Pass) -> None:
             ]
             if ended:
                 machine, state = ended[0]
-                key, known = key_of(DONE, unit), view.kept(DONE, unit)
+                key = key_of(DONE, unit)
+                known = view.kept(DONE, unit)
                 guard = commands.modified_at(key, known.mod if known is not None else 0)
                 value = JobEnd(wanted.run_id, state.since, machine).dump()
                 turn.steps.add([guard, view.stored.guard(unit)], [commands.put(key, value)])

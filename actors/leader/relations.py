@@ -21,12 +21,15 @@ from .view import View
 
 def phase_of(view: View, unit: str, near: str = "") -> Phase:
     """The phase of a unit; of a global one, its phase on the machine ``near``, if it is placed there."""
-    wanted, spec = view.units[unit], view.specs.get(unit)
+    wanted = view.units[unit]
+    spec = view.specs.get(unit)
     if wanted.desired is Desired.LAUNCHED and view.job_end(unit) is not None:  # even if its machine is lost
         return Phase.UP if spec is not None and spec.remain_after_exit else Phase.DONE
-    machines, states = view.placed.get(unit, set()), view.states(unit)
+    machines = view.placed.get(unit, set())
+    states = view.states(unit)
     if spec is not None and spec.is_global and near in machines:
-        machines, states = {near}, {machine: state for machine, state in states.items() if machine == near}
+        machines = {near}
+        states = {machine: state for machine, state in states.items() if machine == near}
         wanted = wanted.on(near)
     places = [PlaceRecord.load(view.places[machine, unit].value) for machine in machines]
     is_released = any(place.launched and place.run_id == wanted.run_id for place in places)
@@ -35,8 +38,10 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
 
 def place_value(view: View, unit: str, machine: str, item: Item | None = None, chosen_by: str = "") -> bytes:
     """The value of a unit's placement on a machine; ``item`` is the stored one, whose ``chosen_by`` is kept."""
-    wanted, spec = view.units[unit].on(machine), view.specs.get(unit)
-    hold, end = None, view.job_end(unit)
+    wanted = view.units[unit].on(machine)
+    spec = view.specs.get(unit)
+    hold = None
+    end = view.job_end(unit)
     is_skipped = end is not None and not end.machine
     if view.dependencies.is_involved(unit) and not is_skipped:
         if item is not None and must_linger(view, unit, item, machine):
@@ -62,7 +67,8 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None, c
     if spec is not None and wanted.desired is Desired.LAUNCHED and not is_skipped:
         writes = written(spec) if wanted.next is None else written_by(unit, wanted.content)
     if writes and (handover := _handover_hold(view, unit, machine, writes, item)) is not None:
-        hold, writes = handover, ()
+        hold = handover
+        writes = ()
     known = view.placements.volumes
     mounts = tuple([(one, known.replicated[one].name) for one in known.mounts(spec)]) if spec is not None else ()
     has_timer = view.timers_of[unit] > 0
@@ -109,7 +115,8 @@ def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...],
 
 def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
     """Why a unit waits for a service that it starts after; a failure is named first."""
-    spec, first = view.specs[unit], None
+    spec = view.specs[unit]
+    first = None
     resumes = spec.retries and not spec.start_limit_interval_sec and _is_failing_over(view, unit, machine)
     for key in START_ORDER:
         for service in spec.related.get(key, ()):
@@ -166,7 +173,8 @@ def has_lost_its_work(view: View, unit: str) -> bool:
     end = view.job_end(unit)
     if end is None or not end.machine or view.units[unit].desired is not Desired.LAUNCHED:
         return False
-    spec, volumes = view.specs[unit], view.placements.volumes
+    spec = view.specs[unit]
+    volumes = view.placements.volumes
     return not is_backup(spec) and not all(volumes.home(volume, unit) for volume in volumes.fixed(spec))
 
 

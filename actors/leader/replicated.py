@@ -29,7 +29,8 @@ logger = logging.getLogger("argosy.scheduler")
 
 def create_volumes(turn: Pass) -> None:
     """Create what one unit asks for.  All users of a missing volume wait: they would make it a local one."""
-    view, has_created = turn.view, False
+    view = turn.view
+    has_created = False
     if not view.asking:
         return
     specs = view.wanted(turn.units).values()
@@ -63,7 +64,8 @@ def awaited_user(view: View, spec: UnitSpec) -> str:
 
 def move_volumes(turn: Pass) -> None:
     """Move block volumes off lost and drained machines, and off those that refuse one of their units."""
-    view, state = turn.view, turn.view.placements
+    view = turn.view
+    state = turn.view.placements
     known = state.volumes
     if not known.replicated:
         return
@@ -104,7 +106,8 @@ def _users(view: View, volume: str) -> list[str]:
 
 
 def _may_move(turn: Pass, group: Group) -> bool:
-    view, units = turn.view, [spec.name.full for spec in group.units]
+    view = turn.view
+    units = [spec.name.full for spec in group.units]
     patience = max((spec.lost_after for spec in group.units), default=0.0)
     for home in set(group.homes.values()):
         if home not in view.alive:
@@ -135,18 +138,21 @@ def _may_move(turn: Pass, group: Group) -> bool:
 
 
 def _move(turn: Pass, group: Group, target: str) -> None:
-    view, state = turn.view, turn.view.placements
+    view = turn.view
+    state = turn.view.placements
     name = state.machines[target].name
     common = [
         commands.created_at(key_of(ALIVE, target), view.alive[target].create),
         view.unchanged(LAST_VOLUME_OPERATION, ""),
     ]
-    guards, steps = list(common), list[Operation]()
+    guards = list(common)
+    steps = list[Operation]()
     for volume, home in group.homes.items():
         if home != target:
             if len(guards) + 2 > TXN_OPERATIONS_MAX:  # a later pass unites a group that has moved only in part
                 turn.steps.add(guards, steps)
-                guards, steps = list(common), []
+                guards = list(common)
+                steps = []
             copy = state.volumes.copies(volume)[home]
             view.unbind(volume, home)
             guards += [view.unchanged(VOLUMES, f"{home}/{volume}"), view.unchanged(REPLICATED, volume)]

@@ -38,7 +38,8 @@ def advance(
     changed = list(chosen) if record.is_alone else _with_dependents(stored, list(chosen))
     if len(changed) >= TXN_OPERATIONS_MAX:
         why = f"{chosen[0]} has more dependent units than one step can restart ({TXN_OPERATIONS_MAX - 1})"
-        after, changed = replace(record, failure=why), []
+        after = replace(record, failure=why)
+        changed = []
     key = key_of(RESTARTS, name)
     steps = [step for unit in changed if (step := stored.change(unit, Desired.LAUNCHED, again=True)) is not None]
     steps.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))

@@ -27,7 +27,9 @@ def must_wait(view: View, unit: str, machine: str) -> bool:
 
 def is_about_to_withdraw(view: View, unit: str, machine: str) -> bool:
     """Whether a unit that is to stop, restart or move is still in the traffic."""
-    spec, state, wanted = view.specs.get(unit), view.states(unit).get(machine), view.units[unit].on(machine)
+    spec = view.specs.get(unit)
+    state = view.states(unit).get(machine)
+    wanted = view.units[unit].on(machine)
     if spec is None or state is None or state.active not in ("active", "reloading"):
         return False
     ends = wanted.desired is not Desired.LAUNCHED or state.run_id != wanted.run_id or (machine, unit) not in view.places

@@ -219,7 +219,8 @@ class View(ViewIndex):
 
     def is_well(self, unit: str) -> bool:
         """Whether a unit runs as it is wanted, and is healthy, on a live machine."""
-        wanted, end = self.units[unit], self.job_end(unit)
+        wanted = self.units[unit]
+        end = self.job_end(unit)
         return (end is not None and (not end.machine or self.runs_once(unit))) or any(
             state.is_well(wanted.on(machine).run_id) and (machine, unit) in self.places and machine in self.alive
             for machine, state in self.states(unit).items()

@@ -61,7 +61,8 @@ from .inventory import Items, Setbacks, candidate, note_platforms, orders, place
 #: Seconds between two searches for machines to avoid: those that were lost repeatedly, or on which a unit failed.
 AVOIDED_POLL_S = 1.0
 #: Instances that one pass checks for MaxUnavailable=, and the seconds for which unused results are kept up to date.
-CHECKS_MAX, CHECKS_KEPT_S = 500, 600.0
+CHECKS_MAX = 500
+CHECKS_KEPT_S = 600.0
 #: What a large view reads gradually, in this order.
 _GRADUAL = (UNITS, PLACES, STATES, MOVES)
 
@@ -230,19 +231,24 @@ class ViewIndex:
         while self._arrived:
             self._seen_since[self._arrived.pop()] = now
         self._settle_stale()
-        assumed_data, self._assumed_data = self._assumed_data, {}
+        assumed_data = self._assumed_data
+        self._assumed_data = {}
         for machine, volume in assumed_data:
             self._update_volume(machine, volume)
-        self._moves, self.awaited, self.has_stopping_client = {}, {}, {}
+        self._moves = {}
+        self.awaited = {}
+        self.has_stopping_client = {}
         self.successors = set()
-        self._checks_left, self.is_checking = CHECKS_MAX, False
+        self._checks_left = CHECKS_MAX
+        self.is_checking = False
         if abs(now - self._avoided_polled_at) >= AVOIDED_POLL_S:
             self._avoided_polled_at = now
             self._availability = {
                 of: one for of, one in self._availability.items() if now - one.used_at < CHECKS_KEPT_S
             }
             self.placements.failed_on = self._setbacks.failed_on(now)
-            before, self._flapping = self._flapping, self._setbacks.flapping(now)
+            before = self._flapping
+            self._flapping = self._setbacks.flapping(now)
             for machine in before ^ self._flapping:
                 if (known := self.placements.machines.get(machine)) is not None:
                     self.placements.set_machine(replace(known, flapping=machine in self._flapping))
@@ -292,7 +298,8 @@ class ViewIndex:
         has_same_names = self.stored.update(unit, item)
         if not self._knows_aliases:
             return set()  # no unit has been read yet
-        known, record = self.units.get(unit), unit_record(item.value) if item is not None else None
+        known = self.units.get(unit)
+        record = unit_record(item.value) if item is not None else None
         if known is not None and known != record and unit in self.placed:
             self.outdated.add(unit)
         if record is None:
@@ -315,7 +322,8 @@ class ViewIndex:
 
     def _set_spec(self, unit: str, spec: UnitSpec | None) -> set[str]:
         """Returns the units to examine again."""
-        before, touched = self.specs.shared.get(unit), {unit}
+        before = self.specs.shared.get(unit)
+        touched = {unit}
         if before is not spec:
             if before is not None:
                 self._settle_stale()
@@ -345,7 +353,8 @@ class ViewIndex:
                 keep(self.volume_users, volume, unit, is_user)
 
     def _note_missing(self, unit: str) -> None:
-        spec, record = self.specs.shared.get(unit), self.units.get(unit)
+        spec = self.specs.shared.get(unit)
+        record = self.units.get(unit)
         if spec is not None and record is not None:
             is_missing = unit not in self.placements.where and record.desired is not Desired.INACTIVE
             keep(self.missing, spec.name.template, unit, is_missing)
@@ -354,7 +363,8 @@ class ViewIndex:
         """Note which service a timer starts; returns the services whose number of timers changed."""
         if not unit.endswith(".timer"):
             return set()
-        before, now = self._targets.pop(unit, ""), ""
+        before = self._targets.pop(unit, "")
+        now = ""
         if unit in self.units:
             try:
                 now = self.stored.canonical(parser.load_timer(unit, self.units[unit].content).unit)
@@ -425,7 +435,8 @@ class ViewIndex:
         self.departures.update(machine, order, self.by_machine.get(machine, ()))
 
     def _settle_stale(self) -> None:
-        stale, self._stale = self._stale, {}
+        stale = self._stale
+        self._stale = {}
         for machine, unit in stale:
             self._settle(machine, unit)
 

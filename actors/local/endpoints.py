@@ -84,7 +84,9 @@ class StoredEndpoints:
             self._turns.after(RETRY_S, self._retry)
 
     def _retry(self) -> None:
-        units, self._deferred, self._is_refused = self._deferred, set(), False
+        units = self._deferred
+        self._deferred = set()
+        self._is_refused = False
         for unit in sorted(units):
             self._rewrite(unit)
 

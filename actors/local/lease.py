@@ -29,7 +29,8 @@ RESTART_S = 60.0
 #: Renewals that may be in flight: one may wait for a leader that has failed.
 KEEP_ALIVES_MAX = 4
 #: Shares of the lease after which shims stop, then kill, fenced units; the rest allows for clock drift.
-STOP_SHARE, KILL_SHARE = 0.7, 0.9
+STOP_SHARE = 0.7
+KILL_SHARE = 0.9
 #: Seconds beyond its end for which a resting lease counts as held, so that slow voters do not make claims fail and be
 #: repeated.  No unit stops with such a lease, and the deadlines in the lease file are never extended.
 _RESTING_GRACE_S = 8.0
@@ -179,7 +180,8 @@ class MachineLease:
 
     async def _acquire(self) -> None:
         self._acquiring = True
-        lease, now = self._new_id(), self._turns.now()
+        lease = self._new_id()
+        now = self._turns.now()
         with self._writing:
             self.pending = lease if self._follows_restart else 0
             self._pending_renewed_at = now
@@ -269,7 +271,8 @@ class MachineLease:
         ``states``: values by key, with the revision in which each was written.  ``optional``: records that a voter may
         refuse without harm to the others.  Returns whether that worked.
         """
-        lease, now = self._new_id(), self._turns.now()
+        lease = self._new_id()
+        now = self._turns.now()
         alive = AliveRecord(self._name, self._boot_id, restarting=True, writes_endpoints=True).dump()
         steps = [(put(self._alive_key, alive, lease), [commands.modified_at(self._alive_key, self._alive_revision)])]
         steps += [(put(key, value, lease), [commands.modified_at(key, mod)]) for key, (value, mod) in states.items()]

@@ -35,7 +35,8 @@ class Predecessors:
 
     def on_found(self, units: Iterable[str], now: float) -> None:
         """Note the units that have processes or containers; each has a supervisor now."""
-        self._found, self._found_at = set(units), now
+        self._found = set(units)
+        self._found_at = now
 
     def must_wait(self, placement: Placement, now: float) -> bool:
         """Whether a unit that asks to start may not yet."""
@@ -49,7 +50,8 @@ class Predecessors:
         return any(self._gives_up(unit, placement.writes) for unit in self._supervised if unit != placement.unit)
 
     def _gives_up(self, unit: str, storage: Collection[str]) -> bool:
-        placement, state = self._placements.get(unit), self._state_of(unit)
+        placement = self._placements.get(unit)
+        state = self._state_of(unit)
         if state is None or not state.hash:
             return unit in self._found
         if not state.writes or (placement is not None and placement.launched and placement.hash == state.hash):

@@ -22,7 +22,8 @@ from ..storage.messages import MOUNTER, KillStranded, WriteOut
 from ..unit.messages import Halt, Placement
 
 #: Seconds between two questions to the supervisors of stopping units, and for their answers.
-POLL_S, ANSWER_S = 0.1, 2.0
+POLL_S = 0.1
+ANSWER_S = 2.0
 #: Seconds to write out the replicated volumes.
 WRITE_OUT_S = 30.0
 #: Seconds between two probes of the storage.
@@ -73,7 +74,9 @@ class Shutdown:
             with suppress(ValueError):
                 specs[unit] = parser.load_shared(unit, placement.content)
         units = [unit for unit in self._supervisors if not (keeps_storage and unit in STORAGE_UNITS)]
-        order, left, stopping = stop_order(specs, units), set(units), set[str]()
+        order = stop_order(specs, units)
+        left = set(units)
+        stopping = set[str]()
         is_written_out = False
         while order.is_active() and self._actor.now() < deadline:
             if not is_written_out and left <= STORAGE_UNITS.keys():  # while this machine's servers still run
@@ -83,7 +86,8 @@ class Shutdown:
             stranded = self._stranded or set()  # They are halted out of turn, or they would be restarted.
             ended = stopping - (await self._halt(stopping | stranded) - stranded)
             order.done(*sorted(ended))
-            stopping, left = stopping - ended, left - ended
+            stopping = stopping - ended
+            left = left - ended
             if not ended:
                 await self._actor.sleep(POLL_S)
         if not is_written_out and not left:

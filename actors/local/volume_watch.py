@@ -49,13 +49,16 @@ class VolumeWatch(StoreClient):
         self.every(LOOK_S, self._look_at_all)
 
     def _on_records(self, items: dict[bytes, Item]) -> None:
-        self._recorded, self._users, self._is_loaded = {}, {}, True
+        self._recorded = {}
+        self._users = {}
+        self._is_loaded = True
         for key, item in items.items():
             self._on_record(key, item, None)
         self.start_task(self._look_at_all())
 
     def _on_record(self, key: bytes, item: Item | None, _: Item | None) -> None:
-        volume, copy = name_in(self._prefix, key), VolumeCopy.load(item.value) if item is not None else None
+        volume = name_in(self._prefix, key)
+        copy = VolumeCopy.load(item.value) if item is not None else None
         if item is None or copy is None or copy.is_home or old_copies.origin(copy) is not None:
             self._recorded.pop(volume, None)
             self._users.pop(volume, None)

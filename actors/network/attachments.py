@@ -40,7 +40,8 @@ ATTACHMENTS = "attachments"
 #: Seconds that a request waits for the store and the kernel.
 ATTACH_S_MAX = 3.0
 #: Seconds until a step that failed is repeated, and between two searches for the addresses of units that are gone.
-RETRY_S, SWEEP_S = 0.5, 30.0
+RETRY_S = 0.5
+SWEEP_S = 30.0
 #: Records in one transaction.
 WRITES_MAX = 64
 #: Seconds for which a stopped unit of a large fleet keeps its address, so that its replacement changes no record.
@@ -93,7 +94,10 @@ class Attachments(StoreClient):
         self, machine: str, network: MachineNetwork, bridge: Bridge, containers: Containers, raft_ref: Any
     ) -> None:
         super().__init__(raft_ref)
-        self._machine, self._network, self._bridge, self._containers = machine, network, bridge, containers
+        self._machine = machine
+        self._network = network
+        self._bridge = bridge
+        self._containers = containers
         self._state = network.state
         self._attached = {attachment.unit: attachment for attachment in bridge.saved.containers}
         self._encoded: dict[str, tuple[Attachment, list[_Record]]] = {}  # by unit
@@ -194,7 +198,8 @@ class Attachments(StoreClient):
 
     def _address_for(self, wanted: Attachment) -> str:
         """A unit keeps its address for as long as it stays in the same networks and application."""
-        known, subnet = self._attached.get(wanted.unit), self._state.subnet
+        known = self._attached.get(wanted.unit)
+        subnet = self._state.subnet
         if (
             known is not None
             and known.networks == wanted.networks
@@ -290,7 +295,8 @@ class Attachments(StoreClient):
             except Exception as error:  # no quorum, a full disk, or a program that failed
                 if step not in self._errors:
                     logger.warning("the %s of this machine's containers cannot be updated: %s", step, error)
-                self._errors[step], self._running[step] = str(error), True
+                self._errors[step] = str(error)
+                self._running[step] = True
             self._report()
             if step in self._errors:
                 await self.sleep(RETRY_S)

@@ -96,7 +96,8 @@ class Departures:
     def _check(self, machine: str) -> None:
         departed = self._by_machine.get(machine)
         if departed is not None and departed.alive.ready and not departed.alive.items:
-            flows, departed.flows = departed.flows, set()
+            flows = departed.flows
+            departed.flows = set()
             self._disconnect(flows)
 
     def _disconnect(self, flows: set[Flows]) -> None:

@@ -33,10 +33,12 @@ logger = logging.getLogger("argosy.network")
 
 T = TypeVar("T")
 #: The actor's name, which is also the source of its problems, and what those begin with.
-NETWORK_ACTOR, PROBLEM = "network", "network broken: "
+NETWORK_ACTOR = "network"
+PROBLEM = "network broken: "
 _ENGINE_RULES = "engine-rules"
 #: Seconds between two comparisons of the kernel with the plan, and the further seconds for each peer.
-REPAIR_S, REPAIR_S_PER_PEER = 5.0, 0.005
+REPAIR_S = 5.0
+REPAIR_S_PER_PEER = 0.005
 #: Seconds for which changes are collected, for each peer: a pass costs more with each.
 COLLECT_S_PER_PEER = 0.0005
 #: Seconds until a write that failed is repeated.
@@ -186,7 +188,9 @@ class NetworkManager(StoreClient):
             self._timer.cancel()
         while self._is_due:
             await self.sleep(len(self._records) * COLLECT_S_PER_PEER)
-            self._is_due, askers, self._askers = False, self._askers, []
+            self._is_due = False
+            askers = self._askers
+            self._askers = []
             try:
                 self._problem = await self._pass()
             except NetworkError as error:

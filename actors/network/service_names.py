@@ -41,7 +41,8 @@ from .last_instances import LastInstances
 from .translator import Translator
 
 #: Services that one machine follows; and names and addresses that it looks for without having found them.
-FOLLOWED_MAX, SOUGHT_MAX = 4_096, 256
+FOLLOWED_MAX = 4_096
+SOUGHT_MAX = 256
 #: Services that have watches of their own; a machine that uses more watches all at once, as an ingress does.
 SINGLY_FOLLOWED_MAX = 128
 #: That limit on an agent with a stream.  Its watches are cheap, whereas the endpoints of a whole fleet are not.
@@ -53,7 +54,8 @@ SMALL_CLUSTER_SERVICES = 256
 #: Seconds for which a name that does not exist stays followed.
 ABSENT_S = 10.0
 #: Seconds before the kernel's table is loaded again after an error, and for a read of the store.
-RETRY_S, READ_S = 2.0, 3.0
+RETRY_S = 2.0
+READ_S = 3.0
 #: The source of the problem that the kernel does not translate virtual addresses.
 TRANSLATION = "services"
 
@@ -64,7 +66,8 @@ class ServiceNames(StoreClient):
     def __init__(self, ports: Ports, raft_ref: Ref, is_voter: bool, machine: str = "") -> None:
         super().__init__(raft_ref)
         assert ports.names is not None
-        self._names, self._table = ports.names, ports.names.table
+        self._names = ports.names
+        self._table = ports.names.table
         self._is_voter = is_voter
         self._machine = machine
         self._sites: GeographyMirror | None = None  # from when a service has instances to choose from
@@ -118,7 +121,8 @@ class ServiceNames(StoreClient):
 
     @handles(NetworkState)
     def _on_network(self, state: NetworkState) -> None:
-        before, self._state = self._state, state
+        before = self._state
+        self._state = state
         self._serve()
         if state.is_known and (not before.is_known or (state.config, state.subnet) != (before.config, before.subnet)):
             self._on_table_lost(TableLost(TABLE))
@@ -312,7 +316,8 @@ class ServiceNames(StoreClient):
     def _read_services(self) -> dict[str, Service | None]:
         """The entries that differ from the table's; one for a name that does not exist answers the resolver."""
         self._stale_services -= {name for name in self._stale_services if name not in self._services}
-        stale, found = sorted(self._stale_services)[:BATCH_MAX], {}
+        stale = sorted(self._stale_services)[:BATCH_MAX]
+        found = {}
         self._stale_services.difference_update(stale)
         for name in stale:
             with suppress(NotRead):
@@ -343,7 +348,8 @@ class ServiceNames(StoreClient):
         return replace(service, distant=distant)
 
     def _read_networks(self) -> dict[str, NetworkNames | None]:
-        stale, found = sorted(self._stale_networks), {}
+        stale = sorted(self._stale_networks)
+        found = {}
         self._stale_networks.clear()
         for network in stale:
             with suppress(NotRead):

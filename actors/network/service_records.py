@@ -75,8 +75,10 @@ class ServiceRecords(LeaderActor):
 
     def on_mirror_ready(self) -> None:
         """Check every record."""
-        self._claims, self._homeless = Claims(), set()
-        self._all, self._unread = scan_items(self.items(UNITS)), set()
+        self._claims = Claims()
+        self._homeless = set()
+        self._all = scan_items(self.items(UNITS))
+        self._unread = set()
         self._names = SortedSet(name_in(SERVICES, key) for key in self.items(SERVICES))
         self._aliases = SortedSet(Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES))
         self.wake()
@@ -121,7 +123,8 @@ class ServiceRecords(LeaderActor):
             if len(files) >= BATCH_MAX:
                 break
             key = self._unread.pop()
-            unit, item = name_in(UNITS, key), self.items(UNITS).get(key)
+            unit = name_in(UNITS, key)
+            item = self.items(UNITS).get(key)
             claim = None
             if item is not None and may_serve(item.value):
                 content = unit_record(item.value).content
@@ -155,7 +158,8 @@ class ServiceRecords(LeaderActor):
 
     def _service_changes(self, name: str, chosen: set[str]) -> list[Operation]:
         """``chosen``: the addresses that this transaction gives away."""
-        key, service = key_of(SERVICES, name), self._claims.service(name)
+        key = key_of(SERVICES, name)
+        service = self._claims.service(name)
         item = self.items(SERVICES).get(key)
         stored = ServiceRecord.load(item.value) if item is not None else None
         addresses = IPv4Network(NetworkConfig.load(self.items(CONFIG)[CONFIG].value).service_range)
@@ -179,8 +183,10 @@ class ServiceRecords(LeaderActor):
         return [commands.put(key, record.dump()), commands.put(key_of(ADDRESSES, address), AddressRecord(name).dump())]
 
     def _alias_changes(self, alias: Alias) -> list[Operation]:
-        key, names = key_of(ALIASES, *alias), self._claims.names_with(alias)
-        item, value = self.items(ALIASES).get(key), AliasRecord(names).dump()
+        key = key_of(ALIASES, *alias)
+        names = self._claims.names_with(alias)
+        item = self.items(ALIASES).get(key)
+        value = AliasRecord(names).dump()
         if not names:
             return [commands.delete(key)] if item is not None else []
         return [commands.put(key, value)] if item is None or item.value != value else []

@@ -43,7 +43,9 @@ class SubnetAllocator(LeaderActor):
 
     def _next_transaction(self) -> Transaction:
         """The next changes; none if all is settled."""
-        config, machines, subnets = self.items(CONFIG)[CONFIG], self.items(MACHINES), self.items(SUBNETS)
+        config = self.items(CONFIG)[CONFIG]
+        machines = self.items(MACHINES)
+        subnets = self.items(SUBNETS)
         peers = {name_in(PEERS, key): load_peer(item.value) for key, item in self.items(PEERS).items()}
         if removed := [machine for machine in peers if key_of(MACHINES, machine) not in machines][:BATCH_MAX]:
             guards = [commands.absent(key_of(MACHINES, machine)) for machine in removed]

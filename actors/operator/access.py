@@ -152,7 +152,8 @@ def of_user(message: FromUser, machine: str) -> Principal:
 
 def of_sponsor(message: OnBehalf, machine: str, find: Find, now: float) -> Principal:
     """A sponsor with today's access, but never a higher role than at the request; raises :class:`UnknownCaller`."""
-    name, access = message.sponsor.name, find(message.sponsor.name)
+    name = message.sponsor.name
+    access = find(message.sponsor.name)
     if not message.sponsor.needs_grant or (access is None and name == FOUNDER):
         access = ADMINISTRATOR
     if access is None:

@@ -36,7 +36,8 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
 
 async def check_parts(call: Call, application: str, new: Contents, changed: list[str]) -> None:
     """Raise :class:`Forbidden` unless an operator may give these units their files, and start their instances."""
-    fleet, pace = call.fleet, Pace(call.actor)
+    fleet = call.fleet
+    pace = Pace(call.actor)
     own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
     written: dict[str, set[Storage]] = {}
     highest = await _priority_of_new_units(call, application, changed)
@@ -241,10 +242,12 @@ async def check_tag(call: Call, tag: str) -> None:
 async def _specs(call: Call, may_matter: Callable[[str], bool]) -> list[tuple[str, UnitSpec]]:
     """The services and templates whose texts pass a test: stored ones, and those that a failed release brings back."""
     await call.fleet.wait_until_ready()
-    pace, found = Pace(call.actor), []
+    pace = Pace(call.actor)
+    found = []
     for key, item in scan_items(call.fleet.items(UNITS)):
         await pace.count()
-        known, unit = call.fleet.stored_units(), name_in(UNITS, key)
+        known = call.fleet.stored_units()
+        unit = name_in(UNITS, key)
         if may_matter(unit_record(item.value).content) and unit in known and (spec := known.spec(unit)) is not None:
             found.append((unit, spec))
             await pace.spend(len(item.value))

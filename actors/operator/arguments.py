@@ -12,7 +12,8 @@ if TYPE_CHECKING:
     from fleet.unitfile.dropins import Origins
 
 #: The most entries on a page of a listing, and the longest text to search for.
-PAGE_MAX, SEARCH_CHARS_MAX = 500, 256
+PAGE_MAX = 500
+SEARCH_CHARS_MAX = 256
 
 
 class Arguments(Struct, frozen=True, omit_defaults=True):

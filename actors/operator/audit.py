@@ -29,7 +29,8 @@ from .verbs.app_service import FORWARD
 logger = logging.getLogger("argosy.audit")
 
 #: Entries that are retained, and how many a host writes before it deletes the oldest.
-ENTRIES_MAX, TRIM_EVERY = 10_000, 100
+ENTRIES_MAX = 10_000
+TRIM_EVERY = 100
 #: Codes of errors in the command itself: it changed nothing, so it is not logged.
 _WRONG = ("bad_request", "missing", "unit_file")
 #: The result of a command that the caller's role does not allow.

@@ -135,7 +135,8 @@ class _Check:
                 self._record(clone, volumes=[volume])
 
     async def _unit(self, unit: str, value: bytes) -> None:
-        record, stored = unit_record(value), self._fleet.unit(unit)
+        record = unit_record(value)
+        stored = self._fleet.unit(unit)
         owner = owner_of_unit(self._fleet, unit) or owner_of(record)
         if owner in self._clones and stored is not None and record.set != stored.set:
             raise Failed(f"{unit} belongs to the clone {owner}, and cannot be taken out of it")

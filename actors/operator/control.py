@@ -105,7 +105,8 @@ class Control(StoreClient):
             if command.verb not in GUESTS_VERBS:
                 raise BadRequest(f"a client without a certificate may join, not {command.verb!r}")
             return await self._execute(access.of_guest(message.identity, command), command)
-        identity, is_secure = message.identity, self.host.authority is not None
+        identity = message.identity
+        is_secure = self.host.authority is not None
         who = await self._identify(lambda find, now: access.of_client(identity, is_secure, find, now))
         return await self._execute(who, command)
 
@@ -180,7 +181,8 @@ class Control(StoreClient):
         """Check the caller's role, execute the command, and log it if it changes something."""
         definition, arguments = self._read(command)
         await self._wait_for_mirrors(command)
-        right, granted = definition.required(arguments), with_clones(who.access, self.fleet)
+        right = definition.required(arguments)
+        granted = with_clones(who.access, self.fleet)
         with _names_checked():
             rights.check(granted, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
         if command.verb in HELD_VERBS:

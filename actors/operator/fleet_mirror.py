@@ -111,10 +111,12 @@ MIRRORED = (
     SECRETS,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.
-OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000
+OF_UNITS_MAX = 10_000
+RECORDS_MAX = 50_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
 #: what the last check took, which grows with the number of units that a command waits for.
-CHECK_S, CHECK_REST = 0.01, 10.0
+CHECK_S = 0.01
+CHECK_REST = 10.0
 #: Seconds that a command waits for the mirrors of a host that has just started.
 MIRRORS_WAIT_S = 2.0
 
@@ -167,7 +169,8 @@ class FleetMirror:
 
     def follow(self, prefix: bytes, keys: bytes = b"") -> None:
         """Mirror the keys with a prefix, or only those of them that begin with ``keys``."""
-        reset, changed = partial(self._on_reset, prefix), partial(self._on_change, prefix)
+        reset = partial(self._on_reset, prefix)
+        changed = partial(self._on_change, prefix)
         self._mirrors[prefix] = self._actor.mirror_fleet(keys or prefix, reset, changed)
 
     def _on_reset(self, prefix: bytes, items: Mapping[bytes, Item]) -> None:
@@ -228,8 +231,11 @@ class FleetMirror:
     def check_waits(self) -> None:
         """Answer the commands whose condition holds, or whose time has run out."""
         self._is_check_due = False
-        waits, self._waits = self._waits, []  # a command that is answered may wait for its next condition at once
-        now, began = self._actor.now(), self._clock.monotonic()
+        # a command that is answered may wait for its next condition at once
+        waits = self._waits
+        self._waits = []
+        now = self._actor.now()
+        began = self._clock.monotonic()
         for wait in waits:
             try:
                 value = wait.condition()
@@ -366,11 +372,13 @@ class FleetMirror:
 
     def count_instances(self, template: str) -> int:
         """About how many instances a template has, without reading them."""
-        items, first = self.items(UNITS), _instances_key(template)
+        items = self.items(UNITS)
+        first = _instances_key(template)
         return count_between(items.store.live, first, prefix_end(first)) if isinstance(items, Window) else 0
 
     def _records_of(self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
-        items, found = self.items(prefix), {}
+        items = self.items(prefix)
+        found = {}
         for machine in (on,) if on else self._indexed.by_unit[prefix].machines(unit):
             key = key_of(prefix, machine, unit)
             item = items.get(key)

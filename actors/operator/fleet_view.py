@@ -49,7 +49,9 @@ from .call import Call
 from .fleet_mirror import FleetMirror
 
 #: With more units than this, commands take turns with their views; and the seconds for which one waits.
-LARGE_UNITS, WAIT_S, POLL_S = 10_000, 60.0, 0.05
+LARGE_UNITS = 10_000
+WAIT_S = 60.0
+POLL_S = 0.05
 #: How often the units that have changed meanwhile are read again.
 ROUNDS_MAX = 4
 #: The records that reading a machine counts for.
@@ -119,7 +121,8 @@ class FleetView:
 
     async def read(self) -> None:
         """Fill the view, or bring it up to date."""
-        fleet, state = self._fleet, self.state
+        fleet = self._fleet
+        state = self.state
         self._forget_holder()
         if not self._is_read:
             self._changed_machines.update(name_in(MACHINES, key) for key in scan(fleet.items(MACHINES)))
@@ -194,7 +197,8 @@ class FleetView:
                 self._volumes.set(volume, machine, VolumeCopy.load(item.value))
 
     async def _read_machines(self) -> None:
-        fleet, state = self._fleet, self.state
+        fleet = self._fleet
+        state = self.state
         flapping = self._setbacks.flapping(state.now)
         changed = self._changed_machines | (flapping ^ self._flapping)
         self._changed_machines = set()
@@ -217,7 +221,8 @@ class FleetView:
         state.machines = self._machines.copy()
 
     async def _read_all_units(self) -> None:
-        fleet, state = self._fleet, self.state
+        fleet = self._fleet
+        state = self.state
         state.prepare(state.machines)  # from now on each unit updates what the rules would compute from all
         for key, item in scan_items(fleet.items(UNITS)):
             await self._read_unit(name_in(UNITS, key), item)
@@ -227,7 +232,8 @@ class FleetView:
                 await self._pace.count(fleet.count_placed(machine))
 
     async def _read_changed_units(self) -> None:
-        state, units = self.state, self.changed
+        state = self.state
+        units = self.changed
         self.changed = set()
         while units:
             unit = units.pop()
@@ -238,7 +244,8 @@ class FleetView:
             await self._read_unit(unit, self._fleet.items(UNITS).get(key_of(UNITS, unit)))
 
     async def _read_unit(self, unit: str, item: Item | None) -> None:
-        fleet, state = self._fleet, self.state
+        fleet = self._fleet
+        state = self.state
         spec = _shared_spec(fleet.stored_units(), unit, item) if item is not None else None
         is_parsed = spec is None and item is not None
         if is_parsed and unit in fleet.stored_units():
@@ -246,7 +253,8 @@ class FleetView:
         state.set_spec(unit, spec)
         has_volumes = spec is not None and (spec.volumes or spec.volume_storage)
         (self.with_volumes.add if has_volumes else self.with_volumes.discard)(unit)
-        placed, homes = fleet.machines_of(unit), fleet.homes_of(unit)
+        placed = fleet.machines_of(unit)
+        homes = fleet.homes_of(unit)
         for machine in placed:
             if machine in state.machines:
                 state.place(unit, machine)
@@ -323,7 +331,8 @@ class _Views:
 @asynccontextmanager
 async def view_of(call: Call) -> AsyncIterator[FleetView]:
     """A view of the fleet, which must not be used after the block."""
-    fleet, began = call.fleet, call.actor.now()
+    fleet = call.fleet
+    began = call.actor.now()
     views = fleet.index(_Views)
     while views.open:
         waited = call.actor.now() - began

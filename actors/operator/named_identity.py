@@ -41,7 +41,8 @@ _STARTS = ("Wants", "Requires", "BindsTo", "Upholds", "OnFailure", "OnSuccess", 
 def named_identity(unit: str, known: StoredUnits) -> str:
     """The setting by which an instance's name chooses one of these, also of a unit that it starts."""
     instance = names.parse(unit).instance
-    pending, seen = [unit], set[str]()
+    pending = [unit]
+    seen = set[str]()
     while pending:
         name = pending.pop()
         template = names.parse(name).template
@@ -77,7 +78,8 @@ def _identity_setting(text: str, is_numbered: bool) -> str:
 
 def _through_variables(settings: Sequence[syntax.Setting], keys: frozenset[str]) -> list[syntax.Setting]:
     """The settings of a container with these keys that have a variable whose value may depend on the instance."""
-    dependent, is_any = {"ARGOSY_UNIT"}, False
+    dependent = {"ARGOSY_UNIT"}
+    is_any = False
     for source in (s for s in settings if s.section == "Service" and _INSTANCE.search(s.value)):
         if source.key == "Environment":
             dependent.update(re.findall(r"\b(\w+)=", source.value))

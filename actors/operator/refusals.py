@@ -24,9 +24,11 @@ from ..store_client import StoreClient
 logger = logging.getLogger("argosy.audit")
 
 #: The most refusals that are retained: in total, and for one caller.
-REFUSALS_MAX, CALLER_REFUSALS_MAX = 1_000, 100
+REFUSALS_MAX = 1_000
+CALLER_REFUSALS_MAX = 100
 #: The most refusals of one caller in a write (the others are counted), and the seconds between writes.
-BATCH_MAX, PAUSE_S = 20, 1.0
+BATCH_MAX = 20
+PAUSE_S = 1.0
 
 
 @dataclass(slots=True)
@@ -61,7 +63,8 @@ class RefusalLog:
 
     async def _write(self) -> None:
         while self._waiting:
-            batches, self._waiting = self._waiting, {}
+            batches = self._waiting
+            self._waiting = {}
             entries = dict(pair for batch in batches.values() for pair in batch.entries)
             try:
                 await self._store(entries)
@@ -89,7 +92,8 @@ def surplus(keys: Iterable[bytes]) -> set[bytes]:
     for key in sorted(keys):
         caller, name = names_in(REFUSALS, key)
         by_caller[caller].append(name)
-    evicted, total = set[bytes](), sum(map(len, by_caller.values()))
+    evicted = set[bytes]()
+    total = sum(map(len, by_caller.values()))
     while total:
         caller = min(
             (who for who in by_caller if by_caller[who]), key=lambda who: (-len(by_caller[who]), by_caller[who][0])

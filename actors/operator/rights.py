@@ -117,7 +117,8 @@ def check(
 
 def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
     """The units that a command names, with aliases resolved; patterns as they are."""
-    units, named = [], 0
+    units = []
+    named = 0
     for text in arguments.named_units():
         if _is_pattern(text):
             units.append(text)
@@ -162,7 +163,8 @@ def check_new_instance(unit: str, known: StoredUnits) -> None:
             f"{unit} is new, and its name chooses a user, group, network, service or route ({setting}): an "
             "administrator must start it first"
         )
-    spec, template = known.spec(unit), known.spec(names.parse(unit).template) if "@" in unit else None
+    spec = known.spec(unit)
+    template = known.spec(names.parse(unit).template) if "@" in unit else None
     if spec is not None and template is not None and not root_problem(template):  # as with Volume=/var/lib/%i
         _refuse_root(unit, spec)
 
@@ -223,7 +225,8 @@ def check_change(unit: str, stored: str, content: str) -> None:
 def _check_specs(unit: str, stored: str, content: str) -> None:
     """Compare what the parser makes of two stored texts: equal lines may mean something else in another dialect."""
     for name in _samples(unit, content) if unit.endswith(".service") else ():
-        old, new = _spec(name, stored), _spec(name, content)
+        old = _spec(name, stored)
+        new = _spec(name, content)
         if old is None or new is None:
             continue
         if changed := protected.differences(old, new):

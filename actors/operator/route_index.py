@@ -42,7 +42,8 @@ class RouteIndex:
         """Mark a unit that has or had a route."""
         if prefix != UNITS:
             return
-        unit, item = name_in(UNITS, key), self._fleet.items(UNITS).get(key)
+        unit = name_in(UNITS, key)
+        item = self._fleet.items(UNITS).get(key)
         if unit in self._claims or (item is not None and MARK.encode() in item.value):
             self._changed.add(unit)
         else:

@@ -25,13 +25,16 @@ async def check_protections(
     ``texts``: the new files, None for units that are destroyed; a template's also goes to its instances.
     ``replaced``: the applications whose other units are destroyed.
     """
-    fleet, pace = call.fleet, Pace(call.actor)
+    fleet = call.fleet
+    pace = Pace(call.actor)
     if not replaced and not any(MARK in record.content for unit in texts if (record := fleet.unit(unit)) is not None):
         return None
     reservation, records = await routed_units(call)
     owners = {owner_of(record) for record in records.values()} - {""}
     changing = {name for name in owners if (app := fleet.find(AppRecord, APPS, name)) and app.deployment}
-    before, after, families = list[Claim](), list[Claim](), set(map(family, texts))
+    before = list[Claim]()
+    after = list[Claim]()
+    families = set(map(family, texts))
     for unit, record in records.items():
         claims, template = claims_of(unit, record.content), records.get(family(unit), record)
         owner = owner_of(template)
@@ -54,7 +57,8 @@ async def check_protections(
 
 async def _returning(call: Call, applications: Collection[str]) -> list[Claim]:
     """The claims that are back when a release of these applications fails, even if their units were destroyed."""
-    found, pace = list[Claim](), Pace(call.actor)
+    found = list[Claim]()
+    pace = Pace(call.actor)
     for unit, text in returning_files(call.fleet, applications):
         found += claims_of(unit, text)
         await pace.spend(len(text))

@@ -52,7 +52,8 @@ class UnitIndex:
 
     def reset(self) -> None:
         """Forget everything, until the next :meth:`use`."""
-        old, self.entries = self.entries, {}
+        old = self.entries
+        self.entries = {}
         self.by_state: dict[str, SortedList[str]] = {state: SortedList() for state in PAGE_STATES}
         self.by_app: dict[str, set[str]] = {}
         self._unread: Iterator[bytes] | None = None
@@ -108,11 +109,13 @@ class UnitIndex:
         if self._changed:
             unit = self._changed.pop()
         elif self._unread is not None and (key := next(self._unread, None)) is not None:
-            unit, self._unread_count = name_in(UNITS, key), self._unread_count - 1
+            unit = name_in(UNITS, key)
+            self._unread_count = self._unread_count - 1
         else:
             self._unread = None
             return
-        old, new = self.entries.get(unit), entry_of(unit)
+        old = self.entries.get(unit)
+        new = entry_of(unit)
         if old == new:
             return
         if old is not None:

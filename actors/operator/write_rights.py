@@ -72,7 +72,8 @@ class _Change:
             raise Forbidden(f"{name[:80]} is not your application")
 
     def is_own(self, unit: str) -> bool:
-        access, known = self.call.access, self.call.fleet.stored_units()
+        access = self.call.access
+        known = self.call.fleet.stored_units()
         return any(rights.is_own(access, one, known) for one in (unit, names.parse(unit).template) if one)
 
     def require_unit(self, unit: str) -> None:
@@ -90,7 +91,8 @@ async def authorize(call: Call, command: Command) -> Command:
         return command
     is_txn = commands.name_of(command) == commands.TXN
     txn = commands.TxnView(command if is_txn else commands.txn([], [Operation(command)]))
-    change, pace = _Change(call), Pace(call.actor)
+    change = _Change(call)
+    pace = Pace(call.actor)
     await call.fleet.wait_until_ready()
     for step in (*txn.success, *txn.failure):
         key, value = _written(step)
@@ -122,13 +124,16 @@ def _rule_for(key: bytes) -> _Rule:
 
 
 async def _unit(change: _Change, key: bytes, value: bytes | None) -> None:
-    call, unit, known = change.call, name_in(UNITS, key), change.call.fleet.stored_units()
+    call = change.call
+    unit = name_in(UNITS, key)
+    known = change.call.fleet.stored_units()
     if value is None:
         if not any(tasks.is_unit_of(name, unit) for name in change.removed):
             change.require_unit(unit)
         change.texts[unit] = None
         return
-    record, source = unit_record(value), known.source(unit)
+    record = unit_record(value)
+    source = known.source(unit)
     if not source:
         if owner_of(record) not in call.applications:
             raise Forbidden(f"{unit} is new: an administrator must submit its first file")
@@ -146,7 +151,8 @@ async def _unit(change: _Change, key: bytes, value: bytes | None) -> None:
 
 async def _new_text(change: _Change, unit: str, text: str) -> None:
     change.require_unit(unit)
-    stored, template = await change.versions(), names.parse(unit).template
+    stored = await change.versions()
+    template = names.parse(unit).template
     if unit not in stored.units:
         raise Forbidden(f"{unit} is new: an administrator must submit its first file")
     if text not in (change.texts.get(unit), change.texts.get(template), stored.wanted(unit)):
@@ -160,7 +166,8 @@ async def _versions(change: _Change, key: bytes, value: bytes | None) -> None:
     unit = name_in(VERSIONS, key)
     change.require_unit(unit)
     if value is not None:
-        stored, (*earlier, newest) = await change.versions(), load_versions(value)
+        stored = await change.versions()
+        (*earlier, newest) = load_versions(value)
         await _new_text(change, unit, newest.content)
         had = {stored.units[unit].record.content, *(one.content for one in stored.versions_of(unit))}
         if not had.issuperset(one.content for one in earlier):
@@ -224,8 +231,10 @@ async def _clone(change: _Change, key: bytes, value: bytes | None) -> None:
 async def _rehearsals(change: _Change, key: bytes, value: bytes | None) -> None:
     """The leader acts for the sponsors in this record, so nobody adds work in the name of another."""
     change.require_application(name := name_in(REHEARSALS, key))
-    old, new = rehearsals_of(change.call.fleet, name), Rehearsals.load(value or b"{}")
-    added, removed = new.requests - old.requests, old.schedules.keys() - new.schedules.keys()
+    old = rehearsals_of(change.call.fleet, name)
+    new = Rehearsals.load(value or b"{}")
+    added = new.requests - old.requests
+    removed = old.schedules.keys() - new.schedules.keys()
     if Purpose.DRILL in removed or any(one is Purpose.DRILL or who != change.call.sponsor for one, who, _ in added):
         raise Forbidden("only administrators can verify backups, or schedule work on behalf of another user")
 

@@ -55,7 +55,8 @@ class Applier:
         (now_ms,) = STAMP.unpack_from(data)
         try:
             entry = decode_own(data[STAMP.size :])
-            origin, seq = entry[0], entry[1]
+            origin = entry[0]
+            seq = entry[1]
         except Exception:  # invalid bytes can make the decoder raise anything
             logger.exception("a log entry cannot be decoded; every peer skips it")
             return []

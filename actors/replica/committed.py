@@ -105,7 +105,9 @@ class Committed:
 
     def compare(self, message: CompareLog) -> None:
         """Find out whether etcd's log has diverged from this host's, or agrees with it again."""
-        record, index, term = message.record, message.index, message.term
+        record = message.record
+        index = message.index
+        term = message.term
         if record.contradicts(index, term):
             self._set_diverged(True)
         elif record.matches(index, term) and index == self._replica.raft.log.commit:
@@ -137,7 +139,8 @@ class Committed:
             self._synced, self._sync_due = mark, now + SYNC_S
         if not self._exists:
             operations = [("create", FILE, 0), *operations, ("keep", FILE)]
-        self._written, self._is_writing = mark, True
+        self._written = mark
+        self._is_writing = True
         self._disk.submit(operations, self._on_written, if_room=not self._exists)  # overwriting needs no space
 
     def _is_confirmed(self) -> bool:

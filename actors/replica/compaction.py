@@ -24,11 +24,14 @@ logger = logging.getLogger("argosy.raft")
 #: Seconds between the steps that release the memory of compacted revisions.
 RELEASE_S = 0.002
 #: Timeout of a proposal, and seconds between two compactions by age on hosts.
-PROPOSE_S, BY_AGE_S = 5.0, 60.0
+PROPOSE_S = 5.0
+BY_AGE_S = 60.0
 #: Seconds between two searches for history of Argosy's own keys that have found none to compact.
 OWN_S = 1.0
 #: Seconds between two questions for the members' versions, the same while one is unknown, and for an answer.
-VERSIONS_S, UNKNOWN_S, ANSWER_S = 10.0, 1.0, 5.0
+VERSIONS_S = 10.0
+UNKNOWN_S = 1.0
+ANSWER_S = 5.0
 #: Written when a member turns out to be downgraded.  If it has skipped a long transaction, its next revision differs.
 DOWNGRADED = OWN_PREFIX + b"downgraded"
 
@@ -86,8 +89,10 @@ class Compaction:
     # -- hosts -----------------------------------------------------------------------------------
 
     def _as_host(self, now: float) -> Command | None:
-        store, quota = self._replica.store, self._replica.settings.quota_bytes
-        is_idle, self._revision = store.revision == self._revision, store.revision
+        store = self._replica.store
+        quota = self._replica.settings.quota_bytes
+        is_idle = store.revision == self._revision
+        self._revision = store.revision
         limits = retention.limits_for_hosts(store)
         if limits != retention.limits_of(store):
             return commands.set_history(*limits)
@@ -108,7 +113,9 @@ class Compaction:
     # -- the program etcd ------------------------------------------------------------------------
 
     def _as_etcd(self, auto: AutoCompaction, now: float) -> Command | None:
-        replica, store, quota = self._replica, self._replica.store, self._replica.settings.quota_bytes
+        replica = self._replica
+        store = self._replica.store
+        quota = self._replica.settings.quota_bytes
         limits = retention.limits_for_members(store, self._allows_long_txns())
         if limits != retention.limits_of(store):
             return commands.set_history(*limits)

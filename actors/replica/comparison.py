@@ -16,7 +16,8 @@ from .state import Replica, Runtime
 logger = logging.getLogger("argosy.raft")
 
 #: Seconds between two comparisons, and seconds that one voter has to answer.
-COMPARE_S, ANSWER_S = 10.0, 2.0
+COMPARE_S = 10.0
+ANSWER_S = 2.0
 
 
 class Comparison:
@@ -31,7 +32,8 @@ class Comparison:
 
     async def compare(self) -> None:
         """Ask every voter for its hash, and act on the differences.  Leader only."""
-        replica, runtime = self._replica, self._runtime
+        replica = self._replica
+        runtime = self._runtime
         others = sorted(replica.raft.config.hosts - {replica.machine})
         if not replica.leads or not others or replica.quarantine:
             return

@@ -12,9 +12,11 @@ from fleet.records import ALIVE, MACHINES, MachineRecord
 from fleet.version import EXTENDS_LEASES, lacking
 
 #: The election timeout in round trips, which covers TCP's retransmissions, and its limit in seconds.
-ELECTION_ROUND_TRIPS, ELECTION_S_MAX = 10, 1.5
+ELECTION_ROUND_TRIPS = 10
+ELECTION_S_MAX = 1.5
 #: Round trips that are added to a machine's lease, and its limit in seconds.
-LEASE_ROUND_TRIPS, LEASE_S_MAX = 40, 16
+LEASE_ROUND_TRIPS = 40
+LEASE_S_MAX = 16
 
 
 def election_s(round_trip_s: float) -> float:

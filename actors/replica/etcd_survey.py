@@ -18,7 +18,8 @@ from ..operator.verbs import cluster as cluster_verbs
 from .messages import ReplicaStatus
 
 #: Seconds that hosts have to answer in an ordinary failover, and when there is reason for doubt.
-ANSWER_S, PATIENT_S = 0.25, 1.0
+ANSWER_S = 0.25
+PATIENT_S = 1.0
 #: Seconds for which the answers stay valid: long enough for the vote that follows a pre-vote.
 VALID_S = 1.0
 #: Seconds for which a restarted host with a longer log has precedence.  It may be unable to reach etcd.

@@ -59,7 +59,8 @@ from .state import Replica
 logger = logging.getLogger("argosy.raft")
 
 #: Seconds that a leader stays the leader without renewing its lease, and between two renewals.
-LEASE_S, RENEW_S = 2, 0.6
+LEASE_S = 2
+RENEW_S = 0.6
 #: Seconds that another host has to say whether it hears the leader.
 HEARS_S = 0.25
 #: Seconds for which their answers stay valid: long enough for the vote that follows a pre-vote.
@@ -69,13 +70,15 @@ PIECE_BYTES = 1024 * 1024
 #: Bytes of entries that are written together although they came in two messages.
 JOINED_BYTES_MAX = PIECE_BYTES // 2
 #: Bytes, and entries, of log after which the leader sends a new snapshot, if that is no larger than the log.
-SNAPSHOT_BYTES, SNAPSHOT_ENTRIES = 16 * 1024 * 1024, 20_000
+SNAPSHOT_BYTES = 16 * 1024 * 1024
+SNAPSHOT_ENTRIES = 20_000
 #: Keys of the log that are read at a time.
 BATCHES_AT_ONCE = 16
 #: Messages that wait for etcd; Raft sends again what is dropped.
 WAITING_MAX = 100
 #: Seconds between two checks of etcd, and between two while writes fail.
-CHECK_S, RECHECK_S = 5.0, 1.0
+CHECK_S = 5.0
+RECHECK_S = 1.0
 #: Messages that are answered; the others are for peers that follow a leader.
 _ANSWERED = frozenset({Kind.APPEND, Kind.HEARTBEAT, Kind.VOTE, Kind.PRE_VOTE})
 _VOTES = frozenset({Kind.VOTE, Kind.PRE_VOTE})
@@ -90,7 +93,8 @@ class _Keys:
 
     def __init__(self, prefix: str) -> None:
         self._prefix = prefix
-        self.record, self.leader = f"{prefix}/voter".encode(), f"{prefix}/leader".encode()
+        self.record = f"{prefix}/voter".encode()
+        self.leader = f"{prefix}/leader".encode()
         self.probe = f"{prefix}/probe".encode()  # it never exists
 
     def log(self, index: int) -> bytes:
@@ -171,7 +175,8 @@ class EtcdVoter(Actor):
             self._health.clear("probe")
             self._health.clear("entries")
         if _votes_alone(raft):
-            index, term = raft.log.commit, raft.log.term(raft.log.commit)
+            index = raft.log.commit
+            term = raft.log.term(raft.log.commit)
             try:
                 self._raft.tell(CompareLog((await self._fetch()).record, index, term))
             except (EtcdError, msgspec.DecodeError):
@@ -284,7 +289,8 @@ class EtcdVoter(Actor):
         own = (self._keys.record, msgspec.json.encode(record), 0)
         revision = await self._write(((self._keys.record, known.revision),), (own, *puts), deletes)
         if revision:
-            known.record, known.revision = record, revision
+            known.record = record
+            known.revision = revision
             self._known = known
         return bool(revision)
 
@@ -367,10 +373,12 @@ class EtcdVoter(Actor):
 
     async def _follow(self, message: Message) -> None:
         """Answer the leader; what changes nothing is compared with the record as it is now."""
-        known, is_fresh = self._known, False
+        known = self._known
+        is_fresh = False
         while True:
             if known is None:
-                known, is_fresh = await self._refresh(), True
+                known = await self._refresh()
+                is_fresh = True
             record = known.record.in_term(message.term)
             if message.term < record.term:
                 if is_fresh:
@@ -415,7 +423,9 @@ class EtcdVoter(Actor):
 
     async def _append(self, known: _Known, merged: external.Merged) -> bool:
         """Write entries; false if another host has changed the record meanwhile."""
-        keys, first, last = self._keys, merged.first, known.record.last
+        keys = self._keys
+        first = merged.first
+        last = known.record.last
         data = encode([list(entry) for entry in merged.entries])
         pieces = [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
         for number, piece in enumerate(pieces[1:], 1):  # they count once the first one is there
@@ -449,7 +459,8 @@ class EtcdVoter(Actor):
                 return IN_USE
             record = known.record.in_term(message.term).with_snapshot(message.index, term, self._pieces)
             # entries that did not fit were never committed: no reader may find them behind newer ones
-            last, was = record.last, known.record.last
+            last = record.last
+            was = known.record.last
             stale = ((self._keys.log(last + 1), self._keys.log(was + 1)),) if last < was else ()
             if await self._change(known, record, deletes=stale):
                 break
@@ -493,7 +504,8 @@ class EtcdVoter(Actor):
         raft = self._replica.raft
         if not _votes_alone(raft):
             return  # others vote as well: entries here need not be committed
-        term, at = max(record.term, raft.term), min(raft.log.last_index, record.last)
+        term = max(record.term, raft.term)
+        at = min(raft.log.last_index, record.last)
         while at > max(record.snapshot, raft.log.snapshot_index) and raft.log.term(at) != record.term_at(at):
             at -= 1
         if not record.matches(at, raft.log.term(at)):
@@ -515,7 +527,8 @@ class EtcdVoter(Actor):
             [found] = await self._read(EtcdRange(self._keys.snapshot(record.snapshot, number)))
             if not found:
                 return False
-            data, is_last = found[0].value, number == record.pieces - 1
+            data = found[0].value
+            is_last = number == record.pieces - 1
             chunk = SnapshotChunk(EXTERNAL, term, record.snapshot, offset, is_last, data)
             try:
                 await self.ask(self._raft, chunk, CHUNK_S)

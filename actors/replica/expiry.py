@@ -32,7 +32,9 @@ OWN_S: Final = 5.0
 #: Keys after which further leases are revoked in another entry: deleting many at once would block every peer.
 REVOKE_KEYS: Final = 2_000
 #: Seconds between two requests for the log's time; for a peer that does not know it yet; and for a prompt answer.
-LOG_TIME_S, LOG_TIME_FIRST_S, LOG_TIME_ANSWER_S = 60.0, 0.25, 0.25
+LOG_TIME_S = 60.0
+LOG_TIME_FIRST_S = 0.25
+LOG_TIME_ANSWER_S = 0.25
 #: Seconds for which a slower answer is awaited.
 _LOG_TIME_ANSWER_S_MAX: Final = 5.0
 
@@ -71,7 +73,8 @@ class Expiry:
 
     def _record_presence(self) -> None:
         """The command is queued in this turn, ahead of any claim that the store does not show yet."""
-        abandoned, room = [], REVOKE_KEYS
+        abandoned = []
+        room = REVOKE_KEYS
         for lease in self.presence.abandoned():
             abandoned.append(lease)
             room -= self._replica.store.count_leased(lease)
@@ -189,7 +192,8 @@ class Expiry:
 
     def overdue(self, seconds: float, share: float) -> set[int]:
         """Leases whose renewal, after a share of their time, is overdue by so many seconds."""
-        now, leases = self._runtime.now(), self._replica.store.leases.items()
+        now = self._runtime.now()
+        leases = self._replica.store.leases.items()
         overdue = {
             lease
             for lease, held in leases
@@ -205,7 +209,9 @@ class Expiry:
 
     def learn_log_time(self) -> None:
         """Ask the leader from time to time; a peer that has just started asks every voter, since none may lead."""
-        raft, clock, runtime = self._replica.raft, self._replica.log_clock, self._runtime
+        raft = self._replica.raft
+        clock = self._replica.log_clock
+        runtime = self._runtime
         sources = {raft.leader} if raft.leader else set() if clock.is_known else raft.config.hosts
         for member in sorted(sources - {self._replica.machine}):
             learned = partial(self._learned, runtime.now())

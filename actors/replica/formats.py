@@ -31,7 +31,8 @@ def may_roll_back(store: Store, machine: str) -> bool:
 
 def obstacles(replica: Replica) -> Iterator[str]:
     """Why the cluster may not begin to use the compact format; agents and absent machines count."""
-    store, members = replica.store, replica.raft.config.everyone
+    store = replica.store
+    members = replica.raft.config.everyone
     if EXTERNAL in members:
         yield "etcd keeps the log, and a full copy of each key"
     for key, item in store.live.pairs(MACHINES, prefix_end(MACHINES)):

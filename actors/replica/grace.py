@@ -50,12 +50,14 @@ class Grace:
 
         ``unrenewed_s``: the time since its last renewal.  ``listened_s``: for how long no report can have been missed.
         """
-        record, report = StallRecord.load(stall.value), self._report(machine, unrenewed_s)
+        record = StallRecord.load(stall.value)
+        report = self._report(machine, unrenewed_s)
         if record.is_over:
             return []
         doubt = self._replica.store.live.get(doubts.guard_doubt(machine))
         is_down = report is not None and report.finding is Finding.DOWN
-        past, now_ms = self._past(machine), self._replica.log_time_ms()
+        past = self._past(machine)
+        now_ms = self._replica.log_time_ms()
         if record.is_canceled:
             reason = "an administrator has ended it"
         elif past.used_s(record.since_ms) + (now_ms - record.since_ms) / 1000 >= self.seconds:
@@ -85,7 +87,9 @@ class Grace:
         if now - self._tidied_at < _TIDY_S:
             return []
         self._tidied_at = now
-        store, now_ms, changes = self._replica.store, self._replica.log_time_ms(), []
+        store = self._replica.store
+        now_ms = self._replica.log_time_ms()
+        changes = []
         for key, item in store.range(PAST_STALLS, prefix_end(PAST_STALLS)):
             machine = name_in(PAST_STALLS, key)
             is_well = key_of(ALIVE, machine) in store.live and key_of(STALLS, machine) not in store.live

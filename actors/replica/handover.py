@@ -38,8 +38,10 @@ class Handover:
 
     def note_run(self, pumped_at: float, leads: bool, commit: int) -> None:
         """Note, at each tick, when the peer's main loop last ran, and the commit index."""
-        self._commit_before, self._commit = self._commit, commit
-        self._pumped_before, self._pumped_at = self._pumped_at, pumped_at
+        self._commit_before = self._commit
+        self._commit = commit
+        self._pumped_before = self._pumped_at
+        self._pumped_at = pumped_at
         gap = pumped_at - self._pumped_before
         behind_s = self._behind_s + (min(gap, RUN_S_MAX) if gap > LATE_S else -gap)
         self._behind_s = min(max(behind_s, 0.0), SUSTAINED_S) if leads else 0.0
@@ -65,7 +67,8 @@ class Handover:
         return max(prompt, key=lambda peer: raft.progress[peer].match) if raft.config.has_quorum(prompt) else ""
 
     def _keeps_up(self, follower: str) -> bool:
-        answered_at, busy_at = self._answered_at.get(follower, -math.inf), self._busy_at.get(follower, -math.inf)
+        answered_at = self._answered_at.get(follower, -math.inf)
+        busy_at = self._busy_at.get(follower, -math.inf)
         return answered_at > self._pumped_before and answered_at - busy_at > BUSY_S
 
     def note_attempt(self, now: float) -> None:

@@ -86,7 +86,8 @@ class LogWriter:
             self._runtime.system.fatal(error)
             return
         self._replica.counters.sync_seconds.observe(self._replica.now() - self._begun)
-        batch, self._writing = self._writing, []
+        batch = self._writing
+        self._writing = []
         self._replica.raft.persisted(state, last, last_term)
         for ready in batch:
             for message in ready.after_sync:

@@ -60,7 +60,10 @@ def changed(config: Config, message: ChangeConfig, caught_up: Callable[[str], bo
     ``update`` changes its name and addresses.  ``move_out`` gives the only vote to an external store, and
     ``move_in`` gives votes back to hosts: to the leader, ``member``, and to those that have caught up.
     """
-    change, member, voters, learners = message.change, message.member, config.voters, config.learners
+    change = message.change
+    member = message.member
+    voters = config.voters
+    learners = config.learners
     info = (*(entry for entry in config.info if entry[0] != member), (member, message.info))
     if change == "add_learner":
         return replace(config, learners=learners if member in voters else learners | {member}, info=info)
@@ -175,7 +178,8 @@ class Membership:
         The leader stops sending to a machine as soon as it removes it, so that machine never gets the
         entry which says so.
         """
-        replica, machine = self._replica, self._replica.machine
+        replica = self._replica
+        machine = self._replica.machine
         others = sorted(replica.raft.config.hosts - {machine})
         answers = await self._runtime.ask_all(
             [(self._runtime.peer(voter), StillMember(machine)) for voter in others], ALONE_S

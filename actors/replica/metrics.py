@@ -19,7 +19,8 @@ def replica_metrics(replica: Replica, pending: int, watches: int) -> Iterator[Sa
 
 
 def _raft(replica: Replica, pending: int) -> Iterator[Sample]:
-    raft, counters = replica.raft, replica.counters
+    raft = replica.raft
+    counters = replica.counters
     voters = raft.config.voters
     yield Sample("argosy_raft_term", raft.term)
     yield Sample("argosy_raft_is_leader", replica.leads)
@@ -54,7 +55,8 @@ def _raft(replica: Replica, pending: int) -> Iterator[Sample]:
 
 
 def _peers(replica: Replica) -> Iterator[Sample]:
-    raft, names = replica.raft, replica.names()
+    raft = replica.raft
+    names = replica.names()
     for member, seconds in replica.counters.round_trip_seconds.items():
         yield Sample("argosy_transport_round_trip_seconds", seconds, (names.get(member, member),))
         yield Sample("etcd_network_peer_round_trip_time_seconds", seconds, (member[:16],))

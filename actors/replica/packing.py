@@ -19,9 +19,12 @@ logger = logging.getLogger("argosy.raft")
 #: Keys from which a store is packed: a smaller one takes a few megabytes.
 PACK_FROM_KEYS = 10_000
 #: Seconds between two steps, the same while a snapshot is read, and between two passes over the keys.
-STEP_S, IMAGE_S, PASS_S = 0.004, 0.2, 10.0
+STEP_S = 0.004
+IMAGE_S = 0.2
+PASS_S = 10.0
 #: Seconds between two checks of the format, and the timeout of its change.
-FORMAT_S, PROPOSE_S = 2.0, 5.0
+FORMAT_S = 2.0
+PROPOSE_S = 5.0
 
 
 class Packing:
@@ -37,7 +40,8 @@ class Packing:
 
     def tick(self, now: float) -> None:
         """Begin what is due."""
-        replica, store = self._replica, self._replica.store
+        replica = self._replica
+        store = self._replica.store
         if now >= self._format_at and replica.leads and replica.is_current:
             self._format_at = now + FORMAT_S
             if command := formats.next_change(replica):
@@ -49,7 +53,8 @@ class Packing:
                 self._runtime.start_task(self._pack())
 
     async def _pack(self) -> None:
-        store, share = self._replica.store, TimeShare(self._runtime, STEP_S)
+        store = self._replica.store
+        share = TimeShare(self._runtime, STEP_S)
         for _ in packing.steps(store, store.compacted):
             await (self._runtime.sleep(IMAGE_S) if store.images else share.after_step())
             if self._replica.store is not store:  # a snapshot has replaced it

@@ -21,7 +21,8 @@ Read = Callable[[Callable[[Store], Any]], Awaitable[Any]]
 async def in_parts(turns: Turns, read: Read, prefix: bytes, find: Callable[[Store, bytes, bytes], list[T]]) -> list[T]:
     """What ``find(store, low, high)`` returns for all keys with a prefix; the store may change between the parts."""
     found: list[T] = []
-    low, end = prefix, prefix_end(prefix)
+    low = prefix
+    end = prefix_end(prefix)
 
     def part(first: bytes, store: Store) -> tuple[list[T], bytes]:
         after = next(islice(store.live.irange(first, end, inclusive=(True, False)), PART_KEYS, None), end)

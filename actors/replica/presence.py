@@ -45,7 +45,8 @@ _MISSED_S: Final = 2.0
 #: is a write, and makes the scheduler place waiting units again.
 _DELAY_S: Final = 10.0
 #: The same when more than so many machines are late at once, for which the voters are the likely cause.
-_CROWD_DELAY_S, _LATE_MAX = 60.0, 10
+_CROWD_DELAY_S = 60.0
+_LATE_MAX = 10
 #: Placements after which no more are read until the next look, in such a crowd.
 _PLACES_MAX: Final = 100
 #: Seconds between two looks after which the reports of container guards may still be waiting to be read.
@@ -100,9 +101,11 @@ class Presence:
         if now - self._looked_at < _LOOK_S:
             return False
         self._discount_absence(now - self._looked_at)
-        self._looked_at, self._places_read = now, 0
+        self._looked_at = now
+        self._places_read = 0
         self._index()
-        outcomes, since = self._net.knocks(), now - _SUSPECT_S
+        outcomes = self._net.knocks()
+        since = now - _SUSPECT_S
         for machine in self._suspects if outcomes else ():
             if (is_accepted := outcomes.get(machine.address)) is not None:
                 machine.is_refused |= not is_accepted
@@ -140,7 +143,9 @@ class Presence:
         store = self._replica.store
         if self._now - self._indexed_at < _INDEX_S or store.revision == self._indexed_revision:
             return
-        self._indexed_at, self._indexed_revision, known = self._now, store.revision, self._machines
+        self._indexed_at = self._now
+        self._indexed_revision = store.revision
+        known = self._machines
         self._is_large = is_large_fleet(len(store.range(AGENTS, prefix_end(AGENTS), 0, LARGE_FLEET)))
         self._machines = {
             item.lease: known.get(item.lease) or _Machine(name_in(ALIVE, key), item.lease)
@@ -158,7 +163,8 @@ class Presence:
             return math.inf
         renewed_at = self._leases.deadline(machine.lease) - held.ttl_ms / 1000
         if renewed_at > machine.renewed_at:
-            machine.renewed_at, machine.is_refused = renewed_at, False
+            machine.renewed_at = renewed_at
+            machine.is_refused = False
             machine.late_at = renewed_at + held.ttl_ms / 1000 - _NOTICE_S
         if renewed_at <= self._now - _SUSPECT_S:
             silent_s = 0.0 if machine.id == self._replica.machine else self._net.silent_s(machine.id)
@@ -303,7 +309,8 @@ class Presence:
 
     def _has_renewed(self, lease: int) -> bool:
         """A new leader gives every lease its full time, which does not count."""
-        held, deadline = self._replica.store.leases.get(lease), self._leases.deadline(lease)
+        held = self._replica.store.leases.get(lease)
+        deadline = self._leases.deadline(lease)
         renewed_at = deadline - held.ttl_ms / 1000 if held is not None else -math.inf
         return renewed_at > max(self._began + KNOCK_S, self._now - KNOCK_S)
 

@@ -63,7 +63,8 @@ class _Rate:
         period = int(now / RATE_S)
         if period != self._period:
             self._previous = self._current if period == self._period + 1 else 0
-            self._period, self._current = period, 0
+            self._period = period
+            self._current = 0
         self._current += writes
         return self._previous / RATE_S
 
@@ -268,7 +269,8 @@ class Proposals:
     def fail_overdue(self, now: float) -> None:
         """Fail commands that have timed out, with the most specific reason."""
         overdue = [(seq, pending) for seq, pending in self._pending.items() if pending.deadline <= now]
-        disk_full, problems = self._replica.disk_full, self._runtime.system.problems
+        disk_full = self._replica.disk_full
+        problems = self._runtime.system.problems
         for seq, pending in overdue:
             if pending.sent_term and disk_full:
                 error = ReplicaError(NO_SPACE, f"{disk_full}; it may still happen")

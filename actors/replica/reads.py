@@ -20,7 +20,8 @@ from .state import Replica, Runtime
 from .timeouts import timed_out
 
 #: Seconds until the leader is asked again for a read index: without an answer, and after an error.
-ASK_S, AGAIN_S = 1.0, 0.02
+ASK_S = 1.0
+AGAIN_S = 0.02
 #: Seconds for which the leader's answer is still used.
 ANSWER_S_MAX: Final = 10.0
 #: Seconds that a restarted peer waits for its first read index before it asks again.
@@ -98,7 +99,8 @@ class Reads:
             for _, promise in batch:
                 promise.fail(error)
 
-        self._batch, self._batch_timeout = batch, timeout
+        self._batch = batch
+        self._batch_timeout = timeout
         self.queue(serve, fail, timeout)
         self._runtime.kick()  # closes the batch, also without a leader: all of its queries have one deadline
 
@@ -138,7 +140,8 @@ class Reads:
         if not self._waiting or not raft.leader:
             return
         if self._replica.leads:
-            waiting, self._waiting = self._waiting, []
+            waiting = self._waiting
+            self._waiting = []
             self._handed.update(dict.fromkeys(waiting))
             raft.read(*waiting)
         elif not self._asked:
@@ -149,7 +152,8 @@ class Reads:
         self._round += 1
         now = self._round
         asked = self._waiting
-        self._asked, self._waiting = asked, []
+        self._asked = asked
+        self._waiting = []
         self._ask_again_at = self._replica.now() + ASK_S
 
         def answered(index: Any, error: BaseException | None) -> None:

@@ -34,7 +34,8 @@ from .state import Replica, Runtime
 logger = logging.getLogger("argosy.raft")
 
 #: Seconds between two slices of work, and seconds that a follower has to accept a chunk.
-SLICE_S, CHUNK_S = 0.002, 10.0
+SLICE_S = 0.002
+CHUNK_S = 10.0
 #: Bytes from which chunks are written although there is time for more: the log waits for the same disk.
 WRITE_BYTES = 2 * 1024 * 1024
 #: Snapshots that are read from the store at one time: one for the disk, the others for followers.
@@ -51,7 +52,8 @@ HELD_BYTES_MAX = 256 * 1024 * 1024
 DROPPED_ENTRIES_MAX = 10_000
 #: A snapshot is due when the log has grown by the store's size.  The log stays in memory: beyond so many bytes, it is
 #: due at that size divided by the other number.
-LOG_BYTES, SHARE_OF_STORE = 256 * 1024 * 1024, 4
+LOG_BYTES = 256 * 1024 * 1024
+SHARE_OF_STORE = 4
 #: The answer to a chunk when everything up to the snapshot's index is in use.
 IN_USE = -1
 #: The code with which hosts of every version refuse a snapshot that they cannot read.
@@ -77,7 +79,8 @@ class _Incoming:
 
     def settle(self, answer: int | BaseException) -> None:
         """Answer the chunk."""
-        promises, self.promises = self.promises, []
+        promises = self.promises
+        self.promises = []
         for promise in promises:
             if isinstance(answer, BaseException):
                 promise.fail(answer)
@@ -110,7 +113,8 @@ class Snapshots:
         """Note that a snapshot is on the disk."""
         if index >= self.index:
             self.index = index
-            self._replica.snapshot_revision, self._replica.snapshot_is_compact = revision, is_compact
+            self._replica.snapshot_revision = revision
+            self._replica.snapshot_is_compact = is_compact
 
     def _must_stay_plain(self, store: Store) -> bool:
         """Whether, by a store's records, this machine may yet return to a version that reads only the plain format."""
@@ -147,7 +151,8 @@ class Snapshots:
 
     def save_if_due(self) -> None:
         """Write a snapshot when enough was applied since the last one."""
-        replica, settings = self._replica, self._replica.settings
+        replica = self._replica
+        settings = self._replica.settings
         entries = replica.raft.log.applied - self.index
         written = replica.journal.bytes_written - self._written
         is_long = written >= settings.snapshot_bytes and written >= log_bytes_due(replica.store.size)
@@ -159,10 +164,13 @@ class Snapshots:
                 self._runtime.start_task(self._save())
 
     async def _save(self) -> None:
-        replica, meta = self._replica, self._meta()
+        replica = self._replica
+        meta = self._meta()
         self._saving = meta.index
-        written_before, self._written = self._written, replica.journal.bytes_written
-        part, image = part_name(meta.index), Image(replica.store)
+        written_before = self._written
+        self._written = replica.journal.bytes_written
+        part = part_name(meta.index)
+        image = Image(replica.store)
         is_saved = False
         try:
             is_saved = await self._write(meta, image, part)
@@ -184,15 +192,18 @@ class Snapshots:
 
     async def _write(self, meta: Meta, image: Image, part: str) -> bool:
         """Write a snapshot of this moment; false if one of the leader's was installed meanwhile."""
-        log, offset = self._replica.raft.log, 0
-        share, unwritten = TimeShare(self._runtime, SLICE_S), b""
+        log = self._replica.raft.log
+        offset = 0
+        share = TimeShare(self._runtime, SLICE_S)
+        unwritten = b""
         with closing(image), closing(snapshot.chunks(meta, image)) as chunks:
             for chunk, last in chunks:
                 unwritten += chunk
                 if share.has_time and not last and len(unwritten) < WRITE_BYTES:
                     continue
                 await self._write_part(part, offset, unwritten, last)
-                offset, unwritten = offset + len(unwritten), b""
+                offset = offset + len(unwritten)
+                unwritten = b""
                 await share.pause()
                 if self._saving != meta.index:
                     return False
@@ -208,7 +219,8 @@ class Snapshots:
 
     def _compact_log(self, index: int) -> bool:
         """Drop some of the entries that a snapshot has made needless; whether there are more."""
-        log, settings = self._replica.raft.log, self._replica.settings
+        log = self._replica.raft.log
+        settings = self._replica.settings
         keep_from = log.back_from(index, settings.trailing_entries, settings.trailing_bytes)
         sent = min(self._sending.values(), default=keep_from)
         if sent < keep_from:  # the follower that receives that snapshot needs the entries after it
@@ -221,7 +233,8 @@ class Snapshots:
 
     def send(self, follower: str) -> None:
         """Send the store of this moment to a follower that lacks entries which are no longer in the log."""
-        raft, now = self._replica.raft, self._runtime.now()
+        raft = self._replica.raft
+        now = self._runtime.now()
         if (follower, raft.term) in self._sending or not self._replica.leads:
             return  # a leader that was deposed meanwhile must not speak for the next term
         if len(self._sending) >= IMAGES_MAX or now < self._refused_until.get(follower, 0.0):
@@ -230,7 +243,8 @@ class Snapshots:
         self._runtime.start_task(self._send(follower))
 
     async def _send(self, follower: str) -> None:
-        raft, meta = self._replica.raft, self._meta()
+        raft = self._replica.raft
+        meta = self._meta()
         term = raft.term
         self._sending[follower, term] = meta.index
         self._refused_until.pop(follower, None)
@@ -267,7 +281,8 @@ class Snapshots:
 
     def take(self, message: SnapshotChunk) -> int | Promise:
         """Accept a chunk; the answer is how many bytes have arrived, or :data:`IN_USE`."""
-        replica, raft = self._replica, self._replica.raft
+        replica = self._replica
+        raft = self._replica.raft
         if self.installing:
             raise ReplicaError("busy", "a snapshot is being installed")
         raft.step(Message(Kind.SNAPSHOT_DONE, message.leader, replica.machine, message.term))
@@ -366,7 +381,8 @@ class Snapshots:
     def log_is_idle(self) -> None:
         """No entries are being written, or wait to be."""
         if self._log_idle is not None and not self._replica.raft.has_ready:
-            idle, self._log_idle = self._log_idle, None
+            idle = self._log_idle
+            self._log_idle = None
             idle.reply()
 
     def _abandon(self, incoming: _Incoming, error: BaseException) -> None:

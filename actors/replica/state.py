@@ -142,7 +142,8 @@ class Replica:
         self.journal = Journal(ports.disk, settings.segment_bytes)
         self.log_clock = LogClock()
         #: the revision of the snapshot on the disk, and whether it has the compact format
-        self.snapshot_revision, self.snapshot_is_compact = 0, False
+        self.snapshot_revision = 0
+        self.snapshot_is_compact = False
         self.quarantine = ""  # why this peer must not serve
         self.leader_since = 0.0  # when the last leader began, on this host's monotonic clock
         self.counters = Counters()
@@ -172,7 +173,8 @@ class Replica:
 
     def log_time_ms(self) -> int:
         """This peer's estimate of the log's time: TTLs are measured against it."""
-        floor_ms, wall_ms = self.store.log_time_ms, int(self._ports.clock.wall() * 1000)
+        floor_ms = self.store.log_time_ms
+        wall_ms = int(self._ports.clock.wall() * 1000)
         if self.leads and not self.log_clock.is_known:
             self.log_clock.learn(max(floor_ms, wall_ms), self.now())
         return self.log_clock.now_ms(floor_ms, wall_ms, self.now())
@@ -189,7 +191,8 @@ class Replica:
 
     def status(self) -> ReplicaStatus:
         """This peer's view of the cluster."""
-        raft, store = self.raft, self.store
+        raft = self.raft
+        store = self.store
         members = raft.config.everyone - {EXTERNAL}
         return ReplicaStatus(
             id=self.machine,

@@ -77,7 +77,8 @@ class Window(Mapping[bytes, Item]):
 
     def keys_below(self, prefix: bytes) -> Iterator[bytes]:
         """The keys with a longer prefix, in order.  The store may change meanwhile: see :func:`scan`."""
-        first, end = prefix, prefix_end(prefix)
+        first = prefix
+        end = prefix_end(prefix)
         while first != end:
             keys = list(islice(self._live.irange(first, end, inclusive=(True, False)), PAGE_KEYS))
             after = keys[-1] + b"\0" if len(keys) == PAGE_KEYS else end

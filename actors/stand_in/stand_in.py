@@ -33,7 +33,8 @@ from .renewals import Forwarder, Renewal
 #: Seconds between two calls of :meth:`StandIn.tick`.
 TICK_S = 0.05
 #: Seconds by which an actor's regular work may be late, and messages that may wait that long for the agent server.
-LATE_S, BACKLOG_MAX = 0.15, 200
+LATE_S = 0.15
+BACKLOG_MAX = 200
 #: Seconds for which the stand-in continues after the actors have caught up.
 LINGER_S = 0.5
 #: Seconds after which an actor that is late counts as hung: the stand-in stops, and the lease runs out.
@@ -65,8 +66,10 @@ class StandIn:
 
     def _late_s(self) -> float:
         """By how much the regular work of the Raft peer or of the machine's lease is overdue."""
-        now, late = self._now(), 0.0
-        replica, lease = self._replica(), self._lease()
+        now = self._now()
+        late = 0.0
+        replica = self._replica()
+        lease = self._lease()
         if replica is not None:
             late = now - replica.pumped_at - replica.settings.tick_s
         if lease is not None and (lease.held or lease.pending):
@@ -75,15 +78,20 @@ class StandIn:
 
     def tick(self) -> bool:
         """Do what is due; whether the stand-in is active, and needs the frames that arrive."""
-        now, late, desk = self._now(), self._late_s(), self._actors.desk
+        now = self._now()
+        late = self._late_s()
+        desk = self._actors.desk
         if desk is None or len(desk.actor_inbox.user) <= BACKLOG_MAX:
             self._short_queue_at = now
         if max(late, now - self._short_queue_at) > LATE_S:
             self._until = now + LINGER_S
-        renewals, self._waiting = self._waiting, []
+        renewals = self._waiting
+        self._waiting = []
         if self._is_hung(late, now) or now >= self._until:
             self._leading.rest()
-            self._failovers, self._is_unanswered = 0, False  # answers are not seen any more
+            # answers are not seen any more
+            self._failovers = 0
+            self._is_unanswered = False
             return False
         renewals += self._own_renewal(now)
         view = self._actors.raft.view
@@ -97,10 +105,8 @@ class StandIn:
         """A Raft peer that applies one entry, such as the deletion of millions of keys, does not hang."""
         replica = self._replica()
         if replica is not None:
-            before, self._progress = (
-                self._progress,
-                (replica.pumped_at, len(replica.store.live), len(replica.store.history)),
-            )
+            before = self._progress
+            self._progress = (replica.pumped_at, len(replica.store.live), len(replica.store.history))
             if late > LATE_S and before[0] == self._progress[0] and before != self._progress:
                 self._applied_at = now
         self.is_hung = late > HUNG_S and now - self._applied_at > HUNG_S
@@ -130,7 +136,8 @@ class StandIn:
                 lease.renewed_meanwhile(number, now, ttl_ms / 1000)
 
         self._failovers = self._failovers + 1 if self._is_unanswered else self._failovers
-        self._renewed_at, self._is_unanswered = now, True
+        self._renewed_at = now
+        self._is_unanswered = True
         return [Renewal([number], done)]
 
     def _ask_voter(self, voters: Voters, renewals: list[Renewal], now: float) -> None:
@@ -187,7 +194,8 @@ class StandIn:
             self._send(message.frm, frames.of_message(Message(Kind.HEARTBEAT_REPLY, *fields, context=message.context)))
 
     def _on_request(self, replica: Replica, sender: str, request: Request) -> None:
-        machine, leases = sender.removeprefix(_AGENT), request.leases
+        machine = sender.removeprefix(_AGENT)
+        leases = request.leases
         if sender != machine:
             is_served = (
                 request.path == "desk"

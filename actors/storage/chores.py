@@ -57,7 +57,8 @@ async def delete(link: Link, volume: str) -> None:
 
 async def measure(link: Link, volume: Stored, refused: tuple[int, str] = (0, "")) -> None:
     """Store how full a mounted volume is, if that has changed noticeably.  ``refused``: a failed growth, and why."""
-    found, key = await link.call(link.port.usage, volume), key_of(USAGE, volume.name)
+    found = await link.call(link.port.usage, volume)
+    key = key_of(USAGE, volume.name)
     now = VolumeUsage(*found, refused[0], refused[1][-REFUSAL_CHARS_MAX:])
     item = await link.store.get(key)
     if item is None or _has_changed(VolumeUsage.load(item.value), now):

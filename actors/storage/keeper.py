@@ -50,7 +50,8 @@ from .server_requests import Members
 logger = logging.getLogger("argosy.storage")
 
 #: Seconds between two surveys of a healthy storage, and of any other.
-HEALTHY_S, UNHEALTHY_S = 5.0, 1.0
+HEALTHY_S = 5.0
+UNHEALTHY_S = 1.0
 #: Seconds between two searches for a machine that can replace a member.
 SEARCH_S = 10.0
 #: Seconds between two comparisons of the monitors' clocks.
@@ -120,7 +121,8 @@ class StorageKeeper(LeaderActor):
 
     async def observe(self) -> None:
         """Survey the servers, erase members that have left, and look for their replacements."""
-        cluster, began = self._cluster, self.now()
+        cluster = self._cluster
+        began = self.now()
         pause = HEALTHY_S if status_of(self._item(STATUS)).is_complete else UNHEALTHY_S
         if cluster is None or not self.is_mirrored:
             return
@@ -132,7 +134,9 @@ class StorageKeeper(LeaderActor):
         survey, unsurveyed = await self._look(cluster)
         if cluster != self._cluster:
             return
-        self._survey, self._unsurveyed, self._observed_at = survey, unsurveyed, began
+        self._survey = survey
+        self._unsurveyed = unsurveyed
+        self._observed_at = began
         self.wake()
         try:
             await self._erase(cluster, survey)
@@ -181,7 +185,8 @@ class StorageKeeper(LeaderActor):
             return
         self._searched_at = self.now()
         for key, item in list(self.items(MACHINES).items()):
-            machine, record = name_in(MACHINES, key), MachineRecord.load(item.value)
+            machine = name_in(MACHINES, key)
+            record = MachineRecord.load(item.value)
             is_free = cluster.member(machine) is None and orders(self._item(ORDERS, machine)).drain is None
             if record.role != AGENT and is_free and self._item(ALIVE, machine):
                 applicant = await self._suitable(cluster, machine, record)
@@ -221,7 +226,8 @@ class StorageKeeper(LeaderActor):
         item = self._item(CLUSTER)
         if item is None:
             return Round()
-        cluster, guards = StorageCluster.load(item.value), [commands.modified_at(CLUSTER, item.mod)]
+        cluster = StorageCluster.load(item.value)
+        guards = [commands.modified_at(CLUSTER, item.mod)]
         if placing := [*self._roles(cluster), *self._units(cluster)]:
             return Round([(guards + own, changes) for own, changes in placing])
         if cluster.phase is Phase.REMOVING and not cluster.members:
@@ -264,8 +270,10 @@ class StorageKeeper(LeaderActor):
 
     def _roles(self, cluster: StorageCluster) -> Iterator[Transaction]:
         for member in cluster.members:
-            item, role = self._item(ORDERS, member.machine), membership.role_of(member)
-            known, machine = orders(item), self._item(MACHINES, member.machine)
+            item = self._item(ORDERS, member.machine)
+            role = membership.role_of(member)
+            known = orders(item)
+            machine = self._item(MACHINES, member.machine)
             if machine is not None and known.metadata.get(ROLE_KEY, "") != role:
                 others = {name: value for name, value in known.metadata.items() if name != ROLE_KEY}
                 changed = replace(known, metadata=others | ({ROLE_KEY: role} if role else {}))

@@ -38,7 +38,8 @@ class SnapshotLender(StoreClient):
 
     @handles(LoanArguments)
     async def _on_request(self, request: LoanArguments) -> int | str:
-        volume, name = request.volume, request.snapshot
+        volume = request.volume
+        name = request.snapshot
         found = await self._value(key_of(REPLICATED, volume))
         record = ReplicatedVolume.load(found) if found else None
         if record is None or not record.is_active:

@@ -42,11 +42,14 @@ from .messages import (
 logger = logging.getLogger("argosy.storage")
 
 #: Seconds between two looks at the attachments, at a volume's usage, and at this machine's access to the storage.
-LOOK_S, MEASURE_S, PROBE_S = 2.0, 5.0, 10.0
+LOOK_S = 2.0
+MEASURE_S = 5.0
+PROBE_S = 10.0
 TRIM_S = 6 * 3600.0
 #: Seconds after which a volume that has returned to a snapshot copies its data, so that its units start first; and
 #: between two looks for former images that can be deleted.
-CONSOLIDATE_AFTER_S, CONSOLIDATE_S = 60.0, 600.0
+CONSOLIDATE_AFTER_S = 60.0
+CONSOLIDATE_S = 600.0
 #: Seconds for which a snapshot that an earlier host process has mounted waits for its holder.
 ADOPT_S = 60.0
 #: Seconds for which the deletion of a volume is left to the first member that is alive and reaches the storage.
@@ -92,9 +95,12 @@ class Mounter(StoreClient):
 
     def _on_cluster(self, cluster: StorageCluster | None) -> None:
         self._is_cluster_read = True
-        before, self._cluster = self._cluster, cluster if cluster is not None and cluster.is_ready else None
+        before = self._cluster
+        self._cluster = cluster if cluster is not None and cluster.is_ready else None
         if before is not None and (self._cluster is None or self._cluster.fsid != before.fsid):
-            self._key, self._missing, self._silences = "", "", 0
+            self._key = ""
+            self._missing = ""
+            self._silences = 0
             self._reach.is_cut_off = False
             self._port.configure(None)
             self._announce_ability()
@@ -275,7 +281,8 @@ class Mounter(StoreClient):
         return None
 
     async def _fault(self, volume: str, found: Attachment) -> str:
-        link, stored = self._link, found.volume
+        link = self._link
+        stored = found.volume
         if found.problem or stored.snapshot or not found.is_mounted:
             return found.problem
         if Client(link.machine, found.client) not in (await link.clients(stored))[0]:
@@ -362,15 +369,18 @@ class Mounter(StoreClient):
         return found
 
     def _find_chores(self, attached: dict[Stored, Attachment], is_caretaker: bool) -> None:
-        link, others = self._link, dict(attached)
+        link = self._link
+        others = dict(attached)
         has_doubt = host_doubt(link.machine) in self._followed[DOUBTS].items
         if attached or has_doubt or self._reach.is_cut_off:
             self._begin("reach", None, partial(self._reach.check, has_doubt), reach.REACH_S)
         if is_caretaker and reach.newest_doubt(link.machine, self._followed[DOUBTS]):
             self._begin("test", None, partial(reach.testify, link, self._followed[DOUBTS]))
-        deleted_at, self._deleted_at = self._deleted_at, {}
+        deleted_at = self._deleted_at
+        self._deleted_at = {}
         for key, item in self._followed[REPLICATED].items.items():
-            volume, record = name_in(REPLICATED, key), ReplicatedVolume.load(item.value)
+            volume = name_in(REPLICATED, key)
+            record = ReplicatedVolume.load(item.value)
             stored, found = record.stored, others.pop(record.stored, None)
             clients = _clients(self._followed[CLIENTS].items.get(key_of(CLIENTS, record.name)))
             if found is not None:
@@ -406,7 +416,8 @@ class Mounter(StoreClient):
         return True
 
     def _tend(self, volume: str, record: ReplicatedVolume, found: Attachment, is_recorded: bool) -> None:
-        link, stored = self._link, record.stored
+        link = self._link
+        stored = record.stored
         if found.problem or self._problem or not is_recorded or not self._is_used(volume, stored):
             self._begin("unmount", stored, partial(self._settle, volume, stored))
         elif found.is_mounted:

@@ -66,7 +66,8 @@ class Reach:
 
         ``has_doubt``: an earlier check has left its doubt in the store.
         """
-        link, began = self._link, self._link.actor.now()
+        link = self._link
+        began = self._link.actor.now()
         if await self._is_answered(_DOUBT_S):
             self._set(False)
         elif not self.is_cut_off:
@@ -113,7 +114,8 @@ class Reach:
 
 async def testify(link: Link, mirror: Mirror) -> None:
     """Write to the storage for as long as other machines have doubts, which ``mirror`` has, and store the outcome."""
-    key, stated = key_of(TESTIMONIES, link.machine), 0
+    key = key_of(TESTIMONIES, link.machine)
+    stated = 0
     writes: deque[tuple[float, int]] = deque()  # prompt ones in a row: when each began, and the newest doubt then
     try:
         while newest := newest_doubt(link.machine, mirror):

@@ -26,7 +26,10 @@ from ..store_client import StoreClient
 
 SERVER = "storage-server"
 #: The requests of voters.
-CLOCK, EXAMINE, TEND, ERASE = "storage.clock", "storage.examine", "storage.tend", "storage.erase"
+CLOCK = "storage.clock"
+EXAMINE = "storage.examine"
+TEND = "storage.tend"
+ERASE = "storage.erase"
 ROUND_TRIPS = "storage.round-trips"
 #: Seconds that a machine has to answer.
 ANSWER_S = 20.0
@@ -69,7 +72,8 @@ class Members:
             item = store.live.get(key_of(SUBNETS, machine))
             return bridge_address(SubnetRecord.load(item.value).subnet) if item is not None else ""
 
-        address, distance = await self.actor.ask(self.actor.raft_ref, Query(address_in), ANSWER_S), (0.0, 0.0)
+        address = await self.actor.ask(self.actor.raft_ref, Query(address_in), ANSWER_S)
+        distance = (0.0, 0.0)
         try:
             distance = await self._distance(machine)
             fitness = Fitness.load(await self._ask(machine, EXAMINE, device=device))

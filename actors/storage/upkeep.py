@@ -39,7 +39,8 @@ from . import moments
 logger = logging.getLogger("argosy.storage")
 
 #: Seconds after a failure, and between two listings of a volume's snapshots.
-RETRY_S, LIST_S = 5.0, 600.0
+RETRY_S = 5.0
+LIST_S = 600.0
 #: The most volumes whose snapshots one round lists.
 BATCH_MAX = 20
 #: Seconds for which a listing waits after a release or a restore, whose units need the storage first.
@@ -125,9 +126,12 @@ class VolumeUpkeep(LeaderActor):
 
     async def _serve_release(self, key: bytes, item: Item, ledger: Ledger) -> None:
         """Each attempt has a name of its own: snapshots of two attempts would not fit each other."""
-        app, now, term = AppRecord.load(item.value), self._ports.clock.wall(), self.term
+        app = AppRecord.load(item.value)
+        now = self._ports.clock.wall()
+        term = self.term
         assert app.deployment is not None
-        yields, changes = app.deployment.snapshots_yield, list[commands.Operation]()
+        yields = app.deployment.snapshots_yield
+        changes = list[commands.Operation]()
         records = {volume: record for volume in app.deployment.snapshots if (record := ledger.active(volume))}
         if yields and not pressure.has_room_to_yield(ledger, records, self._needed(ledger)):
             after = release_history.with_snapshots(app, now, {}, "the replicated storage has no room for them")
@@ -160,7 +164,8 @@ class VolumeUpkeep(LeaderActor):
         victims = pressure.yielding(ledger, busy=busy, spared=self._spared(ledger)) if ledger.spare < 0 else []
         if not victims:
             starving, victims = pressure.reclaimed(ledger, busy)
-            now, why = self._ports.clock.wall(), f"the volume {starving} was about to fill up, and could not grow"
+            now = self._ports.clock.wall()
+            why = f"the volume {starving} was about to fill up, and could not grow"
             if deleted := [Reclamation(one.volume, one.snapshot.label, now, why) for one in victims]:
                 query = Query(lambda store: kept_data.reporting(store, deleted), True)
                 if not await self._write(await self.ask(self.raft_ref, query, WRITE_S), self.term):
@@ -180,7 +185,9 @@ class VolumeUpkeep(LeaderActor):
         records = {v: one for v, one in ledger.volumes.items() if one.is_active and one.name in ledger.created}
         self._due = {one.name: self._due.get(one.name, 0.0) for one in records.values()}
         for volume in [volume for volume, one in records.items() if self._due[one.name] <= self.now()][:BATCH_MAX]:
-            ledger, record, app = self._ledger(), records[volume], self._application(volume)
+            ledger = self._ledger()
+            record = records[volume]
+            app = self._application(volume)
             if volume in self._busy() or ledger.active(volume) != record:
                 continue
             self._due[record.name] = self.now() + 12 * RETRY_S  # after a failure
@@ -189,7 +196,8 @@ class VolumeUpkeep(LeaderActor):
                 if ledger.snapshots_of(record)
                 else []
             )
-            known, guards = ledger.snapshots_of(record), self._recording(record, Snapshots())[0]
+            known = ledger.snapshots_of(record)
+            guards = self._recording(record, Snapshots())[0]
             old = snapshots.expired(known, self._ports.clock.wall(), app.current if app else 0, _ways_back(apps))
             held = {name for one in apps for name in way_back.held_copies(one)} | self._held_for_removed()
             old = [one for one in old if one.name not in held]

@@ -45,11 +45,14 @@ class Health:
         self.unchecked = self.unchecked and is_up
         self.fatal = "" if is_up else self.fatal
         if not is_up and self.status != "none":
-            self.status, self._is_checking = "none", False
+            self.status = "none"
+            self._is_checking = False
             self._round += 1
         if is_up and not self._is_checking and spec.health is not None:
             self._is_checking = True
-            self.status, self.detail, self.starting = "failing", "not checked yet", True
+            self.status = "failing"
+            self.detail = "not checked yet"
+            self.starting = True
             self._failures = spec.health.retries  # until the first check that passes
             self._environment = {}  # read once for each run, like that of its processes
             self._round += 1

@@ -62,7 +62,8 @@ class Reporter:
         ``service``: None if its file cannot be read.  ``loaded``: the placement that it was made for.
         ``withdrawal``: its number, or 0.
         """
-        health, workload = self._health, self._workload
+        health = self._health
+        workload = self._workload
         is_failing = health.status == "failing"
         state = StateRecord(
             unit=self._unit,
@@ -134,7 +135,9 @@ class Reporter:
 
     def endpoint(self, spec: UnitSpec, loaded: Placement | None, withdrawal: int) -> EndpointRecord | None:
         """Where the unit can be reached while it is up; None if there is no way."""
-        here, workload, fence = self._here, self._workload, loaded.fence if loaded is not None else 0
+        here = self._here
+        workload = self._workload
+        fence = loaded.fence if loaded is not None else 0
         notes = workload.notes
         place = Place(here.id, here.host, fence, notes.ports, workload.address, workload.exposed, notes.follows_storage)
         return record_of(spec, place, withdrawal)

@@ -39,7 +39,8 @@ class UnitSecrets:
             if spec.secrets or spec.keys:
                 raise
             # other units start without the token file; the shim reports an unknown User=, as systemd does
-        self._invocation, self._variables = invocation, variables
+        self._invocation = invocation
+        self._variables = variables
 
     def variables(self, spec: UnitSpec, invocation: str) -> dict[str, str]:
         """The variables of a run that hold secrets, or say where their files are."""
@@ -56,5 +57,6 @@ class UnitSecrets:
 
     def drop(self) -> None:
         """Forget the secrets, and remove their files."""
-        self._invocation, self._variables = "", {}
+        self._invocation = ""
+        self._variables = {}
         self._credentials.drop(self._unit)

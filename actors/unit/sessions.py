@@ -158,7 +158,8 @@ class Sessions:
                 del self._open[name]
 
     def _answer(self, opened: _Open) -> None:
-        request, opened.request = opened.request, None
+        request = opened.request
+        opened.request = None
         if opened.timeout is not None:
             opened.timeout.cancel()
             opened.timeout = None

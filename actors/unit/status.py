@@ -72,7 +72,8 @@ class Status:
         """Take from the notes when an adopted unit entered its sub-state."""
         since = self._workload.notes.entered(sub)
         if since:
-            self._last_sub, self.since = sub, since
+            self._last_sub = sub
+            self.since = since
             self.invalidate()
 
     def invalidate(self) -> None:
@@ -120,7 +121,8 @@ class Status:
 
     def _resumes(self, service: Service) -> bool:
         """Whether a run was stopped and is wanted again, so that its end is no outcome."""
-        new, old = self.assigned, self.loaded
+        new = self.assigned
+        old = self.loaded
         if service.wanted or new is None or old is None:
             return False
         return new.start == old.start and new.launched and not (new.withdraws or new.is_done)

@@ -63,7 +63,8 @@ class Withdrawal:
         if not (has_traffic or pod or is_awaited or gives_notice):
             return False
         number = self._status.withdrawal = int(self._context.ports.rng.token()[:12], 16) + 1
-        endpoint, delay = self._status.endpoint(spec) if has_traffic else None, withdrawal.delay_of(spec, has_network)
+        endpoint = self._status.endpoint(spec) if has_traffic else None
+        delay = withdrawal.delay_of(spec, has_network)
         if pod and has_traffic:
             self._context.machine.offer(WithdrawsInPod(pod, self._context.unit, delay + withdrawal.CONFIRM_S_MAX))
         self._number = number
@@ -106,8 +107,10 @@ class Withdrawal:
             self._on_end()
 
     async def _await_balancers(self, number: int) -> None:
-        turns, ingress = self._turns, self._context.system.find(INGRESS)
-        began, seconds = turns.now(), float(Front().stop_notice_s)
+        turns = self._turns
+        ingress = self._context.system.find(INGRESS)
+        began = turns.now()
+        seconds = float(Front().stop_notice_s)
         while ingress is not None and self._status.withdrawal == number:
             try:
                 seconds = await turns.ask(ingress, AnnounceStop(), ANSWER_S)

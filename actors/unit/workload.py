@@ -46,7 +46,8 @@ class Workload:
 
     def open(self, runner: Runner, fenced: bool, on_event: Callable[[Event], None]) -> None:
         """Connect; ``Hello`` or ``Lost`` follows."""
-        self.runner, self.fenced = runner, fenced
+        self.runner = runner
+        self.fenced = fenced
         self._handle = runner.open(self._unit, fenced, on_event)
 
     def on_hello(self, event: Hello) -> Found:
@@ -69,13 +70,17 @@ class Workload:
 
     def on_main_started(self, event: Started) -> None:
         """Record the new main process, or container."""
-        self.main_pid, self.container = event.pid, event.container
-        self.address, self.exposed = event.address, event.exposed
+        self.main_pid = event.pid
+        self.container = event.container
+        self.address = event.address
+        self.exposed = event.exposed
 
     def on_lost(self, event: Lost) -> None:
         """Record the end of the connection."""
         if event.gone:
-            self.link, self.empty, self.main_pid = Link.OPENING, True, 0
+            self.link = Link.OPENING
+            self.empty = True
+            self.main_pid = 0
         elif self.link is not Link.OPENING:
             self.link = Link.LOST
 

@@ -20,7 +20,9 @@ from ..store_client import StoreClient
 logger = logging.getLogger("argosy.updater")
 
 #: Seconds between two looks at the machine, between two searches for updates, and until one that failed is repeated.
-LOOK_S, SEARCH_S, SEARCH_AGAIN_S = 60.0, 6 * 3600.0, 900.0
+LOOK_S = 60.0
+SEARCH_S = 6 * 3600.0
+SEARCH_AGAIN_S = 900.0
 #: The first failed searches are repeated at the next look, so that a mirror's short outage raises no alarm.
 _QUICK_RETRIES = 3
 #: Seconds to wait for a reload of the ingress.
@@ -52,7 +54,8 @@ class DistributionWatch:
         item = self._policy.items.get(UPDATE_POLICY)
         is_enabled = item is not None and Policy.load(item.value).security_updates
         if not is_enabled:
-            self._problem, self.searched_at = "", -math.inf
+            self._problem = ""
+            self.searched_at = -math.inf
         self._problem = await self._run(lambda: self.port.manage(is_enabled)) or self._problem
         await self._refresh()
         if self.state.is_managed and self._actor.now() >= self.searched_at + self._pause_s():

@@ -75,7 +75,8 @@ class Download:
             await in_slots(self._turns, self._slots, lambda: self._slots.write(image))
         finally:
             self.verifying = False
-        self.staged, self.progress = image.manifest, ""
+        self.staged = image.manifest
+        self.progress = ""
         await in_slots(self._turns, self._slots, lambda: self._slots.tidy(published))
 
 

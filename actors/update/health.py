@@ -41,11 +41,13 @@ class Health:
         if not self.unwell:
             self.unwell = await self._first_failure([("exec", command) for command in commands])
         if self.unwell:
-            self._well_since, self.well_for = None, 0.0
+            self._well_since = None
+            self.well_for = 0.0
         else:
             self._well_since = began if self._well_since is None else self._well_since
             self.well_for = began - self._well_since
-        self._blocker, self._blockers = await self._first_failure(blockers), blockers
+        self._blocker = await self._first_failure(blockers)
+        self._blockers = blockers
 
     async def _store_problem(self) -> str:
         try:

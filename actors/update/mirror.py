@@ -51,7 +51,8 @@ class UpdateMirror:
         self._follow = follow
         self._storage: dict[bytes, Mirror] = {}  # only on its members
         self._orders = key_of(ORDERS, identity.id)
-        self._placements, self._states = key_of(PLACES, identity.id, ""), key_of(STATES, identity.id, "")
+        self._placements = key_of(PLACES, identity.id, "")
+        self._states = key_of(STATES, identity.id, "")
         prefixes = (RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATE_POLICY, UPDATES, ALIVE)
         self._record = key_of(MACHINES, identity.id)
         own = (self._record, self._orders, self._placements, self._states)
@@ -118,7 +119,8 @@ class UpdateMirror:
         """This machine's problems, whether its engine answers, and whether each of its started units is healthy."""
         units = {}
         for key, item in self.items(self._placements).items():
-            place, unit = PlaceRecord.load(item.value), names_in(PLACES, key)[1]
+            place = PlaceRecord.load(item.value)
+            unit = names_in(PLACES, key)[1]
             state = self.items(self._states).get(self._states + unit.encode())
             if place.launched and not place.is_done:
                 units[unit] = state is not None and StateRecord.load(state.value).is_well(place.run_id)
@@ -135,7 +137,8 @@ class UpdateMirror:
         stored, seen = (mirror.items.get(key) for key, mirror in self._storage.items())
         if stored is None or seen is None:
             return "the state of the storage is not known yet"
-        cluster, here = StorageCluster.load(stored.value), self._identity.id
+        cluster = StorageCluster.load(stored.value)
+        here = self._identity.id
         for other in (one for one in cluster.members if one.machine != here):
             item = self.items(UPDATES).get(key_of(UPDATES, other.machine))
             state = UpdateStatus.load(item.value).state if item is not None else State.IDLE

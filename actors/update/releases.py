@@ -17,8 +17,10 @@ from kernel.boot_record import BadImage
 logger = logging.getLogger("argosy.updater")
 
 #: Keys of a machine's metadata, with their defaults: the channel that it follows, and its group of the reboot lock.
-CHANNEL_KEY, GROUP_KEY = "update-channel", "reboot-group"
-CHANNEL, GROUP = "stable", "default"
+CHANNEL_KEY = "update-channel"
+GROUP_KEY = "reboot-group"
+CHANNEL = "stable"
+GROUP = "default"
 #: The size of the cache of verified signatures, in releases.
 VERIFIED_MAX = 200
 
@@ -49,7 +51,8 @@ class Subscription:
     @classmethod
     def of(cls, metadata: Mapping[str, str]) -> Subscription:
         """Read a machine's metadata."""
-        channel, group = metadata.get(CHANNEL_KEY) or CHANNEL, metadata.get(GROUP_KEY) or GROUP
+        channel = metadata.get(CHANNEL_KEY) or CHANNEL
+        group = metadata.get(GROUP_KEY) or GROUP
         try:
             locks.check_group(group)
         except locks.LockError as error:
@@ -81,7 +84,9 @@ class Releases:
 
     def load_keys(self, kept: bytes | None) -> None:
         """Trust the keys that this machine saved.  If they are damaged, it trusts none."""
-        self._trusted, self._problem, self._followed = None, "", 0
+        self._trusted = None
+        self._problem = ""
+        self._followed = 0
         self._verified.clear()
         try:
             self._trusted = release.trust(json.loads(kept)) if kept is not None else None

@@ -61,7 +61,8 @@ class OwnTurn:
 
     def facts(self, facts: Facts) -> TurnFacts:
         """The current facts."""
-        turn, now = self.record, self._actor.now()
+        turn = self.record
+        now = self._actor.now()
         worse = regression(turn.before, *self._stored.condition()) if turn.before is not None else ""
         if worse or (facts.draining and not facts.drained_by_operator):
             self._fit_since = now

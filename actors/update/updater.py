@@ -193,7 +193,8 @@ class Updater(StoreClient):
     async def _check_health(self) -> None:
         while True:
             if self._is_polling:
-                has_lease, blockers = self.identity.id in self._stored.alive(), self._stored.policy().blockers()
+                has_lease = self.identity.id in self._stored.alive()
+                blockers = self._stored.policy().blockers()
                 await self._health.check(has_lease, self._slots.check_commands() if self.has_slots else [], blockers)
             await self.sleep(POLL_S)
 
@@ -252,8 +253,12 @@ class Updater(StoreClient):
             logger.error("the trusted keys cannot be saved: %s", error)
 
     def _facts(self, claim: Claim) -> Facts:
-        now, policy, (orders, _) = self._ports.clock.wall(), self._stored.policy(), self._stored.orders()
-        target, running, last = self._target(), self._running, self._boot.last
+        now = self._ports.clock.wall()
+        policy = self._stored.policy()
+        (orders, _) = self._stored.orders()
+        target = self._target()
+        running = self._running
+        last = self._boot.last
         facts = Facts(
             now,
             refused=target.refused,
@@ -309,7 +314,8 @@ class Updater(StoreClient):
         """The release to install next."""
         if not self.has_slots or self._turn is not None or self._boot.wants_rollback:
             return Target()
-        wanted, running = self._stored.subscription(), self._slots.running
+        wanted = self._stored.subscription()
+        running = self._slots.running
         if wanted.problem:
             return Target(refused=wanted.problem)
         if not running:
@@ -490,7 +496,8 @@ class Updater(StoreClient):
 
     def _publish(self, facts: Facts) -> None:
         """Store this machine's status when it has changed."""
-        known, running = self._stored.status(), self._slots.running
+        known = self._stored.status()
+        running = self._slots.running
         image = self._boot.image(running)
         status = UpdateStatus(
             name=self.identity.name,
@@ -513,7 +520,8 @@ class Updater(StoreClient):
 
     def _results(self, known: dict[str, UpdateResult]) -> dict[str, UpdateResult]:
         """The results of the last updates; a failure is forgotten when an operator lets the image be tried again."""
-        last, results = self._boot.last, dict(known)
+        last = self._boot.last
+        results = dict(known)
         newest = last.manifest if last is not None else ""
         is_new = last is not None and newest and (newest not in known or known[newest].result != last.result)
         if last is not None and is_new and not self._boot.awaits_probes:

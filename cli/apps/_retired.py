@@ -67,7 +67,8 @@ def deploy(
 
 def without_seen(notes: Sequence[str], context: str, application: str) -> list[str]:
     """The warnings, the notes that the last deployment did not have, and a line for the rest."""
-    path, seen = cache_folder() / "notes" / _digest(f"{context}\0{application}"), list[str]()
+    path = cache_folder() / "notes" / _digest(f"{context}\0{application}")
+    seen = list[str]()
     with suppress(OSError, ValueError):
         seen = path.read_text().split()
     with suppress(OSError):  # then all notes are shown again

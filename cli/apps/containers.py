@@ -66,7 +66,8 @@ def one_off(session: ClientSession, arguments: RunArguments) -> Iterator[Replica
 
 
 def _await_machine(session: ClientSession, name: str, made: OneOff) -> str:
-    deadline, said = time.monotonic() + session.timeout, ""
+    deadline = time.monotonic() + session.timeout
+    said = ""
     while True:
         found = session.fetch(verbs.AWAIT_RUN.query(name, made.unit, made.revision), session.timeout + 5)
         if found.machine:

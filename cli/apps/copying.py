@@ -39,7 +39,8 @@ class Copier:
 
     def download(self, source: str, destination: str) -> None:
         """Copy from the container; ``-`` prints the archive."""
-        path, target = _absolute(source), Path(destination).resolve()
+        path = _absolute(source)
+        target = Path(destination).resolve()
         follows_link = self.follows_link or source.endswith(("/", "/."))
         if destination == "-":
             self._relay("read", path, follows_link, None, write_output)
@@ -50,7 +51,8 @@ class Copier:
         if target.is_dir() and os.path.islink(destination):  # an earlier copy may have brought it
             raise OSError(f"{destination} is a link to {str(target)!r}; name that path to write there")
         if target.is_dir():
-            folder, name = target, "" if posixpath.basename(source) == "." else posixpath.basename(path)
+            folder = target
+            name = "" if posixpath.basename(source) == "." else posixpath.basename(path)
         elif target.exists() and not target.is_file():
             raise OSError(f"{destination} is neither a file nor a folder; - writes an archive to standard output")
         elif names_folder:  # made here, so that the container cannot make it a link
@@ -58,10 +60,13 @@ class Copier:
                 raise OSError(
                     f"{destination}: no such folder" if kind == "file" else f"{source}: no such file or folder"
                 )
-            folder, name, follows_link = Path(destination), "", True
+            folder = Path(destination)
+            name = ""
+            follows_link = True
             folder.mkdir(0o700)
         else:  # a link there is replaced
-            folder, name = Path(destination).parent, Path(destination).name
+            folder = Path(destination).parent
+            name = Path(destination).name
         reader, writer = _pipe()
         with ThreadPoolExecutor(1) as thread:
             unpacked = thread.submit(self._unpack, reader, folder, name)
@@ -92,7 +97,8 @@ class Copier:
         is_folder = path.is_dir() and not path.is_symlink()
         if found.kind == "folder":
             is_content = os.path.basename(source) == "."
-            folder, name = found.path, "" if is_content else os.path.basename(os.path.abspath(source))
+            folder = found.path
+            name = "" if is_content else os.path.basename(os.path.abspath(source))
         elif (is_folder and found.kind == "file") or (not is_folder and destination.endswith("/")):
             raise OSError(f"{destination} is not a folder in the container")
         else:
@@ -113,7 +119,10 @@ class Copier:
         def owned(member: tarfile.TarInfo) -> tarfile.TarInfo:
             archive.members.clear()  # type: ignore[attr-defined]  # or memory would grow with each file
             if not self.keeps_owners:
-                member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+                member.uid = 0
+                member.gid = 0
+                member.uname = ""
+                member.gname = ""
                 member.mode &= 0o1777
             return member
 

@@ -37,7 +37,8 @@ class LocalDisk:
     def can_ship(self, path: str) -> bool:
         """Whether a file or folder is within the limits of ``File=``; it is examined only up to those."""
         top = path.encode()
-        entries, size = 1, os.path.getsize(top) if os.path.isfile(top) else 0
+        entries = 1
+        size = os.path.getsize(top) if os.path.isfile(top) else 0
         for folder, folders, files in os.walk(top):
             entries += len(folders) + len(files)
             if entries > ENTRIES_MAX or size > ARCHIVE_BYTES_MAX:

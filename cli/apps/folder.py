@@ -23,7 +23,8 @@ from ..units.files import FileReader
 from ..units.folders import skipped_note, unit_files
 
 #: Beside the unit files: a file for the value of each secret, and a folder for what each volume starts with.
-SECRETS, VOLUMES = "secrets", "volumes"
+SECRETS = "secrets"
+VOLUMES = "volumes"
 #: The drop-in that completes each unit; drop-ins are merged in the order of their names.
 _ADDED = "~application"
 
@@ -132,7 +133,8 @@ def _in_namespace(application: str, files: list[UnitFile], network: str) -> Unit
             dropins.append(DropIn(_ADDED, added))
         return dropins
 
-    space, found = Namespace(application, [(file.name, whole(file, file.dropins)) for file in files]), Units([], {})
+    space = Namespace(application, [(file.name, whole(file, file.dropins)) for file in files])
+    found = Units([], {})
     for file in files:
         name = space.file_name(file.name)
         instances = {instance: completed(file, parts) for instance, parts in file.instances.items()}

@@ -30,7 +30,8 @@ from .deployed import read_deployed
 from .plan_report import Detail, PlanReport
 
 #: Seconds for one answer, and between two attempts to reach a host.
-ANSWER_S, POLL_S = 10.0, 0.3
+ANSWER_S = 10.0
+POLL_S = 0.3
 #: Seconds in which the cluster must say what will stop a schedule.
 _OBSTACLES_S = 120.0
 #: The least seconds between two lines of brief output about the same step.
@@ -153,7 +154,8 @@ class _RunFollower(Follower[Rehearsals]):
         return verbs.SHOW.query(self._name, self._run.step)
 
     def observe(self, record: Rehearsals) -> Pulse:
-        before, run = self._run, find_run(self._name, record, self._run.number)
+        before = self._run
+        run = find_run(self._name, record, self._run.number)
         self._run = run
         for restart in run.restarts[len(before.restarts) :]:
             warn(show.cell(restart))
@@ -167,7 +169,8 @@ class _RunFollower(Follower[Rehearsals]):
         return Pulse.FINISHED if _is_followed_to_end(run, self._until_release) else Pulse.ACTIVE
 
     def advice(self) -> Advice:
-        name, run = self._name, self._run
+        name = self._name
+        run = self._run
         rollback = f"argosy app rollback {name}"
         return Advice(
             f"rehearsal {run.number} of {name}",

@@ -25,7 +25,8 @@ def begin_data_rollback(
 ) -> tuple[AppPlan, DataRollback]:
     """Say what a rollback with data undoes, and begin exactly that one.  Return its release and its data."""
     found = session.fetch(app_verbs.PLAN_DATA_ROLLBACK.query_of(request), ANSWER_S)
-    name, source = request.name, f"backup {found.backup[:8]}" if found.backup else f"before release {found.undoes}"
+    name = request.name
+    source = f"backup {found.backup[:8]}" if found.backup else f"before release {found.undoes}"
     warn(f"this will stop {name}, and return it to release {found.release} with the data from {source}")
     fate = "lost" if request.no_keep else "undone, and the present data set aside"
     warn(f"all writes since {show.stamp(found.time)} to {', '.join(found.copies)} will be {fate}")

@@ -23,7 +23,8 @@ from ..session import ClientSession
 #: The most lines about the sites after a release that changes no route.
 _BRIEF_LINES_MAX = 4
 #: Seconds for all lookups together, and for the question about the sites after a deployment.
-LOOKUP_S, ANSWER_S = 2.0, 10.0
+LOOKUP_S = 2.0
+ANSWER_S = 10.0
 
 
 def of_application(session: ClientSession, name: str) -> list[Site]:

@@ -24,7 +24,8 @@ class _Forward:
     """A stream for :mod:`tarfile`, whose own mode for streams copies each byte several times."""
 
     def __init__(self, stream: IO[bytes]) -> None:
-        self._stream, self._at = stream, 0
+        self._stream = stream
+        self._at = 0
 
     def tell(self) -> int:
         return self._at
@@ -77,7 +78,8 @@ def _opened(folder: Path, parts: tuple[str, ...]) -> Iterator[int]:
     handle = os.open(folder, _FOLDER)
     try:
         for part in parts:
-            outer, handle = handle, os.open(part, _FOLDER | os.O_NOFOLLOW, dir_fd=handle)
+            outer = handle
+            handle = os.open(part, _FOLDER | os.O_NOFOLLOW, dir_fd=handle)
             os.close(outer)
         yield handle
     finally:

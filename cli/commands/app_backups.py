@@ -36,7 +36,9 @@ from .backup_options import cluster_label, confirm_takeover, keep_option, policy
 from .options import answers, lists, no_block_option, no_keep_option, old_routes_option, pass_session, tests_option
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
-REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
+REPOSITORY_S = 300.0
+ANSWER_S = 10.0
+POLL_S = 0.5
 #: The lines of a service's log that one poll reads.
 _LOG_LINES = 1000
 _APART = "its replicated volumes are not of one moment"
@@ -141,7 +143,8 @@ def app_backup(
     elif tests:
         die("--test needs --verify", USAGE)
     warn_of_password(repository)
-    keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
+    keep = change.keep or None
+    others = replace(change, keep=None) if change.keep else change
     request = verbs.BackupArguments(name, repository, every, keep, max_pause, others)
     if change.take_over:
         confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)

@@ -65,8 +65,10 @@ def app_clone(
 
 def await_clone(session: ClientSession, made: Clone, is_quiet: bool) -> Clone:
     """Follow a new clone until its services are up; exits if that fails."""
-    name, clone = made.record.source, made.name
-    shown, made = len(made.record.notes), _await_copy(session, made)
+    name = made.record.source
+    clone = made.name
+    shown = len(made.record.notes)
+    made = _await_copy(session, made)
     _show_notes(made, shown)
     if not made.record.is_live:
         die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
@@ -98,7 +100,8 @@ def _display() -> Iterator[Callable[[CopyProgress], None]]:
         with phases() as draw:
             yield lambda copied: draw(show.cell(copied.volumes), copied.done_bytes, copied.total_bytes)
         return
-    volumes, due = "", 0.0
+    volumes = ""
+    due = 0.0
 
     def say(copied: CopyProgress) -> None:
         nonlocal volumes, due

@@ -122,8 +122,10 @@ def app_exec(
 
     Exits with the status of the command.
     """
-    size, has_input = _size(given.pop("tty"), given["is_detached"]), given.pop("interactive")
-    options, replica = Execute(**given), first_running(session, name, service, index)
+    size = _size(given.pop("tty"), given["is_detached"])
+    has_input = given.pop("interactive")
+    options = Execute(**given)
+    replica = first_running(session, name, service, index)
     with ending_cleanly():
         opened = session.fetch(verbs.EXEC.query(replica.unit, replica.machine, size, command or ("/bin/sh",), options))
         about = exchange_with(replica, opened)
@@ -167,7 +169,8 @@ def app_run(
     The container has the live release's image, variables, secrets, networks and volumes, and gets none of the service's
     traffic.  Exits with the status of the command.
     """
-    size, has_input = _size(given.pop("tty"), given["is_detached"]), given.pop("interactive")
+    size = _size(given.pop("tty"), given["is_detached"])
+    has_input = given.pop("interactive")
     given["name"], given["volumes"] = given.pop("container"), given.pop("mounts")
     given["environment"] = (*given.pop("env_from_file"), *given["environment"])
     options = RunOptions(command, has_terminal=size is not None, **given)

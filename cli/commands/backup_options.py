@@ -18,7 +18,8 @@ from ..output.show import cell
 from ..session import FAILED, ClientSession, die, warn
 from ..usage.durations import Duration
 
-_COUNT_MAX, _DUMP_S_MAX = 1_000_000, 30 * 86400
+_COUNT_MAX = 1_000_000
+_DUMP_S_MAX = 30 * 86400
 
 
 def _keep(context: click.Context, option: click.Parameter, text: str | None) -> int | None:

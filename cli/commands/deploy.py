@@ -184,7 +184,8 @@ class _RolloutFollower(Follower[RolloutRow]):
         return Pulse.ACTIVE
 
     def advice(self) -> Advice:
-        row, unit = self._row, quote(self._unit)
+        row = self._row
+        unit = quote(self._unit)
         state = f" ({row.phase}: {row.reason})" if row is not None and row.reason else ""
         rollback = "" if row is not None and row.phase == "rolling-back" else f"argosy unit rollback {unit}"
         return Advice(f"the rollout of {self._unit}{state}", f"argosy unit rollout {unit}", rollback, rollback)

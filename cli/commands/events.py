@@ -155,7 +155,8 @@ def _print(rows: Iterator[Row], as_json: bool) -> None:
 
 def _show(row: Row) -> None:
     about = " on ".join(filter(None, (row["unit"], row["machine"]))) or row.get("app") or "cluster"
-    text, reason = row["text"], row.get("reason", "")
+    text = row["text"]
+    reason = row.get("reason", "")
     text += f": {reason}" if reason not in text else ""
     text += f" ({row['by']})" if row.get("by") else ""
     if not screen.console.is_terminal:  # days of events: rich would take a millisecond for each

@@ -16,7 +16,8 @@ from ..session import FAILED, USAGE, die, warn
 def host_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """A flag for each setting of a host."""
     for setting in reversed(fields(HostConfig)):
-        name, kind = setting.name.replace("_", "-"), KEYS[setting.name.replace("_", "-")]
+        name = setting.name.replace("_", "-")
+        kind = KEYS[setting.name.replace("_", "-")]
         flag = f"--{name}/--no-{name}" if setting.default is True else f"--{name}"
         more = {"is_flag": True, "default": None} if kind is bool else {"multiple": kind is not str}
         command = click.option(flag, help=setting.metadata["help"], **more)(command)  # type: ignore[arg-type]

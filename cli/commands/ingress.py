@@ -267,7 +267,8 @@ def ingress_logs(session: ClientSession, route: str, status: str, machine: str, 
 def ingress_list(session: ClientSession) -> Answer:
     """List the routes, and the instances that get their requests."""
     answer = paged_lists.routes(session)
-    routes, machines = answer["routes"], answer["machines"]
+    routes = answer["routes"]
+    machines = answer["machines"]
     problems = [f"{row['machine']}: {row['problem']}" for row in machines if row["problem"]]
     problems += [f"{row['route']}: {problem}" for row in routes for problem in row["problems"]]
     serving = [row["machine"] for row in machines if row["state"] == "serving"]

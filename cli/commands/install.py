@@ -78,7 +78,8 @@ def machine_add(
         die("--public and --wireguard exclude each other", USAGE)
     if private_interface and (public or wireguard is not None):
         die("--private-interface excludes --public and --wireguard", USAGE)
-    authority, ingress = read_authority(acme_authority), ingress or bool(acme)
+    authority = read_authority(acme_authority)
+    ingress = ingress or bool(acme)
     if not acme and (acme is not None or acme_email or authority):
         die("--acme needs a URL or letsencrypt here, and --acme-email and --acme-authority need --acme", USAGE)
     try:

@@ -86,7 +86,9 @@ def cluster_user_data(
 
     Pass it to your cloud provider when you create the machine. It contains a single-use join token.
     """
-    labels, tunnel, keys = labels_of(metadata), tunnel_of(wireguard), public_keys_of(ssh_keys)
+    labels = labels_of(metadata)
+    tunnel = tunnel_of(wireguard)
+    keys = public_keys_of(ssh_keys)
     if address and tunnel:
         die("--address and --wireguard exclude each other: the tunnel has the address", USAGE)
     if address.count(":") == 1:

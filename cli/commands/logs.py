@@ -22,7 +22,8 @@ from . import complete
 from .options import as_json_option, pass_session
 
 #: Seconds between polls for new lines of a log, and for new machines of a unit.
-FOLLOW_S, DISCOVER_S = 0.2, 3.0
+FOLLOW_S = 0.2
+DISCOVER_S = 3.0
 #: Lines in one write.
 PRINTED_AT_ONCE = 200
 
@@ -164,7 +165,8 @@ def _print(pieces: Iterator[str]) -> bool:
             has_printed = True
             batch.append(piece)
             if len(batch) == PRINTED_AT_ONCE:
-                text, batch = "".join(batch), []
+                text = "".join(batch)
+                batch = []
                 click.echo(text, nl=False)
     finally:
         if batch:

@@ -32,7 +32,8 @@ _MACHINE_COLUMNS: show.Columns = [
     ("DISK", lambda row: show.percent(row.get("disk_used"))),
 ]
 #: A terminal with fewer columns gets fewer of each unit; in a pipe, nothing is cut.
-WIDE_COLUMNS, PIPE_COLUMNS = 110, 1000
+WIDE_COLUMNS = 110
+PIPE_COLUMNS = 1000
 _NARROW_COLUMNS = [column for column in show.UNIT_USAGE_COLUMNS if column[0] not in ("PID", "SINCE")]
 #: The key of the rows for each order of ``top``.
 _ORDERS = {"cpu": "cpu", "memory": "memory_bytes", "restarts": "restarts"}

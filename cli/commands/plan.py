@@ -129,7 +129,8 @@ def unit_apply(
 
     --prune is refused if the set's units may belong to another project. In that case, name the set with --set.
     """
-    arguments, needs_origin = _arguments(session, paths, group, prune, is_plan=False), prune and not group
+    arguments = _arguments(session, paths, group, prune, is_plan=False)
+    needs_origin = prune and not group
     asks = not token and not yes and not as_json and sys.stdout.isatty()
     if asks:
         plan = _plan(session, arguments, needs_origin)

@@ -24,7 +24,8 @@ from . import complete
 from .options import answers, no_block_option, pass_session
 
 #: Seconds between two looks at a round, and for each answer.
-POLL_S, ANSWER_S = 1.0, 10.0
+POLL_S = 1.0
+ANSWER_S = 10.0
 _COLUMNS: ColumnsOf[SystemRow] = [
     ("MACHINE", lambda row: row.machine),
     ("DISTRIBUTION", lambda row: _system(row).name),

@@ -167,7 +167,8 @@ def registry_login(
         server = logins.split(host)[0]
     except ValueError as error:
         die(str(error), USAGE)
-    password, outcome = _password(password_stdin), "stored"
+    password = _password(password_stdin)
+    outcome = "stored"
     try:
         if not no_check:
             if is_loopback(host_of(server)) and not _is_local(session):

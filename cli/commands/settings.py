@@ -78,7 +78,8 @@ def cluster_apply(
 
 def read_settings_file(source: BinaryIO) -> Settings:
     """Return the settings in a file, or exit with what is wrong with it."""
-    name, data = cell(getattr(source, "name", "<stdin>")), source.read(file.FILE_BYTES_MAX + 1)
+    name = cell(getattr(source, "name", "<stdin>"))
+    data = source.read(file.FILE_BYTES_MAX + 1)
     if len(data) > file.FILE_BYTES_MAX:
         die(f"{name}: file_bytes_max: a file of settings has at most {file.FILE_BYTES_MAX} bytes", USAGE)
     try:

@@ -23,7 +23,8 @@ from . import complete
 from .options import answers, lists, pass_session
 
 #: Seconds to wait for a change at least, which includes its rollback; and for the checks before it.
-CHANGE_S, CHECKS_S = 240.0, 60.0
+CHANGE_S = 240.0
+CHECKS_S = 60.0
 KEY_BYTES_MAX = 4096
 _COLUMNS = [(name.upper(), name) for name in ("machine", "state", "disk", "size", "used", "monitor")]
 

@@ -100,7 +100,8 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
 
     found = []
     for path in files:
-        reader, shipment = FileReader(), Shipment()
+        reader = FileReader()
+        shipment = Shipment()
         try:
             file = reader.read(path)
             whole, origins = file.merged()
@@ -108,7 +109,8 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
             if not problems:
                 shipment.add(file)
         except syntax.UnitFileError as error:
-            problems, notes = error.problems, []
+            problems = error.problems
+            notes = []
         notes = reader.take_notes() + notes + shipment.notes
         listed = [asdict(problem) for problem in problems]
         found.append({"file": path, "accepted": not problems, "problems": listed, "notes": notes})

@@ -101,7 +101,8 @@ def cluster_upgrade(
     """
     if skip_lost and destinations:
         die("--skip-lost chooses the machines itself; leave it out, or name no machines", USAGE)
-    upgrade, saved = Upgrade(session, _report, start_timeout, force), ""
+    upgrade = Upgrade(session, _report, start_timeout, force)
+    saved = ""
     packages = cache(lambda architecture: package or package_for(architecture, _report))
     try:
         chosen = _Choice(list(destinations), {}) if destinations else _choose(session, user, skip_lost)

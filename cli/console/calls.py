@@ -26,7 +26,8 @@ from .links import Links
 logger = logging.getLogger("argosy.console")
 
 #: Calls that are executed at once, and that may be under way or wait.
-THREADS, CALLS_MAX = 8, 64
+THREADS = 8
+CALLS_MAX = 64
 
 
 class _Status(msgspec.Struct):

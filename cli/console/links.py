@@ -15,9 +15,11 @@ from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 #: Seconds that a host has to say whether it knows a leader, and for which its answer is trusted.
-PROBE_S, TRUST_S = 5.0, 2.0
+PROBE_S = 5.0
+TRUST_S = 2.0
 #: Seconds that a host has to answer a view, and an action.
-VIEW_S, ACTION_S = 30.0, 70.0
+VIEW_S = 30.0
+ACTION_S = 70.0
 
 
 class Client(Protocol):
@@ -99,7 +101,9 @@ class Links:
 
     def _open(self) -> _Link:
         """A link to the first host that knows a leader; without a quorum, to the first that answers."""
-        endpoints, reasons, leaderless = self._endpoints, [], None
+        endpoints = self._endpoints
+        reasons = []
+        leaderless = None
         for at, endpoint in enumerate(endpoints):
             client = self._connect(endpoint)
             try:

@@ -9,12 +9,14 @@ import subprocess
 import sys
 from pathlib import Path
 
-IPV4_TABLE, IPV6_TABLE = Path("/proc/net/tcp"), Path("/proc/net/tcp6")
+IPV4_TABLE = Path("/proc/net/tcp")
+IPV6_TABLE = Path("/proc/net/tcp6")
 #: How often the tables are read: the kernel may skip a row while other sockets come and go.
 READS_MAX = 3
 _ESTABLISHED = "01"
 #: Part of macOS, and the seconds that it has to answer.
-LSOF, LSOF_S = "/usr/sbin/lsof", 10.0
+LSOF = "/usr/sbin/lsof"
+LSOF_S = 10.0
 IS_MACOS = sys.platform == "darwin"
 
 
@@ -34,7 +36,9 @@ def owner_of(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     for _ in range(READS_MAX):
         for table, mapping in ((IPV4_TABLE, b""), (IPV6_TABLE, bytes(10) + b"\xff\xff")):
             if (row := _find(table, f" {_text(mapping, client)} {_text(mapping, server)} ")) is not None:
-                state, user, inode = row[3], int(row[7]), int(row[9])
+                state = row[3]
+                user = int(row[7])
+                inode = int(row[9])
                 # a socket that its process has closed is listed as root's, while its request may still be unread
                 return user if state == _ESTABLISHED and inode else None
     return None
@@ -48,7 +52,8 @@ def _owner_by_lsof(client: tuple[str, int], server: tuple[str, int]) -> int | No
     except (OSError, subprocess.TimeoutExpired):
         return None
     name = f"n{client[0]}:{client[1]}->{server[0]}:{server[1]}".encode()  # our own end has the reverse
-    user, owners = None, set[int | None]()
+    user = None
+    owners = set[int | None]()
     for line in listing.splitlines():
         if line.startswith((b"p", b"u")):  # a process begins, and its user follows
             user = int(line[1:]) if line.startswith(b"u") else None

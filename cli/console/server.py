@@ -25,7 +25,8 @@ ADDRESS = "127.0.0.1"
 #: Connections of the console's own user.
 CONNECTIONS_MAX = 128
 #: Connections of other users that stay open so that they can read their refusal, and for how many seconds.
-STRANGERS_MAX, STRANGER_S = 16, 1.0
+STRANGERS_MAX = 16
+STRANGER_S = 1.0
 _HEADERS = {**page_files.HEADERS, "Cross-Origin-Opener-Policy": "same-origin"}
 _ANSWER_HEADERS = {**_HEADERS, "Cache-Control": "no-store"}  # logs and keys stay out of the browser's cache
 _PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip")
@@ -63,7 +64,8 @@ class ConsoleServer:
 
     def admit(self, transport: asyncio.Transport) -> None:
         """Speak HTTP on a new connection if it is one of our users', or if a token may admit it."""
-        client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
+        client = transport.get_extra_info("peername")
+        server = transport.get_extra_info("sockname")
         is_own = client is not None and peers.owner_of(client, server) in self._users
         if is_own or self._ticket is not None:
             connection = Connection(self._http if is_own else self._unidentified)
@@ -131,7 +133,8 @@ class _Gate(asyncio.Protocol):
 
 def refusal(request: Request) -> str:
     """Why a request is refused that the console's own page may not have sent; empty if it is accepted."""
-    host, origin = request.header("host"), request.header("origin")
+    host = request.header("host")
+    origin = request.header("origin")
     name, _, port = host.partition(":")  # any port, for ssh -L
     if name not in (ADDRESS, "localhost") or (port and not port.isdigit()):  # DNS rebinding
         return f"the console answers only as {ADDRESS} or localhost"

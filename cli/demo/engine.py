@@ -154,10 +154,12 @@ def make_image(url: str, folder: Path) -> None:
             tar.add(os.path.realpath(library), library.lstrip("/"))
         for name in _APPLETS:
             link = tarfile.TarInfo(f"bin/{name}")
-            link.type, link.linkname = tarfile.SYMTYPE, "busybox"
+            link.type = tarfile.SYMTYPE
+            link.linkname = "busybox"
             tar.addfile(link)
         temporary = tarfile.TarInfo("tmp")
-        temporary.type, temporary.mode = tarfile.DIRTYPE, 0o1777
+        temporary.type = tarfile.DIRTYPE
+        temporary.mode = 0o1777
         tar.addfile(temporary)
         tar.add(folder, "picture")
     repository, _, tag = IMAGE.rpartition(":")

@@ -13,7 +13,8 @@ from pathlib import Path
 from .engine import END_S_MAX, SEARCH_PATH, START_S_MAX
 
 #: Its ports, to which the demo's port offset is added.
-CLIENT, PEER = 2478, 2480
+CLIENT = 2478
+PEER = 2480
 
 
 class EtcdFailed(Exception):
@@ -29,7 +30,8 @@ class DemoEtcd:
             raise EtcdFailed("etcd is not installed; as root: apt-get install etcd-server")
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._port = CLIENT + offset
-        client, peer = f"http://127.0.0.1:{self._port}", f"http://127.0.0.1:{PEER + offset}"
+        client = f"http://127.0.0.1:{self._port}"
+        peer = f"http://127.0.0.1:{PEER + offset}"
         command = [program, "--data-dir", str(folder / "data"), "--initial-cluster", f"default={peer}"]
         command += ["--listen-client-urls", client, "--advertise-client-urls", client]
         command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]

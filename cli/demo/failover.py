@@ -175,7 +175,8 @@ def _lose_the_quorum(
     survivor = ClientSession("", f"unix://{folder / left / SOCKET_NAME}", STEP_S)
     what = f"the host processes of {' and '.join(stopped)} are" if etcd is None else "etcd is"
     stage.say(f"the control plane loses its quorum: {what} frozen")
-    begun, served = time.monotonic(), client.good
+    begun = time.monotonic()
+    served = client.good
 
     def pause(stop: bool) -> None:
         if etcd is not None:

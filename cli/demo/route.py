@@ -20,7 +20,8 @@ from .application import example_file
 from .stage import MACHINES, SHOP_HOST, STEP_S, DemoFailed, Stage
 from .traffic import Traffic, fetch
 
-TEMPLATE, SHOPS = "shop@.service", ["shop@1", "shop@2"]
+TEMPLATE = "shop@.service"
+SHOPS = ["shop@1", "shop@2"]
 
 
 def remove_earlier(session: ClientSession) -> None:

@@ -26,7 +26,8 @@ from .traffic import Traffic
 #: What an image of this program holds.
 PACKAGES = ("actors", "argosy", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
 #: The versions that are rolled out; they must differ from the installed one.
-NEW, BROKEN = "demo-1", "demo-2-broken"
+NEW = "demo-1"
+BROKEN = "demo-2-broken"
 #: Below the cluster's folder: their images and files, and the key that signs them.
 RELEASES = "demo-releases"
 KEY = f"{RELEASES}/release.key"

@@ -39,7 +39,8 @@ class Examination:
     """One run of the doctor."""
 
     def __init__(self, session: ClientSession, checks: Collection[Check]) -> None:
-        self._session, self._checks = session, checks
+        self._session = session
+        self._checks = checks
         self._findings = Findings()
         self._cluster = ""
         self._access_ends: float | None = None
@@ -67,9 +68,11 @@ class Examination:
     def _check_context(self) -> None:
         """The caller's access ends with its certificate, or with its role."""
         if (identity := self._session.identity()) is not None:
-            valid, path = ca.validity(identity.certificate), self._session.context or str(default_context())
+            valid = ca.validity(identity.certificate)
+            path = self._session.context or str(default_context())
             name = ca.common_name(identity.certificate).partition(".")[0]
-            start, end = valid.start.timestamp(), min(valid.end.timestamp(), self._access_ends or math.inf)
+            start = valid.start.timestamp()
+            end = min(valid.end.timestamp(), self._access_ends or math.inf)
             self._findings.add(advice.of_context(path, name, start, end, time.time(), end != self._access_ends))
 
     def _ask_host(self) -> None:
@@ -123,7 +126,8 @@ class Examination:
             )
 
     def _check_notifications(self) -> None:
-        check, findings = Check.NOTIFICATIONS, self._findings
+        check = Check.NOTIFICATIONS
+        findings = self._findings
         try:
             if not self._session.try_call(cluster_verbs.RAFT_STATUS())["leader"]:
                 findings.skip(check, _NO_LEADER)
@@ -140,7 +144,8 @@ class Examination:
             findings.not_used(check)
 
     def _check_private_network(self) -> None:
-        check, findings = Check.PRIVATE_NETWORK, self._findings
+        check = Check.PRIVATE_NETWORK
+        findings = self._findings
         try:
             states = self._session.try_call(network_verbs.STATUS())
             if any(row["state"] == "unknown" for row in states):
@@ -191,7 +196,8 @@ def _unreachable(endpoints: list[str], error: Exception) -> Problem:
 
 def _broken(row: dict[str, str]) -> Problem:
     """A failed step of ``network check``, whose text names the cause."""
-    machine, peer = row["machine"], row["peer"]
+    machine = row["machine"]
+    peer = row["peer"]
     where = f"from {machine} to {peer}" if peer else f"on {machine}"
     return Problem(
         check=Check.PRIVATE_NETWORK,

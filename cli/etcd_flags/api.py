@@ -13,7 +13,8 @@ from .urls import CLIENT_FLAGS, listed
 from .values import Flag, Flags, Kind, parse_duration
 
 #: The highest values of two flags: etcd recommends no larger requests, and a transaction is applied in one piece.
-REQUEST_BYTES_MOST, TXN_OPERATIONS_MOST = 10 * 1024 * 1024, 16_384
+REQUEST_BYTES_MOST = 10 * 1024 * 1024
+TXN_OPERATIONS_MOST = 16_384
 _PATHS = {"enable-v2": ("/v2/",), "enable-grpc-gateway": ("/v3/", "/v3beta/")}
 
 FLAGS = (

@@ -24,7 +24,8 @@ def with_retention(flags: Flags, settings: PeerSettings) -> PeerSettings:
 
 def history_of(flags: Flags) -> AutoCompaction:
     """What ``--auto-compaction-retention`` keeps; raises :class:`HostError`."""
-    name, mode = "auto-compaction-retention", flags.text("auto-compaction-mode")
+    name = "auto-compaction-retention"
+    mode = flags.text("auto-compaction-mode")
     if flags.text(name) in ("", "0"):
         return AutoCompaction()
     if mode == "revision":

@@ -66,7 +66,8 @@ def _rotation(flags: Flags) -> tuple[int, int]:
     name = "log-rotation-config-json"
     try:
         options = {key.lower(): value for key, value in json.loads(flags.text(name) or "{}").items()}
-        megabytes, files = int(options.get("maxsize") or 100), int(options.get("maxbackups") or BACKUPS_MAX)
+        megabytes = int(options.get("maxsize") or 100)
+        files = int(options.get("maxbackups") or BACKUPS_MAX)
     except (ValueError, TypeError, AttributeError, OverflowError):
         raise flags.invalid(name, 'JSON like {"maxsize": 100, "maxbackups": 5}') from None
     flags.warnings += [f"--{name}: {key} has no effect" for key in ("maxage", "compress") if options.get(key)]

@@ -78,7 +78,8 @@ def client_urls(flags: Flags) -> str:
 def peer_settings(flags: Flags) -> PeerSettings:
     """The timing of Raft, and when snapshots are made; raises :class:`HostError`."""
     raft = Settings()
-    heartbeat, election = flags.number("heartbeat-interval"), flags.number("election-timeout")
+    heartbeat = flags.number("heartbeat-interval")
+    election = flags.number("election-timeout")
     if heartbeat or election:
         tick_ms = TICK_S * 1000
         raft = Settings(

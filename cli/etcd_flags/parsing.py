@@ -11,7 +11,8 @@ from .table import ALIASES, FLAGS, HARMLESS, REFUSED
 from .values import Flags, Kind
 
 #: Flags that print something instead of starting a member; they have no variables.
-HELP, VERSION = "help", "version"
+HELP = "help"
+VERSION = "version"
 #: The other programs in etcd's executable.
 _SUBCOMMANDS = ("gateway", "grpc-proxy")
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 from . import api, history, logs, member, tls
 from .values import Flag, Kind
 
-TEXT, BOOLEAN = Kind.TEXT, Kind.BOOLEAN
+TEXT = Kind.TEXT
+BOOLEAN = Kind.BOOLEAN
 
 
 def _alike(kind: Kind, names: str, meaning: str, default: str = "") -> list[Flag]:

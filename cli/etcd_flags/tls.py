@@ -112,7 +112,8 @@ def peer_tls(flags: Flags, folder: Path, addresses: tuple[str, ...]) -> PeerTls 
 
 def _settings(flags: Flags, prefix: str, fixtures: Path, addresses: list[str]) -> TlsSettings:
     """What clients and peers have in common."""
-    least, most = _version(flags, "tls-min-version"), _version(flags, "tls-max-version")
+    least = _version(flags, "tls-min-version")
+    most = _version(flags, "tls-max-version")
     if flags.text("tls-max-version") and least > most:
         raise flags.invalid("tls-max-version", "--tls-min-version or later")
     ciphers = _ciphers(flags, least)
@@ -126,7 +127,8 @@ def _settings(flags: Flags, prefix: str, fixtures: Path, addresses: list[str]) -
 
 
 def _pair(flags: Flags, prefix: str) -> tuple[str, str] | None:
-    certificate, key = flags.text(f"{prefix}cert-file"), flags.text(f"{prefix}key-file")
+    certificate = flags.text(f"{prefix}cert-file")
+    key = flags.text(f"{prefix}key-file")
     if bool(certificate) != bool(key):
         raise HostError(f"--{prefix}cert-file and --{prefix}key-file must be given together")
     return (certificate, key) if certificate else None

@@ -16,9 +16,13 @@ def address_of(flag: str, url: str) -> str:
     """``HOST:PORT`` of a URL; raises :class:`HostError`."""
     try:
         parts = urlsplit(url)
-        scheme, host, port = parts.scheme, parts.hostname, parts.port
+        scheme = parts.scheme
+        host = parts.hostname
+        port = parts.port
     except ValueError:
-        scheme, host, port = "", None, None
+        scheme = ""
+        host = None
+        port = None
     if scheme not in ("http", "https") or not host or port is None:
         raise HostError(f"--{flag}: {url!r} is not http://HOST:PORT or https://HOST:PORT")
     return join_host_port("127.0.0.1" if host == "localhost" else host, port)

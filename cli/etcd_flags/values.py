@@ -41,7 +41,8 @@ class Flag:
 def parse_duration(text: str) -> float:
     """The seconds of a duration as Go's ``time.ParseDuration`` reads it; raises ``ValueError``."""
     body = text[1:] if text.startswith(("+", "-")) else text
-    seconds, at = 0.0, 0
+    seconds = 0.0
+    at = 0
     while part := _DURATION_PART.match(body, at):
         seconds += float(part[1]) * _UNITS_S[part[2]]
         at = part.end()

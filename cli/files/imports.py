@@ -81,7 +81,9 @@ def fill_volumes(
         if imports
         else {}
     )
-    notes, sizes, synced = [], {}, synced or {}
+    notes = []
+    sizes = {}
+    synced = synced or {}
     for volume, folder in imports.items():
         if volume in known:
             place = known[volume].machine or "the replicated storage"
@@ -102,7 +104,10 @@ def fill_volumes(
 
 def _measure(folder: Path, volume: str, dry_run: bool = False) -> int | None:
     """The bytes in a folder; None if it is empty.  Exits unless all of it can be read, and nothing writes to it."""
-    size, is_empty, folders, writers = 0, True, [str(folder)], open_for_writing()
+    size = 0
+    is_empty = True
+    folders = [str(folder)]
+    writers = open_for_writing()
     try:
         while folders:
             with os.scandir(folders.pop()) as entries:
@@ -198,7 +203,9 @@ def _send(
 
     command = ["tar", "--create", "--numeric-owner", "--file=-", "."]
     variables = os.environ | {"COPYFILE_DISABLE": "1"}  # macOS would add a file ._NAME for extended attributes
-    ticket, offset, seconds = "", 0, max(session.timeout, 2 * VOLUME.timeout_s)
+    ticket = ""
+    offset = 0
+    seconds = max(session.timeout, 2 * VOLUME.timeout_s)
     before = stamp_of(str(folder), None)  # tar notices only changes of the file that it is reading
     with tempfile.TemporaryFile() as errors, tempfile.TemporaryDirectory() as beside:
         if marks:

@@ -70,7 +70,9 @@ class Shipment:
         return with_lines(file, "files", partial(self._lines, file))
 
     def _lines(self, file: UnitFile, text: str) -> list[str]:
-        sources, lines, size = pins.sources(text), [], 0
+        sources = pins.sources(text)
+        lines = []
+        size = 0
         synced = pins.synced_sources(text)
         for source, known in sources.items() if len(sources) <= FILES_MAX else ():
             path = Path(file.path).parent / source

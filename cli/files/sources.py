@@ -52,7 +52,8 @@ def leaving_links(entries: list[Entry]) -> list[str]:
 
 def _walk(root: bytes, private: Paths) -> list[Entry]:
     entries: list[Entry] = []
-    todo, room = [b""], ARCHIVE_BYTES_MAX
+    todo = [b""]
+    room = ARCHIVE_BYTES_MAX
     while todo:
         inner = todo.pop()
         path = os.path.join(root, inner) if inner else root

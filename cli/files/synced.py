@@ -21,7 +21,8 @@ _IGNORED = frozenset(b".git .hg .svn .DS_Store __pycache__ .mypy_cache .pytest_c
 #: Folders of packages, which can be left out without the code beside them.
 _PACKAGES = frozenset(b"node_modules vendor venv .venv".split())
 #: What a node takes in a tree besides its name and its data, and the bytes that tell a database's file.
-_NODE_BYTES, _START_BYTES = 40, 512
+_NODE_BYTES = 40
+_START_BYTES = 512
 
 
 @dataclass(slots=True)
@@ -44,7 +45,10 @@ class SyncedFolder:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._root = os.fsencode(path)
-        self._large, self._unreadable, self._databases, self.private = Paths(), Paths(), Paths(), Paths()
+        self._large = Paths()
+        self._unreadable = Paths()
+        self._databases = Paths()
+        self.private = Paths()
         self._omitted: set[bytes] = set()
         self.tree = sync.folder(b"", ())
         try:
@@ -86,7 +90,8 @@ class SyncedFolder:
 
     def _choose(self, names: list[bytes]) -> None:
         """Omit parts until the others fit: packages first, then the largest."""
-        parts, total = [_Part(name) for name in names], _Part(b"")
+        parts = [_Part(name) for name in names]
+        total = _Part(b"")
         for part in parts:  # it grows during the loop
             parts += self._measure(part)
         for part in sorted(parts, key=lambda part: (os.path.basename(part.path) in _PACKAGES, part.share, part.path)):
@@ -98,7 +103,8 @@ class SyncedFolder:
 
     def _measure(self, part: _Part) -> list[_Part]:
         """Measure a part, but only up to the limits; returns the parts inside it."""
-        todo, inside = [part.path], []
+        todo = [part.path]
+        inside = []
         while todo and part.share <= 1:
             inner = todo.pop()
             part.size, part.entries = part.size + len(inner) + _NODE_BYTES, part.entries + 1
@@ -125,7 +131,8 @@ class SyncedFolder:
             return _omit(inner, self._unreadable)
 
     def _read(self, inner: bytes) -> Node | None:
-        path, name = os.path.join(self._root, inner), os.path.basename(inner)
+        path = os.path.join(self._root, inner)
+        name = os.path.basename(inner)
         mode = os.lstat(path).st_mode
         is_private = not mode & stat.S_IROTH
         if stat.S_ISREG(mode) and sync.is_database_file(name, _start(path, _START_BYTES)):

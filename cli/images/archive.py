@@ -26,7 +26,8 @@ from fleet.images.manifest import Digest
 from .docker import ImageError
 
 T = TypeVar("T")
-_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+_GZIP = b"\x1f\x8b"
+_ZSTD = b"\x28\xb5\x2f\xfd"
 _READ_BYTES = 1024 * 1024
 #: What reading a damaged archive raises.
 _DAMAGE = (OSError, EOFError, tarfile.TarError, zlib.error, zstandard.ZstdError, RecursionError)
@@ -56,7 +57,8 @@ class Archive:
         self._tar = tar
         entry = _choose(self._decode("manifest.json", list[_Entry]), image)
         config = self._decode(entry.config, _Config)
-        digests, paths = config.rootfs.diff_ids or [], entry.layers or []
+        digests = config.rootfs.diff_ids or []
+        paths = entry.layers or []
         if len(digests) != len(paths):
             raise ValueError(f"it has {len(paths)} layers, and its configuration names {len(digests)}")
         self._paths = dict(zip(digests, paths, strict=True))

@@ -20,7 +20,8 @@ class DefaultPlatform:
     """The platform of the running release, or else the engine's own if a machine runs that, or else the machines'."""
 
     def __init__(self, session: ClientSession, application: str) -> None:
-        self._session, self._application = session, application
+        self._session = session
+        self._application = application
 
     def applied(self, build: BuildFile) -> BuildFile:
         """The build for that platform, unless the user has chosen one."""

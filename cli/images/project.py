@@ -67,7 +67,8 @@ def fix_images(
         files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
     pins: dict[str, str] = {}
-    wanted, must_be_new = [], set[str]()
+    wanted = []
+    must_be_new = set[str]()
     for one in (one for of_file in named for one in of_file.values() if one.image and "@" not in one.image):
         if built := builder.by_tag.get(names.canonical(one.image)):
             pins[one.unit] = built
@@ -135,7 +136,8 @@ def _ask_again(session: ClientSession, application: str, answers: Mapping[Wanted
     if not (doubtful := [wish for wish in stand_ins if copies[wish]]):
         return {}
     proofs = _ask_cluster(session, application, [Wanted(wish.unit, copies[wish], Pull.ALWAYS) for wish in doubtful])
-    found, proven = dict[Wanted, Resolved](), list[Wanted]()
+    found = dict[Wanted, Resolved]()
+    proven = list[Wanted]()
     for wish, proof in zip(doubtful, proofs.images, strict=True):
         found[wish] = Resolved(answers[wish].image, proof.reason)
         if not proof.reason and not names.is_reserved(proof.image):  # the cluster's own copy proves nothing
@@ -167,7 +169,8 @@ def _borrow(
     session: ClientSession, application: str, images: list[str], architectures: list[str], dry_run: bool
 ) -> dict[str, str]:
     """Push those images that the client's engine has, if the machines can run them; returns their new names."""
-    present, pins = docker.present(images), {}
+    present = docker.present(images)
+    pins = {}
     for image in images:
         own = present.get(names.canonical(image))
         if own is not None and any(manifest.runs_on(f"{own.os}/{own.architecture}", one) for one in architectures):
@@ -247,7 +250,8 @@ class _Builder:
         except ValueError as error:
             raise docker.ImageError(f"{folder / name}: {error}") from None
         wanted = replace(wanted, variables=self._variables)
-        tag, local = wanted.tags[0], wanted.tags
+        tag = wanted.tags[0]
+        local = wanted.tags
         if self._application:
             default = build_file.default_tag(name)
             tag = image_prefix(self._application) + default.removeprefix("localhost/")

@@ -22,14 +22,16 @@ from . import docker
 #: The name of the drop-in.
 DROP_IN = "~image-volumes"
 #: Seconds for one answer of the cluster, and for a pull without progress.
-ANSWER_S, PULL_S = 60.0, 3600.0
+ANSWER_S = 60.0
+PULL_S = 3600.0
 
 
 def keep_volumes(
     session: ClientSession, files: list[UnitFile], application: str, sources: Mapping[str, str]
 ) -> tuple[list[UnitFile], list[Note]]:
     """The files with those volumes, and notes for the plan.  ``sources``: see ``fix_images``."""
-    named, notes = [named_images(file) for file in files], list[Note]()
+    named = [named_images(file) for file in files]
+    notes = list[Note]()
     users: dict[str, list[Named]] = {}
     for one in (one for of_file in named for one in of_file.values() if not one.container.is_pod):
         users.setdefault(one.image, []).append(one)
@@ -66,14 +68,16 @@ def _examine(image: str) -> Declared:
 
 def _ask(session: ClientSession, application: str, units: list[Named]) -> Declared:
     """Ask the cluster about the image of some units, and wait while it pulls that."""
-    image, container = units[0].image, units[0].container
+    image = units[0].image
+    container = units[0].container
     if not image:
         return Declared(reason="its name differs between instances or machines")
     has_source = names.is_reserved(image) or (container.pull != "never" and secrets.registry_of(image) != "localhost")
     query = image_verbs.VOLUMES.query(
         application, image=image, units=[one.unit for one in units], may_pull=has_source, platform=container.platform
     )
-    deadline, puller = time.monotonic() + PULL_S, ""
+    deadline = time.monotonic() + PULL_S
+    puller = ""
     while (found := session.fetch(query, max(session.timeout, ANSWER_S))).pulled_by:
         if found.is_advancing:
             deadline = time.monotonic() + PULL_S

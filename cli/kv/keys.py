@@ -20,7 +20,8 @@ from transport.errors import RemoteError
 from ..session import USAGE, ClientSession, die
 
 #: Seconds that a long poll waits for changes, and that any other request may take.
-POLL_S, ANSWER_S = 20.0, 10.0
+POLL_S = 20.0
+ANSWER_S = 10.0
 #: Seconds before a failed request is retried.
 RETRY_S = 0.3
 #: etcd's error for a revision whose history is gone.
@@ -65,7 +66,8 @@ def http_keys(session: ClientSession) -> HttpKeys:
         return HttpKeys(session.endpoint)
     from transport import ca
 
-    context, identity = client_context(), session.identity()
+    context = client_context()
+    identity = session.identity()
     try:
         if identity is not None and ca.is_of_cluster(identity.certificate):  # an operator is not a user
             context.load_verify_locations(cadata=identity.authority.decode())

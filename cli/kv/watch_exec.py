@@ -41,7 +41,8 @@ def run(session: ClientSession, key: str, prefix: bool, revision: int, count: in
 
 def _run(command: list[str], change: KeyChange) -> None:
     """The variables are those of etcdctl's ``watch`` and ``exec-watch``."""
-    is_deleted, revision = change.value is None, str(change.revision)
+    is_deleted = change.value is None
+    revision = str(change.revision)
     variables = {
         "ETCD_WATCH_EVENT_TYPE": "DELETE" if is_deleted else "PUT",
         "ETCD_WATCH_ACTION": "delete" if is_deleted else "set",

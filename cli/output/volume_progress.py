@@ -19,7 +19,8 @@ from ..following import Advice, Follower, Pulse
 from ..session import ClientSession, warn
 
 #: Seconds between two questions, and to wait for one answer.
-POLL_S, ANSWER_S = 0.25, 8.0
+POLL_S = 0.25
+ANSWER_S = 8.0
 #: Seconds between two lines about a copy, where there is no terminal for a bar.
 LINE_S = 30.0
 #: The exit status after Ctrl-C, as a shell gives it.
@@ -57,7 +58,8 @@ class _VolumeFollower(Follower[OperationRow]):
         return volume_verbs.OPERATION.query(id=self._row.id)
 
     def observe(self, row: OperationRow) -> Pulse:
-        before, self._row = self._row, row
+        before = self._row
+        self._row = row
         if _is_finished(row):
             return Pulse.FINISHED
         for note in sorted(set(row.notes) - self._said) if row.phase == "copying" else ():
@@ -73,7 +75,8 @@ class _VolumeFollower(Follower[OperationRow]):
         return Pulse.FINISHED if time.monotonic() >= self._advanced + self.patience_s else Pulse.ACTIVE
 
     def advice(self) -> Advice:
-        row, volume = self._row, quote(self._row.volume)
+        row = self._row
+        volume = quote(self._row.volume)
         return Advice(
             f"{row.volume} ({row.summary})",
             watch="argosy volume list",
@@ -100,7 +103,8 @@ def _doing(row: OperationRow) -> str:
 def _display(volume: str) -> Iterator[Callable[[OperationRow], None]]:
     """A bar in a terminal; otherwise a line for each phase, and now and then for a copy.  Both go to standard error."""
     if not sys.stderr.isatty():
-        said, due = "", 0.0
+        said = ""
+        due = 0.0
 
         def say(row: OperationRow) -> None:
             nonlocal said, due

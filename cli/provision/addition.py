@@ -40,7 +40,8 @@ TOKEN_S = 600
 _PARALLEL = 16
 #: MiB that Argosy needs in /opt, with room for the previous version during an upgrade.
 _DISK_MIB = 500
-_HOST_PORTS, _INGRESS_PORTS = {4001, 7001}, {80, 443}
+_HOST_PORTS = {4001, 7001}
+_INGRESS_PORTS = {80, 443}
 #: By field of the facts, what is not checked if its probe fails.
 _UNCHECKED = {
     "glibc_minor": "'getconf' fails, so the distribution's age",
@@ -140,7 +141,9 @@ def _require_own_host(session: ClientSession) -> None:
 
 def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:
     """One after the other, since ssh may ask questions."""
-    targets, problems, architecture = [], [], describe(wanted.package).architecture if wanted.package else ""
+    targets = []
+    problems = []
+    architecture = describe(wanted.package).architecture if wanted.package else ""
     for remote in remotes:
         try:
             targets.append(target := _target(remote, wanted, is_alone=wanted.bootstrap and len(remotes) == 1))
@@ -323,7 +326,8 @@ def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, cont
 def _remember_addresses(session: ClientSession, targets: list[Target], wanted: Wanted, path: Path) -> None:
     if not path.exists():  # on a machine of the cluster
         return
-    by_name, rows = {target.facts.name: target for target in targets}, session.fetch(machine_verbs.LIST.query())
+    by_name = {target.facts.name: target for target in targets}
+    rows = session.fetch(machine_verbs.LIST.query())
     logins = [by_name[row.name].login(row.address) for row in rows if row.name in by_name]
     before = Context.load(path)
     _save(before, addresses.with_logins(before, logins, wanted.settings.role == "voter"))
@@ -343,7 +347,8 @@ def _await_ready(session: ClientSession, target: Target) -> None:
     def is_ready() -> bool:
         nonlocal silence
         try:
-            rows, silence = session.try_fetch(machine_verbs.LIST.query()), ""
+            rows = session.try_fetch(machine_verbs.LIST.query())
+            silence = ""
         except (UnreachableError, ClientTimeout, RemoteError) as error:  # a host listens before it answers
             rows, silence = (
                 [],
@@ -359,7 +364,8 @@ def _await_ready(session: ClientSession, target: Target) -> None:
 
 def _on_all(steps: Sequence[Callable[[], None]]) -> None:
     """Take steps side by side, and report every failure."""
-    threads, problems = ThreadPoolExecutor(_PARALLEL), []
+    threads = ThreadPoolExecutor(_PARALLEL)
+    problems = []
     try:
         for future in [threads.submit(step) for step in steps]:
             try:

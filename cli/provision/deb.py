@@ -48,13 +48,15 @@ def _pack_tar(files: Tree) -> bytes:
     import zstandard
 
     folders = {str(parent) for name in files for parent in PurePosixPath(name).parents} - {"."}
-    packed, now = io.BytesIO(), int(time.time())
+    packed = io.BytesIO()
+    now = int(time.time())
     with (
         zstandard.ZstdCompressor(_LEVEL, write_checksum=True).stream_writer(packed, closefd=False) as stream,
         tarfile.open(fileobj=stream, mode="w|", format=tarfile.GNU_FORMAT) as archive,
     ):
         for name in ["", *sorted(folders), *sorted(files, key=lambda name: (bool(files[name].link), name))]:
-            entry, file = tarfile.TarInfo(f"./{name}"), files.get(name, File(mode=0o755))
+            entry = tarfile.TarInfo(f"./{name}")
+            file = files.get(name, File(mode=0o755))
             entry.type = tarfile.SYMTYPE if file.link else tarfile.REGTYPE if name in files else tarfile.DIRTYPE
             entry.mode, entry.size, entry.linkname, entry.mtime = file.mode, len(file.content), file.link, now
             entry.uname = entry.gname = "root"
@@ -96,9 +98,11 @@ def unpack(path: Path, part: str) -> Tree:
 def _members(archive: bytes) -> dict[str, bytes]:
     if not archive.startswith(_MAGIC):
         raise ValueError("not an ar archive")
-    members, offset = {}, len(_MAGIC)
+    members = {}
+    offset = len(_MAGIC)
     while header := archive[offset : offset + _HEADER_BYTES]:
-        start, size = offset + _HEADER_BYTES, int(header[48:58])
+        start = offset + _HEADER_BYTES
+        size = int(header[48:58])
         if not 0 <= size <= len(archive) - start:
             raise ValueError("truncated")
         members[header[:16].decode().rstrip(" /")] = archive[start : start + size]

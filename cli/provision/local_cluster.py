@@ -35,8 +35,12 @@ from ..session import TIMED_OUT, ClientSession, default_context, die
 MACHINES_MAX = 99
 #: Seconds between polls of the host processes.
 WATCH_S = 0.2
-HTTP, GRPC, TRANSPORT, DNS = 4000, 2378, 7000, 5300
-INGRESS_HTTP, INGRESS_HTTPS = 8000, 8400
+HTTP = 4000
+GRPC = 2378
+TRANSPORT = 7000
+DNS = 5300
+INGRESS_HTTP = 8000
+INGRESS_HTTPS = 8400
 #: A file in the folder of a cluster that only demos have used, and that the next one may therefore replace.
 DEMO_MARK = "made-by-demo"
 
@@ -185,9 +189,11 @@ def host_pid(home: Path) -> int:
 def launch(home: Path) -> subprocess.Popen[bytes]:
     """Start a host process; it logs to ``host.log``.  One with slots is started by their launcher."""
     start = ["start", "--config", str(home / "host.toml")]
-    program, more = ["-P", "-m", "cli.main"], {}
+    program = ["-P", "-m", "cli.main"]
+    more = {}
     if (home / "slots").is_dir():
-        program, more = [launcher.__file__, str(home)], {DIRECTORY_VARIABLE: str(home)}
+        program = [launcher.__file__, str(home)]
+        more = {DIRECTORY_VARIABLE: str(home)}
     with open(home / "host.log", "ab") as log:
         return subprocess.Popen(
             [sys.executable, *program, *start],

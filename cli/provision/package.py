@@ -52,7 +52,8 @@ def describe(path: Path) -> Description:
     fields = deb.fields(path)
     if fields.get("Package") != "argosy":
         raise PackageError(f"{path} is a package of {fields.get('Package')}, not of Argosy")
-    build, is_compiled = fields.get("Argosy-Build", ""), fields.get("Argosy-Compiled") == "yes"
+    build = fields.get("Argosy-Build", "")
+    is_compiled = fields.get("Argosy-Compiled") == "yes"
     return Description(fields.get("Version", ""), fields.get("Architecture", ""), build, is_compiled)
 
 
@@ -61,7 +62,8 @@ def package_for(architecture: str, report: Callable[[str], None]) -> Path:
     if architecture not in ARCHITECTURES:
         raise PackageError(f"there is no package for {architecture}, only for {' and '.join(ARCHITECTURES)}")
     try:
-        program, folder = runnable(own_program(), architecture), downloads.cache_folder() / "packages"
+        program = runnable(own_program(), architecture)
+        folder = downloads.cache_folder() / "packages"
         path = folder / f"argosy_{VERSION}_{_digest(program)}_{architecture}.deb"
         if not path.exists():
             downloads.keep(path, assemble(program, architecture, report))

@@ -16,7 +16,8 @@ from .deb import File, PackageError, Tree, unpack_tar
 
 HOME = "/opt/argosy"
 #: The version of Python on every machine, and its mark in the names of byte code and compiled modules.
-PYTHON, TAG = "3.11", "cpython-311"
+PYTHON = "3.11"
+TAG = "cpython-311"
 SITE = f"lib/python{PYTHON}/site-packages"
 #: Of conda's packages, a host needs the interpreter, its modules and shared libraries.
 _NEEDED = re.compile(rf"bin/python{PYTHON}$|lib/python{PYTHON}/|lib/[^/]+\.so\.|lib/ossl-modules/|ssl/openssl\.cnf$")
@@ -88,9 +89,11 @@ def can_compile() -> bool:
 
 def byte_code(files: Tree) -> Tree:
     """The byte code of all modules; see :func:`can_compile`."""
-    compiled, unchecked = {}, py_compile.PycInvalidationMode.UNCHECKED_HASH
+    compiled = {}
+    unchecked = py_compile.PycInvalidationMode.UNCHECKED_HASH
     with tempfile.TemporaryDirectory() as scratch, warnings.catch_warnings(action="ignore"):
-        source, target = Path(scratch, "source"), Path(scratch, "target")
+        source = Path(scratch, "source")
+        target = Path(scratch, "target")
         for name in (name for name in files if name.endswith(".py") and not files[name].link):
             source.write_bytes(files[name].content)
             try:

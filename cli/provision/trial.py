@@ -111,7 +111,8 @@ class Trial:
             )
         if not found.get("free", "").isdecimal():
             raise AddError(f"{self.destination}: 'df -Pk /opt' fails there, so the room for a rollback is unknown")
-        version, build = release_of(found.get("version", "")), found.get("build", "")
+        version = release_of(found.get("version", ""))
+        build = found.get("build", "")
         return Installation(
             found["machine"],
             version,

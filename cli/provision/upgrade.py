@@ -41,7 +41,9 @@ from .trial import FREE_BYTES_MIN, START_S, Installation, Progress, Trial, relea
 from .waves import Agent, Wave
 
 #: Seconds for which a check is repeated before it counts as failed, between two attempts, and for one answer.
-CHECK_S, AGAIN_S, ANSWER_S = 30.0, 0.5, 10.0
+CHECK_S = 30.0
+AGAIN_S = 0.5
+ANSWER_S = 10.0
 #: The reason with which the reboot lock is held.
 REASON = "upgrade of Argosy"
 UNATTENDED = "a machine on trial rolls back by itself, and keeps the reboot lock until the next 'cluster upgrade'"
@@ -167,7 +169,8 @@ class Upgrade:
 
     def run_all(self, members: Sequence[Member], parallel: int = 1) -> list[str]:
         """Upgrade the members of the plan, and return their names.  Only agents are taken several at a time."""
-        waiting, upgraded = list(members), list[str]()
+        waiting = list(members)
+        upgraded = list[str]()
         while waiting:
             wave = self._next_wave(waiting, parallel) if parallel > 1 and self._is_agent(waiting[0]) else waiting[:1]
             upgraded += self._run_together(wave) if len(wave) > 1 else [self.run(wave[0])]
@@ -186,7 +189,8 @@ class Upgrade:
         if not self._has_pages:
             return [waiting[0]]
         wave = Wave({lock.group: lock.available for lock in self._fetch(lock_verbs.STATUS.query())}, self._dispensable)
-        chosen, notes = list[Member](), list[str]()
+        chosen = list[Member]()
+        notes = list[str]()
         for member in waiting[: _CANDIDATES * parallel]:
             name = self._rows[member.installed.machine].name
             if why := wave.add(self._agent(member, name)):
@@ -250,7 +254,8 @@ class Upgrade:
 
     def run(self, member: Member) -> str:
         """Upgrade one machine under the reboot lock; returns its name."""
-        trial, machine = member.trial, member.installed.machine
+        trial = member.trial
+        machine = member.installed.machine
         row = self._fetch(machine_verbs.SHOW.query(machine=machine))
         name = row.name
         trial.install_programs(lambda text: self._report(f"{name}: {text}"))

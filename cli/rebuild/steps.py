@@ -162,13 +162,15 @@ class Rebuilder:
             yield "replicated storage needs three voters, so the volumes will be local to one machine"
         if self._target.floating_problem:
             yield f"these machines cannot take over the floating address: {self._target.floating_problem}"
-        former, present = without_password(lost.former_address), without_password(lost.repository)
+        former = without_password(lost.former_address)
+        present = without_password(lost.repository)
         if former.rstrip("/") != present.rstrip("/") and not self._has_own_settings:
             yield f"the rebuilt cluster writes its backups to {present}, not to {former}; --settings can change that"
 
     def prepare(self) -> None:
         """Put the cluster on hold, and give it what reaches no other: metadata, a private network and storage."""
-        lost, settings = self._lost, self._settings
+        lost = self._lost
+        settings = self._settings
         source = without_password(lost.repository)
         rebuild = Rebuild(lost.header.cluster, lost.backup.id, source, trusted_units=lost.state.trusted_units())
         self._session.call(verbs.BEGIN(rebuild, lost.keyring.text(), lost.secrets_for_reading()), REPOSITORY_S)

@@ -87,7 +87,8 @@ class _Reader:
 
     def section(self, node: yaml.Node, section: type[_S], path: str) -> _S:
         """Read a mapping whose keys are fixed."""
-        fields, values = {field.encode_name: field for field in fields_of(section)}, {}
+        fields = {field.encode_name: field for field in fields_of(section)}
+        values = {}
         for name, (key, value) in self._pairs(node, path).items():
             if name not in fields:
                 shown = f" {name}{syntax.nearest(name, set(fields))}" if _KEY.fullmatch(name) else ""
@@ -134,7 +135,8 @@ class _Reader:
         if isinstance(kind, inspect.StructType):
             return self.section(node, kind.cls, path)
         if isinstance(kind, inspect.DictType):
-            keys, values = shape_of(kind.key_type), shape_of(kind.value_type)
+            keys = shape_of(kind.key_type)
+            values = shape_of(kind.value_type)
             pairs = self._pairs(node, path).items()
             return {
                 self._value(key, keys, path): self._value(item, values, f"{path}.{name}") for name, (key, item) in pairs
@@ -160,7 +162,8 @@ def _scalar(text: str, shape: Shape) -> object:
             raise ValueError("expected true or false") from None
     if isinstance(kind, inspect.IntType | inspect.FloatType):
         number = read_number(text, shape.unit)
-        least, most = kind.ge or 0, kind.le or 2**31
+        least = kind.ge or 0
+        most = kind.le or 2**31
         if not least <= number <= most:
             raise ValueError(f"expected from {write_number(least, shape.unit)} to {write_number(most, shape.unit)}")
         if isinstance(kind, inspect.IntType) and number % 1:

@@ -30,7 +30,9 @@ def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFil
     ``with_folders``: a folder stands for the unit files in it.  A container brings its pod, and a pod that is given
     without any of its containers brings those beside it.
     """
-    reader, found, parts = FileReader(), [], []
+    reader = FileReader()
+    found = []
+    parts = []
     try:
         for path in paths:
             if with_folders and os.path.isdir(path):
@@ -76,7 +78,8 @@ class FileReader:
 
     def take_notes(self) -> list[str]:
         """What was skipped or renamed since the last call."""
-        notes, self._notes = self._notes, {}
+        notes = self._notes
+        self._notes = {}
         return list(notes)
 
     def read_folder(self, folder: Path) -> list[UnitFile]:
@@ -105,7 +108,8 @@ class FileReader:
 
         A file such as ``data.volume`` is no unit: it is returned as a part of a container, to be checked.
         """
-        file, content = Path(path), _text(path)
+        file = Path(path)
+        content = _text(path)
         if path.endswith(companions.SUFFIXES):
             return UnitFile("any.container", companions.user_of(file.name), _shown(path), [self._companion(file)])
         self._read.add(file.absolute())

@@ -34,9 +34,11 @@ def _split(folder: Path, suffixes: tuple[str, ...]) -> tuple[list[Path], list[Pa
         raise UnitFileError([Problem(str(folder), 0, "", str(error.strerror))]) from None
     if len(entries) > ENTRIES_MAX:
         raise UnitFileError([Problem(str(folder), 0, "", f"folder_entries_max: more than {ENTRIES_MAX} entries")])
-    files, others = [], []
+    files = []
+    others = []
     for entry in entries:
-        has_suffix, is_hidden = entry.name.lower().endswith(suffixes), entry.name.startswith(".")
+        has_suffix = entry.name.lower().endswith(suffixes)
+        is_hidden = entry.name.startswith(".")
         if has_suffix and not is_hidden and not entry.is_dir():
             files.append(folder / entry.name)
         elif has_suffix or not is_hidden:

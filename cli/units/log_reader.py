@@ -30,7 +30,8 @@ START = "0:0"
 #: The position of a host of version 0.2.0 in a file without lines, from which it would start again.
 _EMPTY_FILE = ":0"
 #: How often a page is asked for before its machine is given up, and the seconds in between: a host may be restarting.
-TRIES, AGAIN_S = 15, 1.0
+TRIES = 15
+AGAIN_S = 1.0
 #: The last lines that are asked of a host which cannot read its journal from the start: the most that it may
 #: return, then fewer if they do not fit into one answer.
 LAST_LINES = (100_000, 20_000, 2000, 200)
@@ -94,7 +95,8 @@ class LogReader:
 
     def last(self, count: int) -> Iterator[Line]:
         """The last lines of each log; a search includes the machines that the units have left."""
-        search, sources = self._search, self._sources
+        search = self._search
+        sources = self._sources
         command = replace(
             search, units=sources.units, machine=sources.machine, earlier=bool(search.until or search.grep)
         )
@@ -175,7 +177,9 @@ class LogReader:
         if end.error:
             self._report(end)
             return
-        position, may_end, until = START, False, self._search.until
+        position = START
+        may_end = False
+        until = self._search.until
         if self._search.grep and end.rows and not is_followed:  # the last line may not be among those that match
             until = min(until or math.inf, end.rows[-1][0])
         while True:

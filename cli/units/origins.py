@@ -69,7 +69,8 @@ def _locate(folder: Path) -> _Source:
     top = _git(folder, "rev-parse", "--show-toplevel") if _may_be_in_repository(folder) else ""
     if not top or not folder.is_relative_to(top):
         return _on_this_machine(folder)
-    repository, inside = _identify(Path(top)), folder.relative_to(top)
+    repository = _identify(Path(top))
+    inside = folder.relative_to(top)
     if repository is None:
         return _on_this_machine(folder)
     place = f"{inside} in {repository.place}"

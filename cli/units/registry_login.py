@@ -130,7 +130,8 @@ def _tls(registry: str, is_local: bool) -> ssl.SSLContext:
     """Trusts what the engine trusts: the system's authorities, the registry's own, and any certificate on loopback."""
     context = client_context()
     if is_local:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     for file in sorted((AUTHORITIES / registry).glob("*.crt")):
         context.load_verify_locations(file)
     return context

@@ -45,7 +45,8 @@ class Relay:
 
     def __init__(self, session: ClientSession, about: ExchangeArguments, source: int | None) -> None:
         """``source``: the descriptor of the input, if there is any."""
-        self._session, self._sending = session, session.twin()
+        self._session = session
+        self._sending = session.twin()
         self._about = about
         self._source = source
         self._size: tuple[int, int] | None = None

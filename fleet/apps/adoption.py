@@ -158,7 +158,8 @@ class Adopter:
         for use in wanted:
             by_unit.setdefault(use.unit, []).append(use)
         candidates: dict[str, list[_Candidate]] = {}
-        found, project = [*self._by_name(wanted), *self._by_container(specs, wanted)], self._search.project
+        found = [*self._by_name(wanted), *self._by_container(specs, wanted)]
+        project = self._search.project
         if self._search.expects_project and wanted and not any(one.project == project for one in found):
             self._result.refusals.append(f"--adopt-project: no machine has data of {project} for the new volumes")
         for one in found:
@@ -168,7 +169,8 @@ class Adopter:
             units = [spec.name.full for spec in group]
             if own := [use for unit in units for use in by_unit.get(unit, ())]:
                 self._settle(group, own, _best([one for unit in units for one in candidates.get(unit, ())]))
-        result, unasked = self._result, [*self._survey.silent, *self._survey.older]
+        result = self._result
+        unasked = [*self._survey.silent, *self._survey.older]
         untied = untied_uses(specs, live)
         self._check_untied(untied)
         self._name_others(untied, is_first=not live)
@@ -335,7 +337,8 @@ class Adopter:
 
     def _may_adopt(self, one: _Candidate) -> bool:
         """Whether a candidate counts; the plan names those with data that do not."""
-        volume, warnings = one.use.source, self._result.warnings
+        volume = one.use.source
+        warnings = self._result.warnings
         if one.is_directory:
             return self._may_copy_directory(one)
         if not one.project:
@@ -371,7 +374,8 @@ class Adopter:
 
     def _miss_folder(self, one: _Candidate) -> None:
         """Compose has run in another folder than the client's.  Once the volume exists, it is too late to import."""
-        search, volume = self._search, one.use.source
+        search = self._search
+        volume = one.use.source
         text = (
             f"without the data that Compose has in {self._where(one)}; deploy from the project's folder on that "
             "machine, or mount this absolute path"
@@ -384,7 +388,8 @@ class Adopter:
 
     def _compare(self, one: _Candidate) -> None:
         """The volume exists, as after a release that has failed; Compose may have run again since."""
-        volume, is_imported = one.use.source, self._is_imported(one)
+        volume = one.use.source
+        is_imported = self._is_imported(one)
         stamps = [
             done.stamp
             for done in self._state.volumes.operations(volume)
@@ -406,7 +411,8 @@ class Adopter:
     # -- one group of units -----------------------------------------------------------------------
 
     def _settle(self, group: list[UnitSpec], wanted: list[Use], candidates: list[_Candidate]) -> None:
-        volumes, refused = self._state.volumes, len(self._result.refusals)
+        volumes = self._state.volumes
+        refused = len(self._result.refusals)
         is_chosen = bool(self._search.machines) or any(spec.machine_id for spec in group)
         is_bound = any(volumes.copies(volume) for spec in group for volume in spec.volumes)
         obstacles = {machine: self._obstacle(group, machine) for machine in sorted({one.machine for one in candidates})}
@@ -470,7 +476,8 @@ class Adopter:
         return min(machines, key=lambda one: (self._state.machines[one].draining, one not in used, one), default="")
 
     def _take(self, one: _Candidate) -> None:
-        result, volume = self._result, one.use.source
+        result = self._result
+        volume = one.use.source
         if self._state.volumes.copies(volume):
             return
         if one.project or one.is_directory or not self._is_own(one.use):
@@ -548,7 +555,8 @@ class Adopter:
 
     def _is_imported(self, one: _Candidate) -> bool:
         """Whether it is the client's own folder.  The stamp of one that is in use changes at any time."""
-        volume, finding = one.use.source, one.finding
+        volume = one.use.source
+        finding = one.finding
         is_same = finding.stamp == self._search.stamps.get(volume) or any(user.is_running for user in finding.users)
         return one.source == self._search.imports.get(volume) and is_same
 

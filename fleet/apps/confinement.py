@@ -90,7 +90,8 @@ _SAMPLES = ("0any0", "1any1")
 
 
 #: The kinds of :class:`Storage`.
-VOLUME, FILE = "volume", "file"
+VOLUME = "volume"
+FILE = "file"
 
 
 class Storage(NamedTuple):
@@ -243,7 +244,8 @@ def _settings(unit: str, text: str) -> list[Setting]:
 
 
 def _of_lines(unit: str, text: str, stored: str, is_restored: bool) -> str:
-    approved, settings = {(s.section, s.key, s.value) for s in _settings(unit, stored)}, _settings(unit, text)
+    approved = {(s.section, s.key, s.value) for s in _settings(unit, stored)}
+    settings = _settings(unit, text)
     if not unit.endswith(".timer") and not any(setting.section == "Container" for setting in settings):
         return "it runs on the machine itself, not in a container: an administrator deploys it"
     for setting in settings:
@@ -255,7 +257,8 @@ def _of_lines(unit: str, text: str, stored: str, is_restored: bool) -> str:
 
 
 def _is_allowed(setting: Setting, is_approved: bool) -> bool:
-    section, key = setting.section.partition(" ")[0], setting.key
+    section = setting.section.partition(" ")[0]
+    key = setting.key
     if section == "Build" and setting.section.endswith(".build"):
         return True  # the client builds
     if (section, key, setting.value) in YIELDING:
@@ -289,7 +292,8 @@ def _of_unit(application: str, unit: str, text: str, stored: str, units: Collect
 
 def _foreign(application: str, spec: UnitSpec, units: Collection[str], with_aliases: bool = True) -> Iterator[str]:
     """What a unit uses that is not its application's, and how: one use does not entitle an operator to another."""
-    inner, prefix = spec.container or ContainerSpec(), scoped(application, "")
+    inner = spec.container or ContainerSpec()
+    prefix = scoped(application, "")
     for key, others in (*spec.related.items(), ("MachineOf", spec.machine_of)):
         yield from (f"the unit {other} in {key}=" for other in others if other not in units)
     yield from _ports(spec)

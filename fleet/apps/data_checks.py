@@ -113,7 +113,8 @@ def _unreadable(old: Database, new: Database) -> str:
     if not kept or (old.data_path and _location(old) is None):
         return ""
     for product in ("PG", "MYSQL", "MONGO"):
-        before, after = old.version(product), new.version(product)
+        before = old.version(product)
+        after = new.version(product)
         if before and after and not _can_read(product, before, after):
             text = f"{new.image} has version {_shown(after)}, which cannot read the files of version {_shown(before)}"
             skipped = _skipped_version(product, before, after)

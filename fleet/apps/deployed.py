@@ -13,7 +13,8 @@ from .invocation import Invocation
 from .records import Reading
 
 #: The releases whose translations differ from those before them.
-FIRST_TRANSLATION, SECOND_TRANSLATION = "0.3.0", "0.4.0"
+FIRST_TRANSLATION = "0.3.0"
+SECOND_TRANSLATION = "0.4.0"
 
 
 class Deployed(Struct, frozen=True):

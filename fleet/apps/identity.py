@@ -24,7 +24,8 @@ def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], li
         if ours.has_remote and theirs.has_remote:  # a fork has the same first commit, and a shallow clone another
             return _without_server(ours.place) == _without_server(theirs.place)
         return ours.lineage == theirs.lineage
-    before, after = _settings(live), _settings(new)
+    before = _settings(live)
+    after = _settings(new)
     if any(key in _OF_INSTALLATION for _, key, _ in before - after):
         return False
     if live.keys() == new.keys() and _commands(before) == _commands(after) and not _has_data(before):

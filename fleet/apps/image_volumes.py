@@ -27,14 +27,16 @@ def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tupl
 
     ``why_unknown``: the image could not be examined, and the volumes are those that the unit has had so far.
     """
-    container, service = spec.container, spec.name.prefix.removeprefix(f"{spec.application}-")
+    container = spec.container
+    service = spec.name.prefix.removeprefix(f"{spec.application}-")
     assert container is not None
     paths = unmounted(spec, declared)
     if spec.type == "oneshot":
         return "", [Note(service, f"it is a job, so each run gets a new volume at {_shown(paths)}")] if paths else []
     knows_mounts = container.late_keys.isdisjoint(("Volume", "Mount", "Tmpfs"))
     kept = [path for path in paths if knows_mounts and of_images.can_name(path)][: of_images.PATHS_MAX]
-    notes, only_here = [], "only while the service stays on its machine"
+    notes = []
+    only_here = "only while the service stays on its machine"
     if why_unknown:
         text = f"its image could not be examined ({why_unknown}); a new VOLUME in it is kept {only_here}"
         notes.append(Note(service, text, is_warning=True))
@@ -49,7 +51,8 @@ def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tupl
         notes.append(Note(service, text, is_warning=True))
     if not kept:
         return "", notes
-    stem, replica = re.sub(r"[^\w.-]", "-", service), "%i" if "@" in spec.name.full else "1"
+    stem = re.sub(r"[^\w.-]", "-", service)
+    replica = "%i" if "@" in spec.name.full else "1"
     volumes = {path: scoped(spec.application, of_images.name_of(stem, replica, path)) for path in kept}
     waits = of_images.is_database(container.image, [*kept, *of_images.mounts(spec)])
     lines = [

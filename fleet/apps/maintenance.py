@@ -59,7 +59,8 @@ def opened_by_release(record: AppRecord, now: float) -> AppRecord:
 
 def after_step(before: AppRecord, after: AppRecord, new: Contents) -> AppRecord:
     """Update the window for a step of a release, in the transaction that makes the step."""
-    window, work = after.window, before.deployment
+    window = after.window
+    work = before.deployment
     if window is None or work is None:
         return after
     newest = after.releases[-1]

@@ -118,11 +118,13 @@ def text_of(lines: Iterable[Line]) -> str:
 
 def _inherited(spec: UnitSpec, content: str) -> Iterator[Line]:
     """Specifiers keep their values, so that ``Volume=%p:/data`` is still the service's volume."""
-    name, text = spec.name, dialect.unmarked(content)
+    name = spec.name
+    text = dialect.unmarked(content)
     known = {"%n": name.full, "%N": name.full.removesuffix(name.suffix), "%p": name.prefix}
     known["%j"] = name.prefix.rpartition("-")[2]
     for setting in syntax.read("", instances.own_texts(text).get(name.instance, text)).settings:
-        section, value = setting.section, setting.value
+        section = setting.section
+        value = setting.value
         if section.startswith(instances.SECTION) or _is_dropped(section, setting.key):
             continue
         if (section, setting.key) == ("Container", "PodmanArgs") and value and not (value := _podman_args(setting)):

@@ -71,7 +71,8 @@ class PathRewriter:
 
     def rewrite(self, text: str) -> str:
         """A file or drop-in with the volumes.  Its lines keep their numbers."""
-        lines, is_changed = split_lines(text), False
+        lines = split_lines(text)
+        is_changed = False
         for setting in syntax.read("", text).settings:
             if (value := self._value(setting)) != setting.value:
                 replace_line(lines, setting.line, f"{setting.key}={value}")

@@ -14,7 +14,8 @@ from ..volumes.usage import mounted
 from . import way_back
 
 #: The most volumes that one line names, and that a suggested command leaves out.
-_NAMED_MAX, _LEFT_MAX = 5, 10
+_NAMED_MAX = 5
+_LEFT_MAX = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +48,8 @@ class Precautions:
         """The notes and warnings of the plan.  ``is_quiet``: it is a rollback or a restore, which makes no backup."""
         if not runs_job and not self.changes_image:
             return []
-        found, cause = [], "runs a job" if runs_job else "changes an image"
+        found = []
+        cause = "runs a job" if runs_job else "changes an image"
         if snapshots:
             how = f"'{way_back.command(name, () if is_backed_up else self.without_snapshot, number)}'"
             if self.is_first:
@@ -70,7 +72,8 @@ def of_release(
     new: Sequence[UnitSpec], live: Sequence[UnitSpec], ledger: Ledger, existing: Collection[str]
 ) -> Precautions:
     """``existing``: the volumes that machines have.  A volume that a replica can start without needs no backup."""
-    ours, theirs = _images(new), _images(live)
+    ours = _images(new)
+    theirs = _images(live)
     coming, leaving = ({volume for spec in specs for volume in mounted(spec)} for specs in (new, live))
     stored = {name for name, record in ledger.volumes.items() if record.is_active and record.name in ledger.created}
     disposable = {volume for spec in new if spec.name.template for volume in spec.movable_volumes}

@@ -20,9 +20,13 @@ RELEASES = b"/_argosy/app-releases/"
 #: The number of releases that an application can return to, with the current one; as many failed ones are listed.
 RELEASES_KEPT = 10
 #: The range in which ``app releases --keep`` can set that number.
-KEEP_MIN, KEEP_MAX = 2, 30
+KEEP_MIN = 2
+KEEP_MAX = 30
 #: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
-APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 2_000, 500, 2 * 1024 * 1024, 2_000
+APPS_MAX = 2_000
+PARTS_MAX = 500
+RELEASE_BYTES_MAX = 2 * 1024 * 1024
+UNITS_MAX = 2_000
 #: How ``Release.failure`` ends if the rollback is incomplete.
 ROLLBACK_STOPPED = "was stopped, because the old version fails too; healthy instances stay until you deploy again"
 #: The most characters that are kept of a commit's subject.

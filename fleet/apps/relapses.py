@@ -29,7 +29,8 @@ def find(
 
     ``describe`` joins a unit and its reason.
     """
-    has_data, verdicts = any(one.writes for one in seen.values()), []
+    has_data = any(one.writes for one in seen.values())
+    verdicts = []
     for name, own in sorted(progress.items()):
         part, one = live.parts.get(name), seen[name]
         if part is None or part.is_job or one.is_foreign:

@@ -25,7 +25,8 @@ def begin(
     It takes over from a release that is being rolled back, and from the rollouts of the parts ``rolling_back``.
     ``snapshots``: the volumes of which one is taken before any unit changes.
     """
-    record, inherited = record or AppRecord(()), set(rolling_back)
+    record = record or AppRecord(())
+    inherited = set(rolling_back)
     if record.deployment is not None:
         inherited.update(unreturned(record.deployment.progress))
         record = finish(record, release.began)

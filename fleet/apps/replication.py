@@ -48,7 +48,8 @@ def share_excess(application: str, replication: Replication, ledger: Ledger) -> 
     if ledger.cluster is None or replication.refusals or replication.records.keys() <= ledger.volumes.keys():
         return ""
     own = {volume: one for volume, one in ledger.volumes.items() if volume.startswith(scoped(application, ""))}
-    size, room = sum(one.size for one in (own | replication.records).values()), ledger.cluster.room
+    size = sum(one.size for one in (own | replication.records).values())
+    room = ledger.cluster.room
     if size <= room // 2:
         return ""
     return (
@@ -82,7 +83,8 @@ class Replicator:
         return self._result
 
     def _keep(self, volume: str, record: ReplicatedVolume) -> None:
-        result, users = self._result, self._users[volume]
+        result = self._result
+        users = self._users[volume]
         choice = choices.choose(volume, users)
         if record.name in self._ledger.created:
             result.existing[volume] = record
@@ -107,7 +109,8 @@ class Replicator:
         self._describe(volume, record, "is")
 
     def _sort(self, volume: str, is_asked: bool) -> None:
-        result, known = self._result, self._known
+        result = self._result
+        known = self._known
         is_expected = known.is_awaited(volume) or any(not one.phase.is_over for one in known.operations(volume))
         if why := choices.why_local(volume, self._users):
             if is_asked:
@@ -122,7 +125,8 @@ class Replicator:
             self._new[volume] = choices.choose(volume, self._users[volume], self._ledger.cluster)
 
     def _create(self, unique: str) -> None:
-        result, sizes = self._result, [choice.size for choice in self._new.values()]
+        result = self._result
+        sizes = [choice.size for choice in self._new.values()]
         if not sizes:
             return
         default = first_size(self._ledger.free - sum(sizes), sizes.count(0))
@@ -141,7 +145,8 @@ class Replicator:
             result.notes.append(_UNSYNCED)
 
     def _describe(self, volume: str, record: ReplicatedVolume, verb: str) -> None:
-        result, users = self._result, self._users[volume]
+        result = self._result
+        users = self._users[volume]
         size = format_size(record.size)
         if record.grows:
             size += ", growing as it fills"

@@ -37,7 +37,8 @@ def as_submitted(stored: str) -> str:
 
 def _followed(unit: str, named: Mapping[str, set[str]]) -> set[str]:
     """The units whose restart reaches this one, also through others."""
-    seen, queue = {unit}, [unit]
+    seen = {unit}
+    queue = [unit]
     while queue:
         further = named.get(queue.pop(), set()) - seen
         seen |= further

@@ -73,10 +73,12 @@ def groups(specs: Sequence[UnitSpec]) -> Iterator[list[UnitSpec]]:
 
 def warnings(specs: Sequence[UnitSpec], live: Sequence[UnitSpec], volumes: Volumes) -> list[str]:
     """About the data that a release leaves behind or gets back, and about options that it cannot apply."""
-    before, after = _kept(live), _kept(specs)
+    before = _kept(live)
+    after = _kept(specs)
     new = [use for spec in specs for use in mounts(spec) if use.source not in before]
     successors = {("", use.target): use for use in new} | {(use.unit, use.target): use for use in new}
-    remaining, found = {spec.name.full for spec in specs}, []
+    remaining = {spec.name.full for spec in specs}
+    found = []
     replaced = set(map(host_paths.path_of, after))
     movable = {volume for spec in live for volume in spec.movable_volumes}
     for source, old in before.items():
@@ -149,7 +151,8 @@ def _settings(specs: Sequence[UnitSpec]) -> dict[str, VolumeSpec]:
 
 def _unapplied(new: dict[str, VolumeSpec], old: dict[str, VolumeSpec]) -> Iterator[str]:
     for name in sorted(new.keys() & old.keys()):
-        wanted, present = _options(new[name]), _options(old[name])
+        wanted = _options(new[name])
+        present = _options(old[name])
         if changed := [key for key in wanted | present if wanted.get(key) != present.get(key)]:
             yield (
                 f"the change of {', '.join(changed)} is not applied to the volume {name}: Docker keeps the "

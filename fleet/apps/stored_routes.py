@@ -52,6 +52,7 @@ def listed(application: str, texts: Mapping[str, str]) -> list[ListedRoute]:
         stored = {choice.subject: choice.service for choice in choices.read([text]) if choice.kind == Kind.ROUTE}
         stem = names.parse(unit).prefix.removeprefix(f"{application}-")
         for route in parser.load_shared(sample_of(unit), text).routes:
-            subject, options = _subject(route.name), tuple(route.options.summary())
+            subject = _subject(route.name)
+            options = tuple(route.options.summary())
             found.append(ListedRoute(route.name, stored.get(subject, stem), route.port, subject in stored, options))
     return sorted(found)

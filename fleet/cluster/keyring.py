@@ -14,7 +14,8 @@ from kernel.errors import CodedError
 from ..records import EncryptedSecret
 
 #: Bytes of a key (AES-256), and how many keys are kept; older ones are needed only for old snapshots.
-KEY_BYTES, KEYS_MAX = 32, 1000
+KEY_BYTES = 32
+KEYS_MAX = 1000
 _HEADER = "# Keys of the secrets of an Argosy cluster.  Whoever has them and a snapshot can read its secrets.\n"
 _LINE = re.compile(r"([0-9a-f]{16}) ([0-9a-f]{64})\Z")
 

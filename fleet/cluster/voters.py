@@ -16,7 +16,8 @@ from .failure_domains import Location
 from .vote_spread import VoteSpread
 
 #: The default number of voters, and the accepted ones.
-VOTERS, VOTERS_ACCEPTED = 5, (1, 3, 5, 7, 9)
+VOTERS = 5
+VOTERS_ACCEPTED = (1, 3, 5, 7, 9)
 #: Up to this number voters are added one by one, though their number is even for a while.
 FIRST_VOTERS = 3
 #: Seconds after which a silent voter is replaced.

@@ -13,7 +13,9 @@ from .context import Context, Unit, is_within
 from .model import Ulimit
 
 #: The engine's defaults for cpu_period, in microseconds, and for cpu_shares; and systemd's for CPUWeight=.
-_PERIOD, _SHARES, _WEIGHT = 100_000, 1024, 100
+_PERIOD = 100_000
+_SHARES = 1024
+_WEIGHT = 100
 _LABELS = {"type": "SecurityLabelType", "level": "SecurityLabelLevel", "filetype": "SecurityLabelFileType"}
 _CDI_NOTE = (
     f"CDI devices need Docker Engine {devices.CDI_SINCE} or later, and before 28.2 its feature 'cdi'; the service "
@@ -34,8 +36,10 @@ def translate(context: Context, unit: Unit) -> None:
 
 
 def _limits(unit: Unit) -> None:
-    service, text = unit.service, unit.text
-    limits, reserved = service.deploy.resources.limits, service.deploy.resources.reservations
+    service = unit.service
+    text = unit.text
+    limits = service.deploy.resources.limits
+    reserved = service.deploy.resources.reservations
     memory = limits.memory or service.mem_limit
     text.add("mem_limit", "Memory", _size(memory))
     if service.memswap_limit >= memory > 0:
@@ -75,7 +79,8 @@ def _size(size: int) -> str:
 
 
 def _privileges(unit: Unit) -> None:
-    service, text = unit.service, unit.text
+    service = unit.service
+    text = unit.text
     if service.privileged:
         text.add_switch("privileged", "Privileged", True)
         text.warn("privileged", _ADMINISTRATORS)
@@ -108,7 +113,9 @@ def _devices(context: Context, unit: Unit) -> None:
 
 
 def _gpus(context: Context, unit: Unit) -> None:
-    service, text, reserved = unit.service, unit.text, "deploy.resources.reservations.devices"
+    service = unit.service
+    text = unit.text
+    reserved = "deploy.resources.reservations.devices"
     requests = [("gpus", request) for request in service.gpus]
     requests += [(reserved, request) for request in service.deploy.resources.reservations.devices]
     for origin, given in requests:
@@ -125,7 +132,8 @@ def _gpus(context: Context, unit: Unit) -> None:
 
 
 def _namespaces(unit: Unit) -> None:
-    service, text = unit.service, unit.text
+    service = unit.service
+    text = unit.text
     for kind, mode in {"pid": service.pid, "ipc": service.ipc, "uts": service.uts, "cgroup": service.cgroup}.items():
         if mode == "host":
             text.add(kind, "HostNamespace", kind)
@@ -138,7 +146,8 @@ def _namespaces(unit: Unit) -> None:
 
 
 def _security_option(context: Context, unit: Unit, option: str) -> None:
-    text, origin = unit.text, "security_opt"
+    text = unit.text
+    origin = "security_opt"
     name, value = [*re.split("[=:]", option, maxsplit=1), ""][:2]
     part, _, label = value.partition(":")
     if name == "no-new-privileges":

@@ -28,7 +28,8 @@ def load(context: Context) -> dict[tuple[str, str], str]:
     for section, declared in (("secrets", context.model.secrets), ("configs", context.model.configs)):
         used = {grant.source for unit in context.units.values() for grant in getattr(unit.service, section)}
         for key in sorted(used & declared.keys(), key=lambda key: (not declared[key].external, key)):
-            place, content = (section, key), declared[key]
+            place = (section, key)
+            content = declared[key]
             if content.external:
                 name = names[place] = content.name or key
                 context.secret_names.reserve(place, name)
@@ -107,11 +108,13 @@ def _copy_in(context: Context, unit: Unit, target: str) -> None:
 
 def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **options: str) -> None:
     """Let a file or a folder of the author's disk travel with a unit."""
-    source, mount = context.relative(path), options.pop("mount", "")
+    source = context.relative(path)
+    mount = options.pop("mount", "")
     if _OPTION.search(f"{source} {target}"):
         unit.text.refuse(origin, f"{context.shown(path)} or its target has a part like ',name='; rename it")
     elif not context.can_ship(path, (*unit.text.place, origin)):
-        limit, remedy = format_size(ARCHIVE_BYTES_MAX), "mount a folder that contains it, which becomes a volume"
+        limit = format_size(ARCHIVE_BYTES_MAX)
+        remedy = "mount a folder that contains it, which becomes a volume"
         unit.text.refuse(origin, f"{context.shown(path)} is larger than the {limit} that can be shipped; {remedy}")
     else:
         if not any(options.values()):

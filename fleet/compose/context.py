@@ -17,7 +17,8 @@ from .text import UnitText
 #: Longest name that is made up for a unit, a volume or a secret: a label in the DNS.
 _NAME_CHARS_MAX = 60
 _START_BYTES = 200
-COMPLETED, HEALTHY = "service_completed_successfully", "service_healthy"
+COMPLETED = "service_completed_successfully"
+HEALTHY = "service_healthy"
 
 
 class Names:

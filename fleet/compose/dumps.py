@@ -11,7 +11,8 @@ _ORIGIN = f"{EXTENSION}.dump"
 
 def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
     """Add the dump command of a service.  A shell runs a string, as in a health check."""
-    extension, text = unit.service.extension, unit.text
+    extension = unit.service.extension
+    text = unit.text
     if not extension.dump and not extension.dump_of:
         return
     words = ["/bin/sh", "-c", extension.dump] if isinstance(extension.dump, str) else extension.dump

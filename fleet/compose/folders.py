@@ -19,7 +19,8 @@ _ONLY_READ = """
     /etc/traefik/dynamic /opt/keycloak/data/import /opt/keycloak/themes /etc/clickhouse-server/config.d
 """.split()
 #: nginx writes its sites to the first folder only if it has the second, or the engine's socket.
-_NGINX_SITES, _NGINX_TEMPLATES = "/etc/nginx/conf.d", "/etc/nginx/templates"
+_NGINX_SITES = "/etc/nginx/conf.d"
+_NGINX_TEMPLATES = "/etc/nginx/templates"
 #: Folders of packages and build output; a volume keeps the image's from being hidden by a mounted source tree.
 _BUILT = """
     vendor venv .venv __pycache__ bower_components .bundle deps _build build dist out target bin obj .next .nuxt
@@ -37,7 +38,8 @@ _FILE_NAME = re.compile(
     r".*\.(conf|cnf|cfg|ini|toml|ya?ml|json|xml|env|properties|sql|sh|py|php|js|exs|rb|lua|vcl|html|txt|pem|crt|key"
     r"|template|htpasswd|htaccess|sqlite3?)|[A-Z][a-z]+file|crontab|htpasswd|authorized_keys|known_hosts|id_[a-z0-9]*(sa|25519)"
 )
-_CERTIFICATE_STORE, _DATABASE_FILE = re.compile(r"acme\w*\.json"), re.compile(r".*\.(db|sqlite3?|rdb)")
+_CERTIFICATE_STORE = re.compile(r"acme\w*\.json")
+_DATABASE_FILE = re.compile(r".*\.(db|sqlite3?|rdb)")
 #: Images that declare a volume for their data.
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|couchdb|influxdb|cassandra|neo4j)([:@].*)?")
 _SUFFIX = re.compile(r"[^.].*\.([A-Za-z]\w+)")
@@ -62,7 +64,8 @@ def comes_from_image(target: str, mounts: Iterable[Mount]) -> bool:
 
 def is_data_file(target: str, start: bytes) -> bool:
     """Whether a program is known to write to a file that starts like this; a text like ``zone.db`` is no database."""
-    name, is_text = posixpath.basename(target), bool(start) and b"\0" not in start
+    name = posixpath.basename(target)
+    is_text = bool(start) and b"\0" not in start
     return bool(_CERTIFICATE_STORE.fullmatch(name) or (_DATABASE_FILE.fullmatch(name) and not is_text))
 
 

@@ -13,7 +13,8 @@ from .process import Hider
 
 def translate(context: Context, unit: Unit, hider: Hider, is_awaited: bool) -> None:
     """Add the hooks of a service.  ``is_awaited``: another service waits for its health."""
-    service, text = unit.service, unit.text
+    service = unit.service
+    text = unit.text
     for origin, key, hooks in (
         ("post_start", "PostStart", service.post_start),
         ("pre_stop", "PreStop", service.pre_stop),

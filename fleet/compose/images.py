@@ -21,7 +21,8 @@ _REMOTE = re.compile(r"[a-z][a-z+-]*://|git@|github\.com/")
 
 def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
     """Add the keys about the image."""
-    service, text = unit.service, unit.text
+    service = unit.service
+    text = unit.text
     builder = _builder_of(context, unit)
     if builder is not None:
         text.add("build", "Image", f"{builder.stem}.build")
@@ -62,7 +63,8 @@ def _name_of(context: Context, unit: Unit) -> str:
 
 
 def _needed_images(context: Context, build: Build) -> set[str]:
-    text, disk = build.dockerfile_inline, context.source.disk
+    text = build.dockerfile_inline
+    disk = context.source.disk
     file = posixpath.normpath(posixpath.join(build.context, build.dockerfile or "Dockerfile"))
     with suppress(OSError):  # the build reports it
         if not text and file.startswith("/") and disk.kind(file) is Kind.FILE:
@@ -80,7 +82,8 @@ def _of_service(context: Context, place: str) -> str:
 
 def _builder_of(context: Context, unit: Unit) -> Unit | None:
     """The first service that builds the image of a unit: it has the same build, or the name that the unit only uses."""
-    service, image = unit.service, unit.service.image
+    service = unit.service
+    image = unit.service.image
     if service.build and _why_pulled(context, unit):
         return None
     names = (image, image.removesuffix(":latest"), f"{image}:latest")
@@ -96,7 +99,8 @@ def _builder_of(context: Context, unit: Unit) -> Unit | None:
 
 def _why_pulled(context: Context, unit: Unit) -> str:
     """Why a service that has a build runs the image of a registry, as it does with Compose; empty if it does not."""
-    service, build = unit.service, unit.service.build
+    service = unit.service
+    build = unit.service.build
     if build is None or not service.image or service.pull_policy in ("build", "never"):
         return ""
     if service.pull_policy == "always":

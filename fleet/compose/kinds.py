@@ -16,7 +16,9 @@ from .context import Context, Unit
 from .model import EXTENSION, Deploy, Extension, Placement, Service, UpdateConfig
 
 #: ``EITHER``: Compose and Swarm both accept the file, and nothing says which one it was written for.
-COMPOSE, STACK, EITHER = "compose", "stack", "either"
+COMPOSE = "compose"
+STACK = "stack"
+EITHER = "either"
 TEMPLATE = re.compile(r"\{\{-?\s*([^{}]*\.(?:Service|Node|Task)\.[^{}]*?)\s*-?\}\}")
 _PLACE = (EXTENSION, "kind")
 _FILE_NAME = re.compile(r"(.*[._-])?(stack|swarm)[._-].*")
@@ -30,12 +32,14 @@ _NAMES = {COMPOSE: "a Compose file", STACK: "a Swarm stack", EITHER: "either a C
 
 def decide(context: Context) -> Reading:
     """The reading of a project.  The plan is told about any assumption that makes a difference."""
-    chosen, report = context.model.extension.kind, context.report
+    chosen = context.model.extension.kind
+    report = context.report
     if chosen not in ("", STACK, COMPOSE):
         report.refuse(_PLACE, f"{chosen[:80]!r} is not one of {STACK}, {COMPOSE}")
     if chosen:
         return Reading(chosen, context.source.version, chosen == STACK)
-    services, deployed = context.model.services, context.source.deployed
+    services = context.model.services
+    deployed = context.source.deployed
     against = next(_signs_of_compose(services), "")
     if kind := _deployed_kind(context):
         why = "it was deployed that way before"
@@ -69,7 +73,8 @@ def lacks_policy(unit: Unit) -> bool:
 
 def _kind_of_new_file(context: Context, against: str) -> tuple[str, str]:
     """Only an overlay network, which Compose cannot create by itself, rules Compose out."""
-    services, overlay = context.model.services, next(_overlays(context), "")
+    services = context.model.services
+    overlay = next(_overlays(context), "")
     if overlay and not against:
         return STACK, f"of {overlay}"
     if sign := overlay or next((f"the template in {name}" for name, one in services.items() if _templates(one)), ""):
@@ -93,7 +98,8 @@ def _deployed_kind(context: Context) -> str:
         return ""
     in_doubt = (unit for unit in context.units.values() if lacks_policy(unit) and not unit.is_job)
     policies = {live[unit.name].restart for unit in in_doubt if unit.name in live}
-    expansion, services = _deployed_expansion(context), {name: context.model.services[name] for name in live}
+    expansion = _deployed_expansion(context)
+    services = {name: context.model.services[name] for name in live}
     is_certain = bool(expansion) or any(_overlays(context))  # for 0.4.0, whatever else the file had
     is_hinted = any(_hints_of_swarm(context, services))
     if "no" in policies or not (is_certain or is_hinted):
@@ -109,7 +115,8 @@ def _deployed_kind(context: Context) -> str:
 
 def _live_specs(context: Context) -> dict[str, UnitSpec]:
     """The deployed units of the file's services, by service."""
-    texts, found = context.source.deployed.texts if context.source.deployed is not None else {}, {}
+    texts = context.source.deployed.texts if context.source.deployed is not None else {}
+    found = {}
     for name, unit in context.units.items():
         for file in (f"{context.application}-{unit.stem}{end}" for end in (".service", "@.service")):
             try:
@@ -125,7 +132,8 @@ def _deployed_expansion(context: Context) -> bool | None:
     texts = "\n".join(context.source.deployed.texts.values()) if context.source.deployed is not None else ""
     found = set[bool]()
     for name, spec in _live_specs(context).items():
-        unit, inner = context.units[name], spec.container
+        unit = context.units[name]
+        inner = spec.container
         live = {"HostName": inner.hostname, **inner.environment} if inner is not None else {}
         values = template_values(context, unit)
         for key, value in {"HostName": unit.service.hostname, **unit.service.environment}.items():

@@ -16,14 +16,17 @@ from .model import EXTENSION, Health, RestartPolicy
 from .process import Hider
 
 #: The engine's defaults for a health check: its interval and timeout in seconds, and its retries.
-_HEALTH_S, _RETRIES = 30.0, 3
+_HEALTH_S = 30.0
+_RETRIES = 3
 _CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any", "on-failure": "on-failure", "false": "none"}
 _RESTARTS = {"none": "no", "any": "always", "on-failure": "on-failure"}
 
 
 def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[str]) -> None:
     """Add the keys about the life cycle.  ``awaited``: the services for whose health another one waits."""
-    service, text, is_awaited = unit.service, unit.text, unit.name in awaited
+    service = unit.service
+    text = unit.text
+    is_awaited = unit.name in awaited
     _dependencies(context, unit, awaited)
     if unit.is_job:
         text.add("", "Service.Type", "oneshot")
@@ -43,7 +46,8 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
 
 
 def _time_limit(unit: Unit) -> None:
-    origin, span = f"{EXTENSION}.timeout", str(unit.service.extension.timeout)
+    origin = f"{EXTENSION}.timeout"
+    span = str(unit.service.extension.timeout)
     _warn_of_months(unit, origin, span)
     _warn_of_months(unit, f"{EXTENSION}.lost_after", str(unit.service.extension.lost_after))
     if span and not unit.is_job:
@@ -74,7 +78,9 @@ def _is_checked(health: Health | None) -> bool:
 
 
 def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> None:
-    text, origin, retries = unit.text, "depends_on", _restart_value(_restart_policy(unit)) not in (None, "no")
+    text = unit.text
+    origin = "depends_on"
+    retries = _restart_value(_restart_policy(unit)) not in (None, "no")
     for name, dependency in unit.service.depends_on.items():
         other = context.units.get(name)
         if other is None:
@@ -110,7 +116,9 @@ def _add_systemd_dependency(unit: Unit, other: Unit, is_required: bool, restarts
 
 
 def _health(unit: Unit, hider: Hider) -> None:
-    health, text, origin = unit.service.healthcheck, unit.text, "healthcheck"
+    health = unit.service.healthcheck
+    text = unit.text
+    origin = "healthcheck"
     if health is None:
         return
     if not _is_checked(health):
@@ -128,7 +136,8 @@ def _health(unit: Unit, hider: Hider) -> None:
 
 def _await_health(unit: Unit) -> None:
     """Let the start last until the first check has passed. The timeout only says when a slow start is reported."""
-    health, origin = unit.service.healthcheck or Health(), "healthcheck"
+    health = unit.service.healthcheck or Health()
+    origin = "healthcheck"
     if not _is_checked(health):
         unit.text.refuse(origin, f"is disabled, but another service depends on this one with {HEALTHY}")
         return
@@ -158,7 +167,8 @@ def _restart_value(policy: RestartPolicy) -> str | None:
 
 
 def _restart(unit: Unit) -> None:
-    text, policy = unit.text, _restart_policy(unit)
+    text = unit.text
+    policy = _restart_policy(unit)
     origin = "restart" if unit.service.deploy.restart_policy is None else "deploy.restart_policy"
     restart = _restart_value(policy)
     if restart is None:
@@ -183,7 +193,9 @@ def _restart(unit: Unit) -> None:
 
 
 def _updates(unit: Unit, is_awaited: bool) -> None:
-    config, text, origin = unit.service.deploy.update_config, unit.text, "deploy.update_config"
+    config = unit.service.deploy.update_config
+    text = unit.text
+    origin = "deploy.update_config"
     if unit.replicas is not None:
         text.add("deploy.replicas", "X-Argosy.Replicas", str(unit.replicas))
     parts = [] if config.parallelism is None else [f"parallel {min(config.parallelism or PARALLEL_MAX, PARALLEL_MAX)}"]

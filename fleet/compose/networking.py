@@ -38,7 +38,8 @@ class Networks:
 
     def translate(self, unit: Unit) -> None:
         """Add the keys about the network."""
-        service, text = unit.service, unit.network_text
+        service = unit.service
+        text = unit.network_text
         if unit.name in self._guests:
             if service.ports or service.hostname:
                 unit.text.refuse("network_mode", "set ports and hostname on the service whose network this one shares")
@@ -83,7 +84,8 @@ class Networks:
         self._context.dropped_choices += [choice.key for name, choice in self._joins.items() if name not in used]
 
     def _join(self, unit: Unit) -> None:
-        service, text = unit.service, unit.network_text
+        service = unit.service
+        text = unit.network_text
         for key, attachment in (service.networks or {"default": None}).items():
             options = ",".join(f"alias={alias}" for alias in (attachment.aliases if attachment else ()))
             text.add("networks", "Network", f"{self._file(key)}:{options}".removesuffix(":"))
@@ -136,7 +138,8 @@ class Networks:
 
 def add_ports(unit: Unit) -> None:
     """Add the keys for the ports that a service publishes and exposes."""
-    service, text = unit.service, unit.text
+    service = unit.service
+    text = unit.text
     if service.network_mode in ("host", "none"):
         if service.ports:
             text.note("ports", f"have no effect with network_mode {service.network_mode}")

@@ -11,7 +11,8 @@ def scale_to_zero(context: Context) -> None:
     for choice in _omissions(context):
         if name := service_named(context, choice.subject):
             deploy = context.model.services[name].deploy
-            deploy.mode, deploy.replicas = "replicated", 0
+            deploy.mode = "replicated"
+            deploy.replicas = 0
         elif context.source.deployed is not None and choice in context.source.deployed.choices:
             context.dropped_choices.append(choice.key)
             context.report.warn(("--omit",), f"{choice.subject} is not deployed anyway, so its omission is forgotten")

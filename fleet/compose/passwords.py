@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator
 from .model import Model
 
 #: Shorter passwords are not searched for in other values; from the second length on, also inside words.
-_SEARCHED_CHARS_MIN, _DISTINCT_CHARS_MIN = 4, 8
+_SEARCHED_CHARS_MIN = 4
+_DISTINCT_CHARS_MIN = 8
 #: The most passwords that are searched for.
 _SEARCHED_MAX = 1000
 _WORD = (
@@ -121,7 +122,8 @@ def _by_form(text: str) -> Iterator[Span]:
         if start := program.search(text):
             matches += option.finditer(text, start.end())
     for match in _ASSIGNMENT.finditer(text):
-        name, normal = match["name"], _normal(match["name"])
+        name = match["name"]
+        normal = _normal(match["name"])
         if (_IN_NAME.search(normal) or _ENDS_NAME.search(normal)) and (assigned := _ASSIGNED.match(text, match.end())):
             value = text[slice(*_span(assigned))]
             is_option = name.startswith("-") or normal in ("requirepass", "masterauth", "password")

@@ -90,7 +90,8 @@ def _groups(needs: Mapping[str, Needs]) -> Iterator[list[str]]:
 def _outermost(path: str, mounted: set[str]) -> str:
     found = path
     while (parent := posixpath.dirname(path)) != path:
-        path, found = parent, parent if parent in mounted else found
+        path = parent
+        found = parent if parent in mounted else found
     return found
 
 
@@ -113,7 +114,8 @@ def _place(context: Context, group: list[Unit], needs: Mapping[str, Needs]) -> N
     volumes = {volume for unit in group for volume in needs[unit.name].volumes - needs[unit.name].external}
     volumes |= {f"{PATH_VOLUME}{slug(path)}" for path in paths if not machines}
     for unit in group:
-        own, others = needs[unit.name], ", ".join(other.name for other in group if other is not unit)
+        own = needs[unit.name]
+        others = ", ".join(other.name for other in group if other is not unit)
         if len(machines) > 1:
             unit.text.refuse(
                 _ORIGIN,

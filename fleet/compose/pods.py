@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from .context import Context, Unit
 
-_ORIGIN, _PREFIX = "network_mode", "service:"
+_ORIGIN = "network_mode"
+_PREFIX = "service:"
 
 
 def form(context: Context) -> set[str]:
@@ -23,7 +24,8 @@ def form(context: Context) -> set[str]:
 
 def owner_of(context: Context, unit: Unit) -> Unit:
     """The service whose network a service has: itself, unless it names one that is deployed."""
-    owner, seen = unit, set[str]()
+    owner = unit
+    seen = set[str]()
     while owner.service.network_mode.startswith(_PREFIX):
         if owner.name in seen:
             return unit
@@ -44,5 +46,6 @@ def _join(context: Context, unit: Unit, owner: Unit) -> None:
             "services that share a network namespace can have only one instance each; connect them by service name "
             "instead",
         )
-    unit.pod, unit.replicas = context.companions[file], None
+    unit.pod = context.companions[file]
+    unit.replicas = None
     unit.text.add(_ORIGIN, "Pod", file)

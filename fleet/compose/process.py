@@ -52,7 +52,8 @@ class Hider:
             self._unit.text.note("environment", f"stored as secrets: {', '.join(self._variables)}")
 
     def _hidden(self, origin: str, text: str, spans: list[Span]) -> str:
-        pieces, at = [], 0
+        pieces = []
+        at = 0
         for start, end in spans:
             pieces += [text[at:start], self._inline(origin, origin.partition(".")[0], text[start:end])]
             at = end
@@ -71,7 +72,8 @@ class Hider:
 
 def translate(unit: Unit, hider: Hider) -> None:
     """Add the keys about the process."""
-    service, text = unit.service, unit.text
+    service = unit.service
+    text = unit.text
     entrypoint = service.entrypoint or []
     words = hider.command("command" if service.command else "entrypoint", entrypoint + (service.command or []))
     if service.entrypoint == [] and not service.command:
@@ -101,7 +103,8 @@ def translate(unit: Unit, hider: Hider) -> None:
 
 
 def _logging(unit: Unit) -> None:
-    logging, text = unit.service.logging, unit.text
+    logging = unit.service.logging
+    text = unit.text
     if logging.driver not in _LOG_DRIVERS:
         text.warn("logging", f"the driver {logging.driver} is not used: the output goes to the unit's log")
         return

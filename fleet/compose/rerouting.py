@@ -175,7 +175,8 @@ class _ServiceFile:
     def _blocks(self, text: UnitText, added: list[Choice]) -> dict[Choice, list[str]]:
         """Return the lines of each new route, with the names that the application's secrets have in the cluster."""
         lines = split_lines(Namespace(self._application, ()).rewrite(str(text)))
-        remaining, blocks = iter(added), dict[Choice, list[str]]()
+        remaining = iter(added)
+        blocks = dict[Choice, list[str]]()
         for line in lines:
             if line.startswith(f"{choices.KEY}="):
                 block = blocks[next(remaining)] = [line]

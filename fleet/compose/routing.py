@@ -141,7 +141,8 @@ class _Router:
 
     def add(self) -> list[Port]:
         """Write the route, and return the publications that it replaces; raises ``ValueError``."""
-        unit, route = self._unit, self._route
+        unit = self._unit
+        route = self._route
         if (mode := self._owner.service.network_mode) not in ("", "default"):
             raise ValueError(f"a route needs the private network, and network_mode is {mode}")
         if unit.is_job:
@@ -175,7 +176,8 @@ class _Router:
         return self._publications(port)
 
     def _pass_through(self, port: int) -> list[Port]:
-        unit, host = self._unit, self._choice.subject
+        unit = self._unit
+        host = self._choice.subject
         self._refuse_widening(port)
         self._write(routes.TLS + host, port, self._options)
         text = f"TLS for {host} is passed through to port {port}, so the service needs its own certificate"
@@ -247,7 +249,9 @@ class _Router:
 
         A TCP route never turns to another port by itself: it would open that port, whatever protects it.
         """
-        candidates, name, live = self._candidates(), self._route.name, self._live_port
+        candidates = self._candidates()
+        name = self._route.name
+        live = self._live_port
         if live and (live in candidates or not candidates):
             return live
         is_tcp = name.startswith(routes.TCP)

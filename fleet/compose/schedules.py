@@ -11,7 +11,8 @@ _ORIGIN = f"{EXTENSION}.schedule"
 
 def translate(context: Context, unit: Unit) -> None:
     """Add the timer of a service that has a schedule."""
-    text, schedule = unit.text, unit.service.extension.schedule
+    text = unit.text
+    schedule = unit.service.extension.schedule
     for name in unit.service.depends_on:
         if name in context.units and context.units[name].service.extension.schedule:
             text.refuse(

@@ -77,7 +77,8 @@ class Storage:
 
     def search(self) -> Search:
         """Where Compose keeps the data of the services that were translated."""
-        model, application = self._context.model, self._context.application
+        model = self._context.model
+        application = self._context.application
         declared = {name: (key, model.volumes[key]) for name, key in self._named.items() if key in model.volumes}
         return Search(
             model.name,
@@ -118,7 +119,8 @@ class Storage:
         return self._resolved[name]
 
     def _classified(self, name: str, mount: Mount) -> Mount:
-        source, mount = self._context.source, replace(mount, target=posixpath.normpath(mount.target))
+        source = self._context.source
+        mount = replace(mount, target=posixpath.normpath(mount.target))
         volume = self._context.model.volumes.get(mount.source) if mount.type == "volume" else None
         if volume is not None and {"bind", "rbind"} & {*volume.driver_opts.get("o", "").split(",")}:
             self._warn_of_lost_options(name, mount, volume)
@@ -196,8 +198,11 @@ class Storage:
         return bool(unit.service.tmpfs) or any(one.type != _LOCAL or one.source in self._data for one in mounts)
 
     def _add_local(self, unit: Unit, mount: Mount) -> None:
-        context, text, path = self._context, unit.text, mount.source
-        kind, shown = context.kind(path, (*text.place, _ORIGIN)), context.shown(path)
+        context = self._context
+        text = unit.text
+        path = mount.source
+        kind = context.kind(path, (*text.place, _ORIGIN))
+        shown = context.shown(path)
         is_data = path in self._data
         if kind is Kind.SPECIAL:
             text.refuse(_ORIGIN, f"{shown} is a socket or a device of this computer, which the machines cannot reach")
@@ -259,7 +264,8 @@ class Storage:
                 unit.text.refuse(_ORIGIN, f"{problem}; mount the same folder here and in {others}, or separate ones")
 
     def _add_data(self, unit: Unit, mount: Mount, kind: Kind) -> None:
-        context, path = self._context, mount.source
+        context = self._context
+        path = mount.source
         name = self._name(unit, context.shown(path), f"{self._spelling[path]}-dir")
         if f"{name}.volume" not in context.companions:
             text = context.add_companion(f"{name}.volume", "Volume", unit.text.place)
@@ -307,7 +313,8 @@ class Storage:
         return (0, 0) if own.uid == project.uid else (own.uid, own.gid)
 
     def _add_path(self, unit: Unit, mount: Mount) -> None:
-        path, options = mount.source, mount.bind or BindOptions(create_host_path=False)
+        path = mount.source
+        options = mount.bind or BindOptions(create_host_path=False)
         creates = options.create_host_path and not path.endswith(".sock")
         _add_mount(unit, path, mount, [options.selinux, options.propagation, "create" if creates else ""])
         if folders.is_engine_socket(path):
@@ -325,8 +332,10 @@ class Storage:
         if not mount.source:
             self._add_unnamed(unit, mount)
             return
-        model, key = self._context.model, mount.source
-        volume, name = model.volumes.get(key, Volume()), self._name(unit, key, key)
+        model = self._context.model
+        key = mount.source
+        volume = model.volumes.get(key, Volume())
+        name = self._name(unit, key, key)
         if f"{name}.volume" not in self._context.companions:
             self._write_volume(key, name, volume)
         if key in self._extensions and (model.has_own_name(key, volume) or volume.driver_opts):
@@ -355,7 +364,8 @@ class Storage:
 
     def _keep_in(self, unit: Unit, name: str, source: str) -> None:
         """Note that a service has data in a volume, and translate its ``x-argosy``."""
-        extension, origin = self._extensions.get(source, VolumeExtension()), f"{_ORIGIN}.{name}.{EXTENSION}"
+        extension = self._extensions.get(source, VolumeExtension())
+        origin = f"{_ORIGIN}.{name}.{EXTENSION}"
         kind = extension.storage or "block"
         if kind != "shared":
             self.needs[unit.name].volumes.add(name)
@@ -375,7 +385,8 @@ class Storage:
 
     def _add_unnamed(self, unit: Unit, mount: Mount) -> None:
         """Each replica has its own, which does not tie it to a machine."""
-        text, target = unit.text, mount.target
+        text = unit.text
+        target = mount.target
         can_name = self._context.source.is_upgraded and of_images.can_name(target)
         if not can_name or folders.comes_from_image(target, unit.service.volumes):
             text.add(_ORIGIN, "Volume", target)

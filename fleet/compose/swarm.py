@@ -38,7 +38,9 @@ def _restart_by_default(unit: Unit, is_stack: bool) -> None:
 
 
 def _expand_templates(context: Context, unit: Unit) -> None:
-    service, text, values = unit.service, unit.text, kinds.template_values(context, unit)
+    service = unit.service
+    text = unit.text
+    values = kinds.template_values(context, unit)
 
     def expanded(origin: str, value: str) -> str:
         for field in TEMPLATE.findall(value):

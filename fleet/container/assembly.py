@@ -60,7 +60,8 @@ def at_start(known: ContainerSpec, spec: UnitSpec, environment: Mapping[str, str
     if not known.late_keys:
         return known
     inner = ContainerSpec(platform=known.platform, volume_files=known.volume_files, has_own_environment=True)
-    inner.private_networks, inner.pod = known.private_networks, known.pod
+    inner.private_networks = known.private_networks
+    inner.pod = known.pod
     replacer = Replacer(environment)
     for key, word in known.options:
         try:

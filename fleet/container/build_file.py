@@ -117,7 +117,8 @@ def _paths(name: str, directory: str, file: str) -> tuple[str, str]:
 
 
 def _shared_options(name: str, arguments: list[str]) -> list[str]:
-    options, left = [], iter(arguments)
+    options = []
+    left = iter(arguments)
     for argument in left:
         option, equals, value = argument.partition("=")
         if option not in _SHARED:

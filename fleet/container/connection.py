@@ -21,7 +21,8 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     It gets a resolv.conf of its own, and not its ContainerName=: the engine's name server would answer with the names
     of all containers on the bridge, whatever their networks.
     """
-    options, mac = dict(run.create["HostConfig"]), isolation.mac_address(address)
+    options = dict(run.create["HostConfig"])
+    mac = isolation.mac_address(address)
     options["NetworkMode"] = ENGINE_NETWORK
     given = options.get("ExtraHosts", [])
     taken = {line.partition(":")[0].lower() for line in given}
@@ -84,7 +85,8 @@ def behind_seal(run: ContainerRun, service_range: str) -> ContainerRun:
     sleeper = ContainerSpec(log_driver="none")
     pods.hold(sleeper, "")
     holder = create_arguments(sleeper, "", {}, {}, {})
-    create, options = dict(run.create), dict(run.create["HostConfig"])
+    create = dict(run.create)
+    options = dict(run.create["HostConfig"])
     names = ("Hostname", "Domainname", "MacAddress", "NetworkingConfig", "ExposedPorts")
     holder |= {key: create.pop(key) for key in names if key in create}
     holder["HostConfig"] |= {key: options.pop(key) for key in ("NetworkMode", "ExtraHosts", "Dns")}

@@ -17,7 +17,8 @@ _SOURCE = re.compile(r"--(?:mount=(?:\S*,)?)?from=([^,]+)")
 
 def needed_images(text: str, arguments: Mapping[str, str], contexts: Iterable[str] = ()) -> set[str]:
     """The canonical names in ``FROM``, ``COPY --from``, ``RUN --mount`` and further contexts, without stages."""
-    values, stages = dict(arguments), set[str]()
+    values = dict(arguments)
+    stages = set[str]()
     found = {one.removeprefix(IMAGE_CONTEXT) for one in contexts if one.startswith(IMAGE_CONTEXT)}
     lines = "\n".join(line.strip() for line in text.lstrip("\ufeff").splitlines() if line.strip()[:1] not in ("", "#"))
     for instruction, *written in filter(None, map(str.split, lines.replace("\\\n", " ").splitlines())):
@@ -37,7 +38,8 @@ def needed_images(text: str, arguments: Mapping[str, str], contexts: Iterable[st
 
 def _expanded(word: str, values: Mapping[str, str]) -> str:
     def value_of(variable: re.Match[str]) -> str:
-        value, other = values.get(variable[1] or variable[2], ""), variable[4] or ""
+        value = values.get(variable[1] or variable[2], "")
+        other = variable[4] or ""
         return (value and other) if variable[3] == "+" else (value or other)
 
     return _VARIABLE.sub(value_of, re.sub("[\"']", "", word))

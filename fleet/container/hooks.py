@@ -46,7 +46,8 @@ def labels(kind: str, hooks: list[ContainerHook]) -> list[str]:
 def as_labels(spec: ContainerSpec, kept: Mapping[str, bytes]) -> dict[str, str]:
     """The labels with a container's hooks; raises ``ValueError`` if an inline secret is missing."""
     names = labels("post-start", spec.post_start) + labels("pre-stop", spec.pre_stop)
-    fill, found = inline_secrets.filler(spec, kept), {}
+    fill = inline_secrets.filler(spec, kept)
+    found = {}
     for name, hook in zip(names, (*spec.post_start, *spec.pre_stop), strict=True):
         environment = dict(zip(hook.environment, fill(hook.environment.values()), strict=True))
         filled = msgspec.structs.replace(hook, command=tuple(fill(hook.command)), environment=environment)

@@ -131,7 +131,9 @@ def _volume(spec: ContainerSpec, value: str) -> None:
         option = "|".join(("ro", "rw", "z", "Z", "nocopy", *mounts.PROPAGATION))
         _narrowed("Volume", rf"(?![^/:][^:]*\.volume:)[^:]*(:[^:]*(:({option})?(,({option})?)*)?)?")(spec, value)
     else:
-        spec.binds, spec.anonymous_volumes, spec.volumes = [], [], []
+        spec.binds = []
+        spec.anonymous_volumes = []
+        spec.volumes = []
 
 
 def _mount(value: str) -> list[dict[str, Any]]:

@@ -179,7 +179,8 @@ def _is_read_only(options: dict[str, str]) -> bool:
 def mount(value: str) -> list[dict[str, Any]]:
     """The engine's form of a Mount=, without the options that its mounts cannot express."""
     kind, options = _mount_options(value)
-    target, is_read_only = absolute(options["target"]), _is_read_only(options)
+    target = absolute(options["target"])
+    is_read_only = _is_read_only(options)
     if kind == "volume":
         source = options.get("source", "")
         if source and not values.VOLUME_NAME.fullmatch(source):
@@ -211,7 +212,8 @@ def _tmpfs_options(options: dict[str, str]) -> dict[str, int]:
 def take_mount(spec: ContainerSpec, value: str) -> str | None:
     """``type=TYPE,OPTION...``."""
     (found,), (kind, options) = mount(value), _mount_options(value)
-    source, target = found.get("Source", ""), found["Target"]
+    source = found.get("Source", "")
+    target = found["Target"]
     access = ["ro"] if found["ReadOnly"] else []
     if kind == "tmpfs":  # the engine's mounts of this type never allow execution
         limits = [f"size={values.size(options['size'])}"] if "size" in options else []

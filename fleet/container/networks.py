@@ -8,7 +8,8 @@ from . import default_names, values
 from .section import ContainerSpec, PrivateNetwork
 
 #: The maximum number of networks of one container, and of its aliases in each.
-NETWORKS_MAX, ALIASES_MAX = 16, 32
+NETWORKS_MAX = 16
+ALIASES_MAX = 32
 #: The network of the containers on the private network that name no ``.network`` file.
 DEFAULT = "default"
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}")
@@ -37,7 +38,8 @@ def take_engine_network(spec: ContainerSpec, value: str) -> str | None:
 
 def join(spec: ContainerSpec, network: PrivateNetwork, options: str) -> str | None:
     """Put a container into the network of a file; ``options`` follow its name.  Returns a warning, as handlers do."""
-    warning, aliases = None, []
+    warning = None
+    aliases = []
     for option in options.split(",") if options else ():
         key, _, value = option.partition("=")
         if key == "alias":

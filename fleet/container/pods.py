@@ -42,10 +42,16 @@ _NOBODY = "65534:65534"
 def hold(inner: ContainerSpec, default_name: str) -> None:
     """Complete the container that holds a pod's namespaces."""
     inner.is_pod = True
-    inner.image, inner.pull = IMAGE, "never"
-    inner.entrypoint, inner.run_init = ["/bin/sleep", "infinity"], True
-    inner.user, inner.drop_capabilities, inner.no_new_privileges = _NOBODY, ["ALL"], True
-    inner.read_only, inner.read_only_tmpfs, inner.passes_proxies = True, False, False
+    inner.image = IMAGE
+    inner.pull = "never"
+    inner.entrypoint = ["/bin/sleep", "infinity"]
+    inner.run_init = True
+    inner.user = _NOBODY
+    inner.drop_capabilities = ["ALL"]
+    inner.no_new_privileges = True
+    inner.read_only = True
+    inner.read_only_tmpfs = False
+    inner.passes_proxies = False
     inner.volumes = [mounts.bind(PROGRAMS, PROGRAMS, ["ro"])]
     inner.hostname = inner.hostname or (inner.name or default_name)[:63]
 

@@ -127,7 +127,8 @@ class _Reader:
             self.findings.refuse(word.setting, str(error))
 
     def _take_service_name(self, word: Word) -> None:
-        own, wanted = self._draft.name, names.parse_name(f"{word.text}.service")
+        own = self._draft.name
+        wanted = names.parse_name(f"{word.text}.service")
         if wanted.full in (own.full, own.template):
             return
         if "@" in own.full + wanted.full:
@@ -148,7 +149,8 @@ class _Reader:
             return build_file.read(name, settings, self.findings).tags[0]
         if name.endswith(".image"):
             image = companion_keys.image_file(name, settings, user.setting, self.findings)
-            self.inner.platform, self._defaults = image.platform, image.defaults
+            self.inner.platform = image.platform
+            self._defaults = image.defaults
             return image.image
         if name not in self._volumes:
             volume = companion_keys.volume_file(name, settings, self._expand_early, self.findings)
@@ -197,7 +199,8 @@ class _Reader:
 
     def _take_option(self, word: Word) -> None:
         """Give a word to its handler, unless it has variables that only the machine knows."""
-        key, text = word.key, self._with_port_name(word)
+        key = word.key
+        text = self._with_port_name(word)
         self._options.append((key, text))
         referred = variables.names_in(text)
         self._used.update(referred)
@@ -244,7 +247,8 @@ class _Reader:
     # -- rules between keys --------------------------------------------------------------------------
 
     def _finish(self) -> None:
-        inner, spec = self.inner, self._spec
+        inner = self.inner
+        spec = self._spec
         default_name = assembly.default_name(spec, self._is_pod)
         warnings = networks.complete(inner, default_name)
         if self._is_pod:
@@ -274,7 +278,8 @@ class _Reader:
             self.findings.refuse(self._assignments["Pod"], reason)
 
     def _needs_own_environment(self) -> bool:
-        inner, spec = self.inner, self._spec
+        inner = self.inner
+        spec = self._spec
         if spec.environment or spec.environment_files or spec.pass_environment or spec.directories:
             return True
         if inner.environment_files or inner.passed_variables or inner.late_keys:
@@ -309,7 +314,8 @@ class _Reader:
 
     def _warn_about_variables(self) -> None:
         """Say so if variables of [Service] seem to be meant for the container."""
-        inner, spec = self.inner, self._spec
+        inner = self.inner
+        spec = self._spec
         of_service = {s.key: s for s in self._settings if s.section == "Service"}
         for command in service.machine_commands(spec):
             self._used.update(re.findall(r"\$\{?(\w+)", " ".join(command.words)))
@@ -325,7 +331,8 @@ class _Reader:
 
     def _warn_about_data(self) -> None:
         """Say where files are not where Podman would have them, or not for good."""
-        inner, spec = self.inner, self._spec
+        inner = self.inner
+        spec = self._spec
         if inner.tmpfs and (setting := self._assignments.get("Tmpfs") or self._assignments.get("Mount")):
             self.findings.note(setting, "a tmpfs starts empty; Podman copies the image's files to it")
         setting = self._assignments.get("Volume") or self._assignments.get("Mount")

@@ -26,13 +26,17 @@ def _part_of(folder: str, mount: dict[str, Any]) -> dict[str, Any]:
 
 def with_folders(run: ContainerRun, folders: Mapping[str, str]) -> ContainerRun:
     """The same container with these folders in place of named volumes and state directories."""
-    options, before = dict(run.create["HostConfig"]), run.preparation
+    options = dict(run.create["HostConfig"])
+    before = run.preparation
     owners = {volume.name: (volume.uid, volume.gid) for volume in before.owned_volumes}
-    binds, mounts, found = [], [], []
+    binds = []
+    mounts = []
+    found = []
 
     def take(source: str, target: str, copies: bool) -> str:
         if folder := folder_of(source, folders):
-            is_filled, owner = copies and not source.startswith("/"), owners.get(source, (-1, -1))
+            is_filled = copies and not source.startswith("/")
+            owner = owners.get(source, (-1, -1))
             found.append(MountedFolder(folder, target, is_filled, owner, target in before.chowned))
         return folder
 

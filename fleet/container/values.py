@@ -188,7 +188,8 @@ def _span(text: str) -> range:
     first, dash, last = text.partition("-")
     if not first.isdigit() or (dash and not last.isdigit()):
         raise ValueError(f"{text!r} is not a port: 1 to 65535")
-    low, high = int(first), int(last or first)
+    low = int(first)
+    high = int(last or first)
     if not 1 <= low <= high <= 65535:
         raise ValueError(f"{text!r} is not a port or a range of ports: 1 to 65535")
     if high - low >= PORT_RANGE_MAX:
@@ -275,7 +276,8 @@ def ulimit(value: str) -> tuple[str, tuple[int, int]]:
     soft, _, hard = text.partition(":")
     if not equals or not all(re.fullmatch(r"-1|\d+", part) for part in (soft, hard or soft)):
         raise ValueError(f"{value!r} is not {name}=SOFT[:HARD], with -1 for no limit")
-    low, high = int(soft), int(hard or soft)
+    low = int(soft)
+    high = int(hard or soft)
     if high != -1 and (low == -1 or low > high):
         raise ValueError(f"{value!r}: the soft limit is above the hard one")
     return name, (low, high)

@@ -93,7 +93,8 @@ def of_section(settings: Iterable[Setting], findings: Findings) -> list[Word]:
 
 
 def _words(setting: Setting, findings: Findings) -> list[str]:
-    form, value = _FORMS.get(setting.key, Form.TEXT), setting.value
+    form = _FORMS.get(setting.key, Form.TEXT)
+    value = setting.value
     if form is Form.LINES:
         return [value] if value else []
     if form in (Form.TEXT, Form.TEXT_OR_EMPTY):
@@ -107,7 +108,8 @@ def _words(setting: Setting, findings: Findings) -> list[str]:
 
 def _split(setting: Setting, has_escapes: bool, findings: Findings) -> list[str]:
     words: list[list[str]] = []
-    quote, is_inside = "", False
+    quote = ""
+    is_inside = False
     for piece in (_PIECES if has_escapes else _PLAIN_PIECES).findall(setting.value):
         if not quote and piece[0] in " \t\r\n":
             is_inside = False

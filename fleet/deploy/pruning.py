@@ -30,7 +30,8 @@ REMOTE, LOCAL, PATH = KINDS = ("remote", "local", "path")
 #: The maximum length of an origin's location.
 PLACE_CHARS_MAX = 300
 #: Folders that an origin lists, and characters of each of its digests.
-FOLDERS_MAX, DIGEST_CHARS = 16, 16
+FOLDERS_MAX = 16
+DIGEST_CHARS = 16
 
 
 class Stored(NamedTuple):
@@ -78,7 +79,8 @@ def judge(units: Mapping[str, Stored], hashes: Mapping[str, str], group: str, or
 
     missing = {unit for unit in members if unit not in hashes and names.parse(unit).template not in hashes}
     followers = {unit for unit in units if unit not in hashes and _follows_template(unit, units, missing)}
-    gone, kept = set(), []
+    gone = set()
+    kept = []
     for unit in sorted(missing - followers):
         application = members[unit].application
         if application in own or (origin.named and application not in unrelated):
@@ -163,5 +165,6 @@ def _follows_template(unit: str, units: Mapping[str, Stored], missing: set[str])
     template = names.parse(unit).template
     if template not in missing:
         return False
-    record, source = units[unit].record, units[template].record
+    record = units[unit].record
+    source = units[template].record
     return record.set is None or (record.set, record.hash) == (source.set, source.hash)

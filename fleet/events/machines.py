@@ -38,7 +38,8 @@ def _summary(problem: str) -> str:
 
 def of_orders(machine: str, now: Orders | None, before: Orders | None) -> Iterator[Note]:
     """What operators and its updater want of a machine."""
-    now, before = now or Orders(), before or Orders()
+    now = now or Orders()
+    before = before or Orders()
     if now.drain is not None and before.drain is None:
         text = "is to be drained" + (f": {now.drain.reason}" if now.drain.reason else "")
         yield Note("draining", text, machine=machine, reason=now.drain.reason)

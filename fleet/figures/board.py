@@ -19,7 +19,8 @@ REPORTS_PER_S = 100
 #: Intervals after which a report no longer counts as current.
 INTERVALS_VALID = 4
 #: Bytes of the units' figures in one report, and in all that are kept; beyond that, only the machine's are.
-UNITS_BYTES_MAX, ALL_UNITS_BYTES_MAX = 1024**2, 128 * 1024**2
+UNITS_BYTES_MAX = 1024**2
+ALL_UNITS_BYTES_MAX = 128 * 1024**2
 
 _UNITS = msgspec.msgpack.Decoder(dict[str, UnitFigures])
 _UNSEEN = UnitFigures()
@@ -70,7 +71,8 @@ class Board:
         room = min(UNITS_BYTES_MAX, ALL_UNITS_BYTES_MAX - self._bytes)
         encoded = report.units if len(report.units) <= room else b""
         self._bytes += len(encoded)
-        expires, offset = self._now() + INTERVALS_VALID * interval, report.sent - wall
+        expires = self._now() + INTERVALS_VALID * interval
+        offset = report.sent - wall
         self._entries[report.machine] = _Entry(report.figures, encoded, expires, offset)
         self.estimates.note(report.machine, report.memory, self._now())
 

@@ -16,9 +16,11 @@ from msgspec import Struct
 from .values import Amount
 
 #: Seconds for which series are kept, and the seconds that one stored row covers.
-KEPT_S, MINUTE_S = 86_400, 60
+KEPT_S = 86_400
+MINUTE_S = 60
 #: Seconds for which each sample is kept, and the shortest step, which has at least one sample.
-RECENT_S, STEP_S_MIN = 900, 10
+RECENT_S = 900
+STEP_S_MIN = 10
 #: The most steps of a series.
 POINTS_MAX = KEPT_S // MINUTE_S
 
@@ -81,7 +83,8 @@ def grid_of(since: float, until: float, points: int, now: float) -> Grid:
 
     Steps begin at multiples of their length, so a graph keeps its shape when it is refreshed.
     """
-    since, until = max(since, now - KEPT_S), min(until, now)
+    since = max(since, now - KEPT_S)
+    until = min(until, now)
     if until <= since:
         return Grid(int(since), MINUTE_S, 0)
     unit = STEP_S_MIN if now - since <= RECENT_S + MINUTE_S else MINUTE_S
@@ -126,7 +129,8 @@ def columns_of(steps: Sequence[Sequence[Row]], columns: Columns, samples: Sequen
 def add(total: dict[str, Column], part: Mapping[str, Column], columns: Columns) -> None:
     """Add the part of another machine to a series; columns of another length are left out."""
     for name, rule in columns.items():
-        ours, theirs = total[name], part.get(name, [])
+        ours = total[name]
+        theirs = part.get(name, [])
         if len(theirs) == len(ours):
             total[name] = [
                 a if b is None else b if a is None else max(a, b) if rule is Rule.PEAK else a + b

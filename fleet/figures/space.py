@@ -8,7 +8,8 @@ from ..problem_codes import ProblemCode
 from .values import Disk
 
 #: A disk is full with less free space than this many bytes and this share, or without inodes.
-FULL_BYTES, FULL_SHARE = 16 * 1024**2, 0.02
+FULL_BYTES = 16 * 1024**2
+FULL_SHARE = 0.02
 #: It stays full until it has this many times as much again, so that its state does not flap.
 RECOVERY_FACTOR = 2
 _USES = {"volumes": "volumes", "engine": "the container engine", "root": "the system"}

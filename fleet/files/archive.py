@@ -13,9 +13,11 @@ from enum import IntEnum
 import msgspec
 
 #: The most bytes of an archive, and the most entries in it.
-ARCHIVE_BYTES_MAX, ENTRIES_MAX = 8 * 1024 * 1024, 10_000
+ARCHIVE_BYTES_MAX = 8 * 1024 * 1024
+ENTRIES_MAX = 10_000
 #: The most bytes of a path in an archive, and the most folders above an entry.
-PATH_BYTES_MAX, DEPTH_MAX = 1_024, 64
+PATH_BYTES_MAX = 1_024
+DEPTH_MAX = 64
 #: The bytes of each piece but the last, which is shorter.
 PIECE_BYTES = 256 * 1024
 PIECES_MAX = ARCHIVE_BYTES_MAX // PIECE_BYTES + 1

@@ -7,7 +7,8 @@ import re
 from ..records import EncryptedSecret
 
 _NAME = re.compile(rb".*\.env|\.env\.(?!example|sample|dist|template).*|acme\w*\.json|(?i:.*keyfile)|\.pgpass")
-_KEY, _READABLE_BY_OTHERS = b"PRIVATE KEY-----", 0o004
+_KEY = b"PRIVATE KEY-----"
+_READABLE_BY_OTHERS = 0o004
 #: The bytes at the beginning of a stored piece that tell whether it is encrypted, and with which key.
 _HEAD_BYTES = 128
 

@@ -9,14 +9,17 @@ from __future__ import annotations
 from ..records import Record, key_of
 
 #: :class:`ArchiveRecord` by version, and the pieces by version and number.
-ARCHIVES, PIECES = b"/_argosy/files/", b"/_argosy/file-pieces/"
+ARCHIVES = b"/_argosy/files/"
+PIECES = b"/_argosy/file-pieces/"
 #: :class:`Offer` by the version of a secret; the value is a secret of that name.
 SECRET_VERSIONS = b"/_argosy/secret-versions/"
 #: Every new archive writes this key, so that two offers cannot pass a limit together.
 LAST_OFFER = b"/_argosy/last-file-offer"
 
 #: The most bytes of the archives of one unit file, of all that one owner has stored, and of all in a cluster.
-UNIT_BYTES_MAX, OWNER_BYTES_MAX, CLUSTER_BYTES_MAX = 32 * 1024 * 1024, 128 * 1024 * 1024, 256 * 1024 * 1024
+UNIT_BYTES_MAX = 32 * 1024 * 1024
+OWNER_BYTES_MAX = 128 * 1024 * 1024
+CLUSTER_BYTES_MAX = 256 * 1024 * 1024
 #: What a stored version counts for at least, which limits their number.
 COUNTED_BYTES_MIN = 16 * 1024
 #: Seconds after its last offer for which a version is kept although no unit names it.

@@ -26,7 +26,8 @@ FIRST_MARKS = ".argosy-first-marks"
 #: The most bytes of a tree, with room for what compression adds to random data.
 TREE_BYTES_MAX = ARCHIVE_BYTES_MAX * 7 // 8
 #: ext4 has 4 KiB for the attributes of a folder.  Further entries are compared whenever the folder changes.
-TOKEN_BYTES, TOKENS_MAX = 6, 600
+TOKEN_BYTES = 6
+TOKENS_MAX = 600
 #: The most paths of each kind in a report.
 NAMED_MAX = 20
 #: A folder with one of these belongs to a database server.
@@ -176,7 +177,8 @@ def load_tokens(value: bytes) -> set[bytes]:
 
 def first_marks(tree: Node, is_source: Callable[[bytes], bool], path: bytes = b"") -> dict[bytes, bytes]:
     """The attributes of a folder that is being imported.  ``is_source``: whether a path is its author's, not data."""
-    marks, tokens = dict[bytes, bytes](), []
+    marks = dict[bytes, bytes]()
+    tokens = []
     for child in tree.children:
         inner = posixpath.join(path, child.name)
         if child.kind is Kind.FOLDER:

@@ -92,7 +92,8 @@ def expired(unused: Mapping[str, ImageRecord], tagged: Collection[str], now: flo
     """
     found = []
     for digest in sorted(unused, key=lambda digest: (digest in tagged, unused[digest].pushed, digest)):
-        is_old, is_short = now - unused[digest].pushed >= NEW_S, shortage > 0
+        is_old = now - unused[digest].pushed >= NEW_S
+        is_short = shortage > 0
         if (is_old and is_short) if digest in tagged else (is_old or is_short):
             found.append(digest)
             shortage -= unused[digest].size

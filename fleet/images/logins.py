@@ -46,7 +46,8 @@ def for_image(image: str, value: bytes | None) -> Login | None:
     """The login with the longest path that an image is below; ``value``: the secret of its registry."""
     if value is None:
         return None
-    registry, repository = secrets.registry_of(image), names.split(image)[0]
+    registry = secrets.registry_of(image)
+    repository = names.split(image)[0]
     path = repository.removeprefix(f"{registry}/")
     path = f"library/{path}" if registry == secrets.DEFAULT_REGISTRY and "/" not in path else path
     logins = load(value)

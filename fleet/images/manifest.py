@@ -14,11 +14,13 @@ import msgspec
 from msgspec import Meta, Struct
 
 MEDIA_TYPE = "application/vnd.oci.image.manifest.v1+json"
-_CONFIG, _LAYER = "application/vnd.oci.image.config.v1+json", "application/vnd.oci.image.layer.v1.tar"
+_CONFIG = "application/vnd.oci.image.config.v1+json"
+_LAYER = "application/vnd.oci.image.layer.v1.tar"
 #: The maximum number of layers; the engine's own limit is lower.
 LAYERS_MAX = 128
 #: The largest manifest, and the largest configuration.
-MANIFEST_BYTES_MAX, CONFIG_BYTES_MAX = 64 * 1024, 4 * 1024 * 1024
+MANIFEST_BYTES_MAX = 64 * 1024
+CONFIG_BYTES_MAX = 4 * 1024 * 1024
 #: The name of an architecture in images -> systemd's, where they differ.
 _ARCHITECTURES = {"amd64": "x86-64", "386": "x86", "ppc64le": "ppc64-le", "loong64": "loongarch64"}
 
@@ -77,7 +79,8 @@ def architecture_of(platform: str) -> str:
 
 def runs_on(platform: str, architecture: str) -> bool:
     """Whether an image for a platform like ``linux/amd64`` runs on a machine; ``architecture`` is systemd's name."""
-    system, wanted = platform.partition("/")[0], architecture_of(platform)
+    system = platform.partition("/")[0]
+    wanted = architecture_of(platform)
     return system == "linux" and (architecture in ("", wanted) or (wanted, architecture) == ("x86", "x86-64"))
 
 

@@ -23,7 +23,8 @@ def split(image: str) -> tuple[str, str, str]:
     name, _, digest = image.removeprefix("docker://").partition("@")
     repository, colon, tag = name.rpartition(":")
     if not colon or "/" in tag:
-        repository, tag = name, ""
+        repository = name
+        tag = ""
     return _DEFAULT_REGISTRY.sub("", repository), tag, digest
 
 

@@ -130,7 +130,8 @@ class Plan:
 
 def make_plan(inventory: Inventory, now: float) -> Plan:
     """Every host name gets a valid certificate at once, and the one that its route asks for as soon as possible."""
-    plan, hosts = Plan(now), inventory.hosts()
+    plan = Plan(now)
+    hosts = inventory.hosts()
     records = [
         record if record.expired == plan.is_due(record.not_after) else replace(record, expired=not record.expired)
         for record in inventory.certificates.values()

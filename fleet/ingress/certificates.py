@@ -28,11 +28,13 @@ SECRETS_PREFIX = "ingress/"
 #: The prefix of those that hold a certificate's chain and key.  Machines with an ingress read these, and no others.
 BUNDLES = SECRETS_PREFIX + "certificates/"
 #: The keys of the authority and of the ACME account, which never leave the voters.
-AUTHORITY_KEY, ACCOUNT_KEY = SECRETS_PREFIX + "authority", SECRETS_PREFIX + "acme-account"
+AUTHORITY_KEY = SECRETS_PREFIX + "authority"
+ACCOUNT_KEY = SECRETS_PREFIX + "acme-account"
 #: The prefix of the keys of ACME orders that are under way.
 ORDER_KEYS = SECRETS_PREFIX + "orders/"
 #: The most certificates that operators may add, and the most bytes of one with its chain and key.
-ADDED_MAX, BUNDLE_BYTES_MAX = 1000, 32_000
+ADDED_MAX = 1000
+BUNDLE_BYTES_MAX = 32_000
 #: The lifetime of the authority for internal certificates.
 AUTHORITY_DAYS = 20 * 365
 
@@ -146,7 +148,8 @@ def choose(hosts: Mapping[str, Tls], records: Iterable[CertificateRecord]) -> di
     for record in records:
         for name in record.hosts:
             by_host.setdefault(name, []).append(record)
-    sources, chosen = list(Source), {}
+    sources = list(Source)
+    chosen = {}
     for host, tls in hosts.items():
         ranked = [
             ((record.expired, sources.index(record.source), name != host, -record.not_after, record.name), record)

@@ -97,7 +97,8 @@ def conflict(
     ``updated``: units that get new files by a rollout.  Until it ends they hold their old routes against all but
     their own family, whose service may change.  ``most`` is the limit of routes, and ``advice`` says how to raise it.
     """
-    held, new = list(held), list(new)
+    held = list(held)
+    new = list(new)
     holders: dict[str, dict[tuple[str, str], Claim]] = {}
     for claim in held:
         yields_to = family(claim.unit) if claim.unit in updated else ""
@@ -175,7 +176,8 @@ def _merged(wishes: list[RouteOptions], current: RouteOptions) -> RouteOptions:
 def unprotected(before: Iterable[Claim], after: Collection[Claim]) -> Claim | None:
     """A claim that loses a protection, while its unit stays reachable or its requests go to a route that lacks it."""
     kept = {(claim.unit, claim.route): _protections(claim) for claim in after}
-    units, holding = {claim.unit for claim in after}, dict[str, set[tuple[str, object]]]()
+    units = {claim.unit for claim in after}
+    holding = dict[str, set[tuple[str, object]]]()
     for claim in after:
         holding.setdefault(claim.route, set()).update(_protections(claim))
     for claim in before:

@@ -22,7 +22,9 @@ INGRESS_UNITS = (UNIT, FLOATING_UNIT)
 #: :class:`Floating`, while there is an address or a command.
 FLOATING = INGRESS + b"floating"
 #: The most addresses, machines that may hold them, and characters of the command.
-ADDRESSES_MAX, PEERS_MAX, COMMAND_CHARS_MAX = 8, 32, 4096
+ADDRESSES_MAX = 8
+PEERS_MAX = 32
+COMMAND_CHARS_MAX = 4096
 
 
 class Floating(Record, frozen=True):

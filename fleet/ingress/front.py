@@ -11,7 +11,8 @@ from .records import INGRESS
 #: :class:`Front`, unless all its settings have their defaults.
 FRONT = INGRESS + b"front"
 #: The most ranges in each list, and the longest notice in seconds.
-RANGES_MAX, STOP_NOTICE_S_MAX = 1000, 120
+RANGES_MAX = 1000
+STOP_NOTICE_S_MAX = 120
 
 
 class Front(Record, frozen=True):

@@ -41,7 +41,8 @@ class Handovers:
 
     def held(self, now: float) -> frozenset[str]:
         """The routes that expect an instance, so that requests wait for one.  A crash loop does not prolong that."""
-        self._routes, records = _recent(self._routes, now), self._table.routes
+        self._routes = _recent(self._routes, now)
+        records = self._table.routes
         self._failing = {route: since for route, since in self._failing.items() if route in self._routes}
         expecting = (route for route in self._routes if now - self._failing.get(route, now) < HOLD_S)
         return frozenset(route for route in expecting if route in records and not records[route].is_stopped)

@@ -21,14 +21,19 @@ from .proxy import Layout, Server, short_digest
 from .route_options import H2C, NO_OPTIONS, PROXY
 from .routes import CHALLENGES, ROUTES_MAX, WILDCARD, host_of, is_stream, tcp_port
 
-CONFIG, HTTP_MAP, HTTPS_MAP, CERTIFICATE_LIST = "haproxy.cfg", "http.map", "https.map", "certificates.list"
+CONFIG = "haproxy.cfg"
+HTTP_MAP = "http.map"
+HTTPS_MAP = "https.map"
+CERTIFICATE_LIST = "certificates.list"
 #: The self-signed certificate for host names that have no other.
 DEFAULT_CERTIFICATE = "default.pem"
-MASTER_SOCKET, WORKER_SOCKET = "master.sock", "worker.sock"
+MASTER_SOCKET = "master.sock"
+WORKER_SOCKET = "worker.sock"
 #: The root directory of workers that have given up root's rights.
 JAIL = "jail"
 #: The backend of requests that match no route, and what the names of the routes' backends begin with.
-UNROUTED, ROUTE_PREFIX = "unrouted", "route:"
+UNROUTED = "unrouted"
+ROUTE_PREFIX = "route:"
 TCP_PREFIX = f"{ROUTE_PREFIX}tcp_"
 #: What the names of the backends begin with that forward connections instead of requests.
 STREAM_PREFIXES = (TCP_PREFIX, f"{ROUTE_PREFIX}tls_")
@@ -42,7 +47,8 @@ OLD_WORKER_S_MAX = 3600
 #: The reloads that an old worker outlives.
 OLD_WORKERS_MAX = 100
 HTTPS_PORT = 443
-_SUCCESSOR_SOCKET, _WAITING_SOCKET = "successor.sock", "waiting.sock"
+_SUCCESSOR_SOCKET = "successor.sock"
+_WAITING_SOCKET = "waiting.sock"
 #: The backup server of each route, and its id.  While enabled, it leads requests that find no instance to their wait.
 HOLD = waiting_room.SERVER
 HOLD_ID = 1
@@ -236,10 +242,12 @@ def _routes_part(
 ) -> str:
     http = [*route_rules.shared_sections(layout), *(f"backend {name}" for name in sorted(enforcement.markers(layout)))]
     http += relay.sections(layout, _in_jail(machine, _SUCCESSOR_SOCKET))
-    tcp, divided = [_TCP_DEFAULTS], route_rules.divided_hosts(layout)
+    tcp = [_TCP_DEFAULTS]
+    divided = route_rules.divided_hosts(layout)
     hold = f"server {HOLD} {_in_jail(machine, _WAITING_SOCKET)} id {HOLD_ID} pool-max-conn 0 backup"
     for route in sorted(layout.routes):
-        backend, options = backend_name(route), layout.options.get(route, NO_OPTIONS)
+        backend = backend_name(route)
+        options = layout.options.get(route, NO_OPTIONS)
         if port := tcp_port(route):
             tcp += [
                 f"frontend {route}",

@@ -14,16 +14,23 @@ from .floating import Share
 from .listeners import ALIVE_PATH
 from .unit import DIRECTORY_VARIABLE, global_unit
 
-PROGRAM, CONFIG, PID_FILE = "keepalived", "keepalived.conf", "keepalived.pid"
+PROGRAM = "keepalived"
+CONFIG = "keepalived.conf"
+PID_FILE = "keepalived.pid"
 #: Files of the script that follows keepalived: the state of VRRP, one that exists until the command is next started,
 #: and the command's last exit status since the state has changed.
-STATE, DUE, RESULT = "state", "due", "result"
+STATE = "state"
+DUE = "due"
+RESULT = "result"
 #: The administrator's command, and its latest output.
-COMMAND, OUTPUT = "command.sh", "command.log"
+COMMAND = "command.sh"
+OUTPUT = "command.log"
 #: Seconds that the command may take, and before it is repeated after a failure.
-COMMAND_S_MAX, RETRY_S = 30, 5
+COMMAND_S_MAX = 30
+RETRY_S = 5
 #: Files with the machine's uptime when the host process last ran, in seconds, and with the priority that follows.
-HEARTBEAT, PRIORITY = "heartbeat", "priority"
+HEARTBEAT = "heartbeat"
+PRIORITY = "priority"
 #: See :data:`.vacancy.CUT_OFF`.
 CUT_OFF = vacancy.CUT_OFF
 #: Seconds after which a silent host process counts as dead.  Not less than the lease of a planned restart.
@@ -78,7 +85,8 @@ def _block(name: str, lines: Sequence[str]) -> str:
 
 
 def _configuration(share: Share, place: Place) -> str:
-    own, password = place.peers[share.machine], share.floating.password
+    own = place.peers[share.machine]
+    password = share.floating.password
     others = sorted(address for machine, address in place.peers.items() if machine != share.machine)
     blocks = {
         "unicast_peer": others,

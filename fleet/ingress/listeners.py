@@ -5,21 +5,25 @@ from __future__ import annotations
 from .front import Front
 
 #: The health path for balancers, and its backend.
-READY_PATH, READY = "/.well-known/argosy/ready", "ready"
+READY_PATH = "/.well-known/argosy/ready"
+READY = "ready"
 #: The path that answers for as long as HAProxy serves, also before a planned stop.
 ALIVE_PATH = "/.well-known/argosy/alive"
 #: An ACL file that has the word :data:`LEAVING` while the health path fails.
-NOTICE_FILE, LEAVING = "notice.acl", "leaving"
+NOTICE_FILE = "notice.acl"
+LEAVING = "leaving"
 #: The most trusted proxies that a request is traced back through.
 HOPS_MAX = 4
 #: The bytes of an upload that a client of HTTP/2 may send in each round trip.
 WINDOW_BYTES = 2 << 20
-_TRUSTED_FILE, _PROXY_PROTOCOL_FILE = "trusted-proxies.acl", "proxy-protocol.acl"
+_TRUSTED_FILE = "trusted-proxies.acl"
+_PROXY_PROTOCOL_FILE = "proxy-protocol.acl"
 #: Headers that a client could forge.  CGI and WSGI read an underscore as a hyphen, PHP a dot too, and
 #: some servers any other punctuation.
 _CLIENT_HEADERS = "'^(x[^a-z0-9]forwarded[^a-z0-9]|x[^a-z0-9]real[^a-z0-9]ip$|forwarded$)'"
 #: Conditions: a proxy has named the scheme that the visitor used, and that scheme is HTTPS.
-IS_PROXIED, IS_SECURE = "{ var(txn.scheme) -m found }", "{ req.hdr(x-forwarded-proto) -m str https }"
+IS_PROXIED = "{ var(txn.scheme) -m found }"
+IS_SECURE = "{ req.hdr(x-forwarded-proto) -m str https }"
 
 TUNING = f"""\
   # A buffer holds 32 KiB of headers, their index, and those that are added.

@@ -13,7 +13,9 @@ from .certificates import CertificateRecord, OrderRecord
 from .issuer import AcmeError, Window
 from .records import IngressConfig
 
-MINUTE_S, HOUR_S, DAY_S = 60.0, 3600.0, 86400.0
+MINUTE_S = 60.0
+HOUR_S = 3600.0
+DAY_S = 86400.0
 #: The pause after each refused order in a row; the last is repeated.
 BACKOFF_S = (MINUTE_S, 5 * MINUTE_S, 15 * MINUTE_S, 45 * MINUTE_S, 2 * HOUR_S, 6 * HOUR_S, 12 * HOUR_S, DAY_S)
 #: The first pause after the server did not answer; it doubles up to an hour.
@@ -29,7 +31,8 @@ ORDER_S_MAX = HOUR_S
 #: How long lego may take for one by DNS-01.
 DNS_ORDER_S_MAX = 20 * MINUTE_S
 #: The longest Retry-After that is honoured for one host name, and for all the others.
-RETRY_AFTER_S_MAX, PAUSE_S_MAX = 7 * DAY_S, 15 * MINUTE_S
+RETRY_AFTER_S_MAX = 7 * DAY_S
+PAUSE_S_MAX = 15 * MINUTE_S
 #: The time between two requests for renewal information, unless the server names one.
 ASK_S = 6 * HOUR_S
 PROBLEM_CHARS_MAX = 500

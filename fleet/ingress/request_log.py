@@ -12,7 +12,8 @@ from msgspec import Struct
 #: HAProxy's ring buffers and their bytes.  Errors are also in one of their own, which successes do not overwrite.
 RINGS = {"requests": 4 << 20, "errors": 1 << 20}
 #: The most requests in an answer, and the logged characters of a host name or a path.
-REQUESTS_MAX, CHARS_MAX = 1000, 256
+REQUESTS_MAX = 1000
+CHARS_MAX = 256
 #: A status such as 404, or a class such as 5xx; 0 stands for no response.
 STATUS_PATTERN = r"^([1-5](\d\d|xx)|0)?\Z"
 _LINE_BYTES_MAX = 4096
@@ -123,7 +124,8 @@ def _latest(text: str, search: Search, routes: Mapping[str, str]) -> Iterator[tu
     status = "(0|-1)" if search.status == "0" else search.status.replace("x", r"\d") or r"-?\d+"
     backends = "".join(f'|{re.escape(name)}"' for name, route in routes.items() if route == search.route)
     place = f'([^"]*","{re.escape(search.route)}"{backends})' if search.route else ""
-    is_wanted, left = re.compile(rf'\[\d+,{status},"(?!successor"){place}').match, search.limit
+    is_wanted = re.compile(rf'\[\d+,{status},"(?!successor"){place}').match
+    left = search.limit
     for written in reversed(text.split("\n")):
         if is_wanted(written) and (request := _request(written, routes)) and request.time > search.since:
             yield written, request

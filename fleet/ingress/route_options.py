@@ -33,9 +33,12 @@ TCP_KEYS = ("allow", "protocol", "rate", "timeout")
 #: The fields of :class:`RouteOptions` that keep visitors out.
 PROTECTIONS = ("allow", "password_secret", "rate")
 #: What a unit may speak: HTTP/2 without TLS, or on a TCP route the PROXY protocol.
-H2C, PROXY = "h2c", "proxy"
+H2C = "h2c"
+PROXY = "proxy"
 #: The most ranges and headers of a route, and the characters of all its headers.
-RANGES_MAX, HEADERS_MAX, HEADER_CHARS_MAX = 100, 20, 2000
+RANGES_MAX = 100
+HEADERS_MAX = 20
+HEADER_CHARS_MAX = 2000
 SECONDS_MAX = 24 * 3600
 _HSTS = "strict-transport-security:max-age=31536000"
 _SECONDS = {"s": 1, "m": 60, "min": 60, "h": 3600}

@@ -21,7 +21,8 @@ PATHS_MAP = "paths.map"
 #: An ACL file, which also lists the draining servers by ``haproxy.stream_key``.
 FLAGS = "flags.acl"
 #: The addresses that each rate limit remembers, and the wrong passwords that one address may send in a minute.
-VISITORS_MAX, WRONG_PASSWORDS_MAX = 100_000, 20
+VISITORS_MAX = 100_000
+WRONG_PASSWORDS_MAX = 20
 #: Seconds of silence on a WebSocket or a TCP connection, unless a route says otherwise.
 TUNNEL_S = 3600
 #: Seconds of silence from an instance during a request, unless a route says otherwise.

@@ -17,13 +17,16 @@ from .records import Tls
 from .route_options import NO_OPTIONS, RouteOptions
 
 #: The most routes of one unit, and of a cluster.
-UNIT_ROUTES_MAX, ROUTES_MAX = 100, 10_000
+UNIT_ROUTES_MAX = 100
+ROUTES_MAX = 10_000
 #: The longest host name (RFC 1035, 2.3.4) and path.
-HOST_CHARS_MAX, PATH_CHARS_MAX = 253, 200
+HOST_CHARS_MAX = 253
+PATH_CHARS_MAX = 200
 #: Where an ACME server asks for the answer to an HTTP-01 challenge (RFC 8555, 8.3).
 CHALLENGES = "/.well-known/acme-challenge"
 #: What the names of TCP routes begin with, and those that stand for any one label.
-TCP, WILDCARD = "tcp:", "*."
+TCP = "tcp:"
+WILDCARD = "*."
 #: What the name of a route begins with whose TLS connections are passed through to the unit.
 TLS = "tls:"
 #: The port of a route that only keeps its requests from a shorter one.  Nothing is expected to listen there.
@@ -97,7 +100,8 @@ def _words(text: str) -> list[str]:
 
 def parse(text: str) -> Route:
     """Read one route; raises ``ValueError``."""
-    location, words = text.partition(",")[0], _words(text)
+    location = text.partition(",")[0]
+    words = _words(text)
     if "://" in location:
         raise ValueError(f"{_shown(location)} is a URL: write {_FORM}, without a scheme")
     if location.startswith(TLS):
@@ -106,7 +110,8 @@ def parse(text: str) -> Route:
     given = _options(
         words, ("port", *route_options.TCP_KEYS) if is_tcp else (*filter(None, NAMES), *route_options.KEYS)
     )
-    port, options = _port(given["port"][0]) if "port" in given else "", route_options.read(given, is_tcp)
+    port = _port(given["port"][0]) if "port" in given else ""
+    options = route_options.read(given, is_tcp)
     if is_tcp:
         return Route(_tcp(location), "", port, Tls.NONE, options)
     host, slash, path = location.partition("/")

@@ -20,7 +20,8 @@ def target(endpoint: EndpointRecord, port: str) -> tuple[str, int] | None:
 
     A container on the private network is reached directly, which bypasses the engine's proxy and its NAT.
     """
-    port, named = offers.read(port).port, dict(endpoint.ports)
+    port = offers.read(port).port
+    named = dict(endpoint.ports)
     mappings = [mapping for mapping in endpoint.mappings if mapping.protocol == "tcp" and mapping.inner]
     if re.fullmatch(r"[0-9]{1,5}", port) and 0 < int(port) <= PORT_MAX:
         inner = int(port)

@@ -9,7 +9,9 @@ from urllib.parse import urlsplit
 from .records import IngressConfig
 
 #: The most pairs of metadata, the characters of a URL or an address, and those of the authorities of an ACME server.
-METADATA_MAX, TEXT_CHARS_MAX, AUTHORITY_CHARS_MAX = 32, 500, 64 * 1024
+METADATA_MAX = 32
+TEXT_CHARS_MAX = 500
+AUTHORITY_CHARS_MAX = 64 * 1024
 #: The ACME directories that have a name.
 DIRECTORIES = {
     "letsencrypt": "https://acme-v02.api.letsencrypt.org/directory",

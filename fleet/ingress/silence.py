@@ -31,7 +31,9 @@ class SilentInstances:
 
         A verdict lasts until the instance answers or its stall ends, even if the proxy has forgotten its counters.
         """
-        before, counted, asked_at = self._silent, self._counted, self._asked_at
+        before = self._silent
+        counted = self._counted
+        asked_at = self._asked_at
         self._silent = {target for target in before if target[1] in suspects}
         self._counted = {target: counts for target, counts in traffic.items() if target[1] in suspects}
         self._asked_at = {}

@@ -26,7 +26,10 @@ from .records import MEMBERS, MemberRecord
 ADDRESSES_MAX = 126
 #: The private network on a machine, as its record has it: ready (or the engine's networks stand in for it), not
 #: enabled in the cluster, not allowed to this host, or enabled and not ready.
-READY, DISABLED, FORBIDDEN, BROKEN = "ready", "", "forbidden", "broken"
+READY = "ready"
+DISABLED = ""
+FORBIDDEN = "forbidden"
+BROKEN = "broken"
 REASONS = {
     DISABLED: "the cluster has none; run 'argosy network enable'",
     FORBIDDEN: "this host does not set it up: it must run as root, and without --no-private-network",

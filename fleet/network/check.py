@@ -10,7 +10,8 @@ from .ranges import MTU_MIN
 from .records import Mode, NetworkConfig
 
 #: Machines that one check covers, and the others that each of them tests.
-MACHINES_MAX, TARGETS_MAX = 50, 8
+MACHINES_MAX = 50
+TARGETS_MAX = 8
 
 
 class Step(StrEnum):

@@ -23,7 +23,8 @@ def meant_by(
     host, _, domain = name.rpartition(".")
     for network, known in networks.items():
         for alias in _aliases(host if host and _plain(domain) == _plain(network) else name):
-            services, addresses = known.services_of(alias, application), known.addresses_of(alias, application)
+            services = known.services_of(alias, application)
+            addresses = known.addresses_of(alias, application)
             if services or addresses:
                 return services, addresses
         for alias, service in _of_stack(name):

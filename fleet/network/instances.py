@@ -40,7 +40,8 @@ def instance_of(record: EndpointRecord, containers: IPv4Network | None, bridge: 
     """
     if record.fallback_for:  # Its check fails, and only the ingress may still use it.
         return None
-    address, has_own_address = record.address, containers is not None and bool(record.container_address)
+    address = record.address
+    has_own_address = containers is not None and bool(record.container_address)
     if containers is not None and has_own_address:
         address = record.container_address if IPv4Address(record.container_address) in containers else ""
     elif containers is not None and needs_bridge(record):

@@ -13,7 +13,8 @@ from ..records import Record
 from .differences import Stamp, difference, element_changes
 from .records import BRIDGE, NetworkConfig
 
-TABLE, PORTS_TABLE = "argosy-isolation", "argosy-ports"
+TABLE = "argosy-isolation"
+PORTS_TABLE = "argosy-ports"
 _TABLE = f"ip {TABLE}"
 #: Creates the table unless it exists.
 ADD_PORTS_TABLE = f"add table bridge {PORTS_TABLE}\n"

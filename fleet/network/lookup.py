@@ -21,7 +21,8 @@ INSTANCES = "instances"
 PROBE = f"_probe.{NETWORKS_DOMAIN}"
 #: The name of the machine that a container runs on, at its address in the private network.
 MACHINE = f"_machine.{DOMAIN}"
-_SUFFIX, _REVERSE = f".{DOMAIN}", ".in-addr.arpa"
+_SUFFIX = f".{DOMAIN}"
+_REVERSE = ".in-addr.arpa"
 #: What may precede the name of a service: a port as in RFC 2782, all instances, or the address of one.
 _PREFIX = re.compile(
     rf"(?:_(?P<port>[^.]+)\._(?P<protocol>tcp|udp)|(?P<label>{INSTANCES}|\d+(?:-\d+){{3}}|[0-9a-f]{{4}}(?:-[0-9a-f]{{4}}){{7}}))\."

@@ -110,7 +110,8 @@ class Table(msgspec.Struct):
     def apply(self, change: Change) -> None:
         """Bring the table up to date."""
         if change.replaces_all:
-            self.services, self.networks = {}, {}
+            self.services = {}
+            self.networks = {}
         self.scope = change.scope or self.scope
         for name, service in change.services.items():
             if service is None:

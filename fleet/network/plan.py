@@ -7,7 +7,8 @@ from .ranges import bridge_address
 from .records import NetworkConfig, SubnetRecord
 
 #: What the names of tunnel interfaces begin with.
-WIREGUARD_PREFIX, VXLAN_INTERFACE = "argosy-wg", "argosy-vxlan"
+WIREGUARD_PREFIX = "argosy-wg"
+VXLAN_INTERFACE = "argosy-vxlan"
 #: A larger MTU of an interface says little about the path to other machines.
 ETHERNET_MTU = 1500
 #: Bytes that WireGuard adds to a packet over IPv6; no mode adds more.

@@ -21,7 +21,8 @@ DEFAULT_RANGES = (
     ("100.96.0.0/11", "100.95.0.0/16"),
 )
 #: The limits of ``NetworkConfig.mtu``.
-MTU_MIN, MTU_MAX = 576, 1420
+MTU_MIN = 576
+MTU_MAX = 1420
 #: The blocks that are not routed on the internet (RFC 1918, RFC 6598, RFC 2544).
 _PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15")
 #: Google Cloud gives each region a part of it by default, and machines have no routes to the other parts.

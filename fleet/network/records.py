@@ -7,7 +7,8 @@ from enum import StrEnum
 from ..records import Record
 
 #: The engine's network, and the Linux bridge behind it.
-ENGINE_NETWORK, BRIDGE = "argosy", "argosy0"
+ENGINE_NETWORK = "argosy"
+BRIDGE = "argosy0"
 
 #: The UDP port of WireGuard or VXLAN, by default.
 UDP_PORT = 7002

@@ -10,7 +10,8 @@ from .records import BRIDGE, Mode
 
 TABLE = "argosy"
 #: Argosy's chains in the table ``filter`` of iptables, and for each the chain that jumps to it.
-FORWARD, INPUT = "ARGOSY-FORWARD", "ARGOSY-INPUT"
+FORWARD = "ARGOSY-FORWARD"
+INPUT = "ARGOSY-INPUT"
 CALLERS = {FORWARD: "DOCKER-USER", INPUT: "INPUT"}
 #: Deletes the table, whether it exists or not.
 DELETE_TABLE = f"add table inet {TABLE}\ndelete table inet {TABLE}\n"
@@ -24,7 +25,8 @@ def table_script(plan: Plan, underlay: str, tunnel: str) -> str:
     ``underlay``: the interface with the machine's address.  ``tunnel``: empty with plain routes.
     """
     config = plan.config
-    containers, link = config.container_range, tunnel or underlay
+    containers = config.container_range
+    link = tunnel or underlay
     clamp = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
     chains = {
         # After connection tracking, and before any address is translated.
@@ -56,7 +58,9 @@ def table_script(plan: Plan, underlay: str, tunnel: str) -> str:
 
 def _arrival_rules(plan: Plan, underlay: str, tunnel: str) -> list[str]:
     """Only the bridge and the link to other machines carry the addresses of containers."""
-    containers, services, subnet = plan.config.container_range, plan.config.service_range, plan.subnet
+    containers = plan.config.container_range
+    services = plan.config.service_range
+    subnet = plan.subnet
     inside = f"{{ {containers}, {services} }}"
     local = f"{{ {plan.bridge_address}, {services} }}"
     return [
@@ -100,7 +104,8 @@ def iptables_rules(plan: Plan) -> dict[str, list[str]]:
     operator's own rules in DOCKER-USER apply to them.  A firewall such as ufw would keep containers from the resolver
     and the metrics listener.
     """
-    containers, translated = plan.config.container_range, "-m conntrack --ctstate DNAT"
+    containers = plan.config.container_range
+    translated = "-m conntrack --ctstate DNAT"
     forward = [
         f"-s {containers} -d {containers}",
         f"-i {BRIDGE} {translated}",

@@ -15,7 +15,8 @@ _TABLE = "inet argosy-seal"
 #: A script that changes nothing, and fails in a namespace that is not sealed.
 CHECK = f"add chain {_TABLE} output\n"
 #: The group of nfnetlink_log that gets refused packets, and how much of each it needs.
-LOG_GROUP, LOGGED_BYTES = 5301, 360
+LOG_GROUP = 5301
+LOGGED_BYTES = 360
 #: Distinct destinations that are reported for one run of a container.
 REFUSALS_MAX = 100
 #: Begins the line that a unit's log gets for each of them.
@@ -47,7 +48,8 @@ def rules(address: str, container_range: str, service_range: str) -> str:
     the retransmission then succeeds.  A machine, whose address ends in 1, gets only replies, such as to a health check.
     """
     resolver = IPv4Network((address, SUBNET_PREFIX), strict=False)[1]
-    containers, services = IPv4Network(container_range), IPv4Network(service_range)
+    containers = IPv4Network(container_range)
+    services = IPv4Network(service_range)
     log = f"limit rate 50/second burst 500 packets log group {LOG_GROUP}"
     return f"""\
 add table {_TABLE}
@@ -95,7 +97,8 @@ def _checked(peers: Iterable[str]) -> list[str]:
 
 def refusal_of(packet: bytes, address: str) -> Refusal | None:
     """The meaning of an IPv4 packet that the namespace with this address has logged."""
-    destination, payload = str(IPv4Address(packet[16:20])), packet[(packet[0] & 15) * 4 :]
+    destination = str(IPv4Address(packet[16:20]))
+    payload = packet[(packet[0] & 15) * 4 :]
     if destination == address:
         name = _question(payload[_UDP_AND_DNS_HEADER_BYTES:])
         return Refusal(f"name {name.decode()}") if _NAME.fullmatch(name) else None

@@ -27,13 +27,17 @@ BEGIN_S = PROMPT_S
 #: Seconds that a trouble must be absent before its end is reported.
 END_S = 30.0
 #: A trouble flaps if it returns within ``FLAP_S`` of its reported end; it must then be absent for ``FLAP_END_S``.
-FLAP_S, FLAP_END_S = 3600.0, 900.0
+FLAP_S = 3600.0
+FLAP_END_S = 900.0
 #: Seconds that a change waits for others which are about to be due, and the least time between two notices.
-GROUP_S, PAUSE_S = 20.0, 30.0
+GROUP_S = 20.0
+PAUSE_S = 30.0
 #: In a group: the troubles that are described, and the characters of all names.
-ENTRIES_MAX, NAMES_CHARS_MAX = 3, 1500
+ENTRIES_MAX = 3
+NAMES_CHARS_MAX = 1500
 #: The most open troubles of a kind (others wait), and the most ended ones that are remembered.
-OPEN_MAX, ENDED_MAX = 200, 500
+OPEN_MAX = 200
+ENDED_MAX = 500
 #: The most waiting troubles that are stored.  The oldest are enough to raise the alarm.
 WAITING_MAX = 100
 #: Troubles that show within so many seconds of the first look existed before it.  Usage figures take that long.
@@ -190,7 +194,8 @@ def _present(troubles: Troubles) -> dict[str, _Seen]:
     for kind, (_, plural) in NOUNS.items():
         listed = [one for one in troubles.troubles if one.kind == kind and not one.is_planned]
         if listed and (more := troubles.omitted.get(Kind(kind), 0)):
-            summary, count = f"more than {len(listed)} {plural}", len(listed) + more
+            summary = f"more than {len(listed)} {plural}"
+            count = len(listed) + more
             some = one_line(", ".join(one.name for one in listed[:20]))
             entry = Entry(summary, f"they include {some}", details="argosy doctor")
             present[f"many/{kind}"] = _Seen(Open(kind, "", summary, count=count), entry)
@@ -200,7 +205,8 @@ def _present(troubles: Troubles) -> dict[str, _Seen]:
 
 
 def _seen(trouble: Trouble) -> _Seen:
-    summary, name = one_line(trouble.summary), one_line(trouble.name)
+    summary = one_line(trouble.summary)
+    name = one_line(trouble.name)
     machine = name if trouble.subject is Subject.MACHINE else one_line(trouble.machine)
     fix = f"{trouble.fix} (on {trouble.fix_on})" if trouble.fix_on else trouble.fix
     remedy = ": ".join(filter(None, (one_line(trouble.remedy).rstrip(".:"), one_line(fix))))
@@ -252,7 +258,9 @@ def _groups(troubles: dict[str, _Seen], have_ended: bool) -> list[Group]:
     ordered = sorted(troubles.values(), key=lambda seen: (ranks.get(_group_of(seen), -1), seen.trouble.name))
     groups = []
     for kind, members in groupby(ordered, _group_of):
-        group, names, chars = list(members), [], 0
+        group = list(members)
+        names = []
+        chars = 0
         for seen in group:
             chars += len(seen.trouble.name) + 2
             if chars <= NAMES_CHARS_MAX:

@@ -8,7 +8,8 @@ from .port import Outcome
 from .records import Result, Target
 
 #: Seconds after the first failure; they double with each further one, up to the second value.
-RETRY_S, RETRY_S_MAX = 5.0, 300.0
+RETRY_S = 5.0
+RETRY_S_MAX = 300.0
 
 
 def next_attempt_at(target: Target, test: Result | None, now: float) -> float:

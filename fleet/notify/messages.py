@@ -19,13 +19,15 @@ from .services import Service
 #: The kinds of troubles that are reported, in the order of a message: what one is called, and several.
 NOUNS = {kind.value: KINDS[kind].nouns for kind in NOTIFIED}
 #: Outcomes that are reported once, and have no end.
-UPDATE_LIVE, UPDATE_STOPPED = "update-live", "update-stopped"
+UPDATE_LIVE = "update-live"
+UPDATE_STOPPED = "update-stopped"
 _NEWS = {UPDATE_LIVE: ("updated", "updates"), UPDATE_STOPPED: ("stopped update of", "stopped updates")}
 #: The group of the routes that are down.  It comes first, so that even a message that is cut names the sites.
 SITE_DOWN = "site-down"
 _HEADINGS = NOUNS | _NEWS | {SITE_DOWN: ("outage of", "sites down")}
 #: The most characters of a title, and of one text in a notice.
-TITLE_CHARS_MAX, TEXT_CHARS_MAX = 140, 500
+TITLE_CHARS_MAX = 140
+TEXT_CHARS_MAX = 500
 _NOT_IN_TITLE = re.compile(r"[^A-Za-z0-9._@:/-]")
 #: The first character of a mention or a link.  The @ of an instance's name is none, unless Discord would think so.
 _MENTION = re.compile(r"(?<![A-Za-z0-9])@|@(?=everyone|here)|<(?=[!@#]|[a-z]+:)", re.IGNORECASE)
@@ -61,7 +63,8 @@ def compose(
         taken.append(notice)
     groups = [group for notice in taken for group in notice.groups]
     title = _cut("Argosy: " + "; ".join(_heading(group, cluster) for group in groups), TITLE_CHARS_MAX, "...")
-    title, body = _disarmed(title, service), _cut("\n\n".join(parts), service.chars_max, _CUT)
+    title = _disarmed(title, service)
+    body = _cut("\n\n".join(parts), service.chars_max, _CUT)
     if service.needs_fence:
         body = "```\n" + body.replace("`", "'") + "\n```"
     is_good = all(group.has_ended or group.kind == UPDATE_LIVE for group in groups)
@@ -78,7 +81,8 @@ def trial(target: str, cluster: str) -> Message:
 def _heading(group: Group, cluster: str) -> str:
     one, several = _HEADINGS.get(group.kind, (group.kind, group.kind))  # a later version may have written it
     if group.is_removed:
-        one, several = "removed machine", "removed machines"
+        one = "removed machine"
+        several = "removed machines"
     if group.count != 1 or not group.names:
         text = f"{group.count} {several}"
     else:

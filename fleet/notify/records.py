@@ -8,7 +8,8 @@ from ..records import Record, key_of
 
 NOTIFY = b"/_argosy/notify/"
 #: :class:`Target` by name, and the :class:`Result` of its last test.
-TARGETS, TESTS = NOTIFY + b"targets/", NOTIFY + b"tests/"
+TARGETS = NOTIFY + b"targets/"
+TESTS = NOTIFY + b"tests/"
 #: :class:`Notice` by number, until every target has it.
 NOTICES = NOTIFY + b"notices/"
 #: :class:`Reported`; it exists while a target does.
@@ -18,7 +19,8 @@ WAITING = NOTIFY + b"waiting"
 #: The secrets that hold URLs.  Units and the commands about secrets accept no name with a slash.
 SECRETS_PREFIX = "notify/"
 #: The most targets, and the most notices that are kept for one that fails.
-TARGETS_MAX, NOTICES_MAX = 16, 50
+TARGETS_MAX = 16
+NOTICES_MAX = 50
 _NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,39}\Z")
 
 

@@ -25,7 +25,8 @@ class FormerVolume(Record, frozen=True):
 
 
 #: The id and the name under which 0.3.0 sees the replicated storage as a machine; see ``actors/leader/downgrade.py``.
-STORAGE_ID, STORAGE_NAME = "-", "the replicated storage"
+STORAGE_ID = "-"
+STORAGE_NAME = "the replicated storage"
 
 
 class VolumeCopy(Record, frozen=True):

@@ -51,7 +51,8 @@ class Backlog:
         """Remove the units with the highest priorities; of equal ones, those that were added first."""
         for unit in self._new:
             self._ranked.setdefault(2 * priority(unit) + (unit in self._urgent), {})[unit] = None
-        self._new, self._urgent = {}, set()
+        self._new = {}
+        self._urgent = set()
         taken: list[str] = []
         for rank, units in sorted(self._ranked.items(), reverse=True):
             for unit in list(islice(units, most - len(taken))):

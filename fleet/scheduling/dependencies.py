@@ -21,7 +21,9 @@ from .components import components
 #: Keys of [Unit] that name other units.
 RELATIONS = "Wants Requires Requisite BindsTo PartOf Upholds Conflicts Before After OnFailure OnSuccess".split()
 #: Keys of [X-Argosy] that name services: units, or templates that stand for their instances.  See ``start_order.py``.
-START_AFTER, START_REQUIRES, RESTART_WITH = "StartAfter", "StartRequires", "RestartWith"
+START_AFTER = "StartAfter"
+START_REQUIRES = "StartRequires"
+RESTART_WITH = "RestartWith"
 START_ORDER = (START_AFTER, START_REQUIRES)
 SERVICE_RELATIONS = (*START_ORDER, RESTART_WITH)
 #: Keys whose units are started with the unit.
@@ -269,8 +271,10 @@ def _start_plan(
     find: Callable[[str], UnitSpec | None],
     instances: Callable[[str], list[str]],
 ) -> Plan:
-    out, services = Plan(), set[str]()
-    seen, queue = set(units), list(units)
+    out = Plan()
+    services = set[str]()
+    seen = set(units)
+    queue = list(units)
     for unit in queue:  # the queue grows during the loop
         spec = find(unit)
         if spec is None:
@@ -306,7 +310,8 @@ def _started_with(pod: str, specs: Mapping[str, UnitSpec]) -> list[str]:
 
 
 def _stop_plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec]) -> Plan:
-    seen, queue = set(units), list(units)
+    seen = set(units)
+    queue = list(units)
     dependents = _naming(specs, _FOLLOWS)
     clients = _naming(specs, (RESTART_WITH,)) if verb == "restart" else {}
     for unit in queue:  # the queue grows during the loop

@@ -59,7 +59,8 @@ class DependencyIndex:
         return self._has_group(unit)
 
     def _has_group(self, unit: str) -> bool:
-        relations, peers = self._relations, self._peers
+        relations = self._relations
+        peers = self._peers
         return bool(relations.targets(unit) or relations.sources(unit) or peers.targets(unit) or peers.sources(unit))
 
     def _replace_edges(self, unit: str, spec: UnitSpec | None) -> None:

@@ -35,7 +35,8 @@ def _is_busy(volume: str, state: Placements) -> bool:
 
 def find_obstacle(spec: UnitSpec, state: Placements) -> Obstacle | None:
     """What keeps a unit from the machine that suits it best; None if that is none of the known kinds."""
-    machine, volumes = placement.best_machine(spec, state), state.volumes
+    machine = placement.best_machine(spec, state)
+    volumes = state.volumes
     for volume in spec.volumes:
         home = volumes.home(volume, spec.name.full)
         if home and home not in state.machines and not _is_busy(volume, state):

@@ -17,7 +17,8 @@ def stop_order(specs: Mapping[str, UnitSpec], units: Collection[str]) -> Topolog
     Only the storage's daemons stop after it: the others may write to the end.
     The result also has a node for each service that others wait for, whose name is that of no unit.
     """
-    graph, order = Graph(specs), TopologicalSorter[str]()
+    graph = Graph(specs)
+    order = TopologicalSorter[str]()
     for unit in units:
         order.add(unit, *graph.followers.get(unit, ()))
     for service, clients in graph.clients.items():

@@ -82,7 +82,8 @@ def document_of(section: Struct) -> dict[str, Value]:
     """Return a section as the file has it, without the settings that are empty or have their initial value."""
     document = {}
     for field in fields_of(type(section)):
-        value, shape = getattr(section, field.name), shape_of(field.type)
+        value = getattr(section, field.name)
+        shape = shape_of(field.type)
         if value is not None and value != shape.initial and (written := spelled(value, shape)) not in ("", [], {}):
             document[field.encode_name] = written
     return document

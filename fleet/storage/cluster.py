@@ -13,13 +13,16 @@ CLUSTER = STORAGE + b"cluster"
 #: Text: why the last ``storage enable`` was rolled back, once its record is gone.
 FAILURE = STORAGE + b"failure"
 #: Secrets: the key of the clients' user, and the seed from which the members derive all keys.
-CLIENT_KEY, SERVER_SEED = "storage/client", "storage/servers"
+CLIENT_KEY = "storage/client"
+SERVER_SEED = "storage/servers"
 
 #: The copies of all data, and how many of them a write needs.
-COPIES, COPIES_MIN = 3, 2
+COPIES = 3
+COPIES_MIN = 2
 MONITOR_PORT = 3300
 #: Bytes of each disk that Ceph needs for itself, and the share of the rest that volumes and snapshots may have.
-OVERHEAD_BYTES, USABLE_SHARE = 512 * 1024**2, 0.8
+OVERHEAD_BYTES = 512 * 1024**2
+USABLE_SHARE = 0.8
 
 
 class Phase(StrEnum):

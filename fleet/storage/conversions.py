@@ -52,7 +52,8 @@ def kept_as(operation: VolumeOperation) -> str:
 
 def refusal(operation: VolumeOperation, ledger: Ledger) -> str:
     """Why the storage cannot take the data that the check has measured; empty if it can."""
-    volume, record = operation.volume, record_of(operation, ledger)
+    volume = operation.volume
+    record = record_of(operation, ledger)
     if operation.creates is not None:
         if volume in ledger.volumes:
             return f"the replicated storage has a volume {volume}, or is still deleting one"

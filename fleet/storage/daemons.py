@@ -5,9 +5,12 @@ from __future__ import annotations
 from enum import StrEnum
 
 #: A machine's metadata, which only the leader sets: every member has a disk, and some also a monitor.
-ROLE_KEY, DISK_ROLE, MONITOR_ROLE = "argosy.storage", "disk", "monitor"
+ROLE_KEY = "argosy.storage"
+DISK_ROLE = "disk"
+MONITOR_ROLE = "monitor"
 #: The variables in which a unit gets its configuration file and the name of its daemon.
-CONFIG_VARIABLE, NAME_VARIABLE = "ARGOSY_STORAGE_CONFIG", "ARGOSY_STORAGE_NAME"
+CONFIG_VARIABLE = "ARGOSY_STORAGE_CONFIG"
+NAME_VARIABLE = "ARGOSY_STORAGE_NAME"
 
 
 class Daemon(StrEnum):

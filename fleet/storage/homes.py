@@ -27,7 +27,9 @@ def block_volumes(spec: UnitSpec, state: Placements) -> list[str]:
 
 def group_of(volume: str, state: Placements, users_of: Callable[[str], Iterable[str]]) -> Group:
     """The group of a volume; ``users_of``: the units of a volume that need a machine."""
-    todo, seen, units = [volume], {volume}, dict[str, UnitSpec]()
+    todo = [volume]
+    seen = {volume}
+    units = dict[str, UnitSpec]()
     while todo:
         users = set(users_of(todo.pop()))
         for unit in sorted((users | state.pods_of(users)) - units.keys()):
@@ -64,7 +66,8 @@ def choose(group: Group, state: Placements) -> str:
     placed = {spec.name.full for spec in group.units if spec.name.full in state.where}
     good = sorted({home for home in group.homes.values() if can_stay(home, state)})
     is_settled = len(set(group.homes.values())) == 1 and bool(good)
-    best, most = "", 0 if group.units else -1
+    best = ""
+    most = 0 if group.units else -1
     with _lifted(group, state):
         if is_settled:
             most = len(placed | _fitting(group, good[0], state))

@@ -118,7 +118,8 @@ def _with_outdated(status: StorageStatus, members: Collection[Member], survey: S
 
 
 def _member_status(member: Member, survey: Survey, problem: str) -> MemberStatus:
-    disk, step = _disk(member, survey), member.size // 100
+    disk = _disk(member, survey)
+    step = member.size // 100
     if not problem and disk.is_stuck:
         problem = "its disk does not answer in time"
     if not problem and (daemon := missing_daemon(member, survey)):

@@ -12,7 +12,8 @@ from .snapshots import Snapshots, VolumeSnapshot
 from .volumes import DEFAULT_SIZE, ReplicatedVolume, VolumeUsage, creation_refusal, free_room
 
 #: Sizes that Argosy chooses are multiples of the first, and a new volume has at most the second.
-STEP_BYTES, FIRST_BYTES_MAX = 64 * 1024**2, 10 * 1024**3
+STEP_BYTES = 64 * 1024**2
+FIRST_BYTES_MAX = 10 * 1024**3
 #: The share of a volume's bytes or inodes that is used when it grows.
 GROWS_AT = 0.7
 

@@ -23,7 +23,9 @@ MEMORY_MIN = 1750 * 1024**2
 #: What must be unused of it: as much as the units of the daemons reserve.
 AVAILABLE_MIN = 768 * 1024**2
 #: The smallest disk, the largest file that is made unasked, and what a file leaves free for everything else.
-SIZE_MIN, DEFAULT_SIZE_MAX, SPARE_BYTES = 2 * GIB, 100 * GIB, 2 * GIB
+SIZE_MIN = 2 * GIB
+DEFAULT_SIZE_MAX = 100 * GIB
+SPARE_BYTES = 2 * GIB
 ROUND_TRIP_S_MAX = distances.ROUND_TRIP_S_MAX
 #: The monitors' leases last a second.
 CLOCK_SKEW_S_MAX = 0.1
@@ -63,8 +65,10 @@ def default_size(cluster: StorageCluster, applicants: Sequence[Applicant]) -> in
 
 def objections(cluster: StorageCluster, applicant: Applicant, file_size: int) -> list[str]:
     """Why a machine cannot become a member."""
-    fitness, found = applicant.fitness, list(applicant.fitness.problems)
-    size, least = applicant.size(file_size), max(SIZE_MIN, smallest_disk(cluster))
+    fitness = applicant.fitness
+    found = list(applicant.fitness.problems)
+    size = applicant.size(file_size)
+    least = max(SIZE_MIN, smallest_disk(cluster))
     if not applicant.address:
         found.append("it is not in the private network; see 'argosy network status'")
     if 0 < applicant.memory < MEMORY_MIN:
@@ -146,7 +150,8 @@ def advance(
     cluster: StorageCluster, survey: Survey | None, status: StorageStatus, known: Collection[str], now: float
 ) -> StorageCluster:
     """The next record; ``known``: the members that are still machines of the cluster."""
-    new, is_late = [one for one in cluster.members if one.phase is Phase.CREATING], now > cluster.since + CREATE_S
+    new = [one for one in cluster.members if one.phase is Phase.CREATING]
+    is_late = now > cluster.since + CREATE_S
     failure = f"the servers did not start within {CREATE_S:g} s, and were removed again: {status.reason}"
     if cluster.phase is Phase.CREATING:
         if status.survives_a_loss:

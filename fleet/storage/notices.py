@@ -11,7 +11,10 @@ from .cluster import StorageCluster
 from .server_port import Survey
 from .status import Notice
 
-CLOCK, DAMAGE, NO_MANAGER, HOUSEKEEPING = "clock", "damage", "no-manager", "housekeeping"
+CLOCK = "clock"
+DAMAGE = "damage"
+NO_MANAGER = "no-manager"
+HOUSEKEEPING = "housekeeping"
 #: The difference between the monitors' clocks that is reported.  From a second on, their leases end too early.
 SKEW_S = 0.3
 #: Seconds for which a disk is named at least, since its count of errors ends with its OSD.

@@ -43,7 +43,8 @@ def yielding(ledger: Ledger, busy: Container[str] = (), spared: Container[str] =
     ``busy``: volumes whose snapshots are being read.  The snapshots of one moment go together.
     """
     found = [victim for victim, _ in _all(ledger, busy) if victim.snapshot.yields]
-    lacking, chosen = -ledger.spare, list[Victim]()
+    lacking = -ledger.spare
+    chosen = list[Victim]()
     for victim in sorted(found, key=lambda one: (one.snapshot.name in spared, one.snapshot.time, one.snapshot.name)):
         if lacking <= 0 and (not chosen or chosen[-1].snapshot.name != victim.snapshot.name):
             break
@@ -73,7 +74,8 @@ def reclaimed(ledger: Ledger, busy: Container[str] = ()) -> tuple[str, list[Vict
             continue
         copies = [(one, entries) for one, entries in _all(ledger, busy) if one.snapshot.cause == RESTORE]
         order = sorted(copies, key=lambda pair: (pair[0].snapshot in precious(pair[1]), pair[0].snapshot.time))
-        after, chosen = ledger, list[Victim]()
+        after = ledger
+        chosen = list[Victim]()
         for victim, _ in order:
             after = _without(after, victim)
             chosen.append(victim)

@@ -9,7 +9,8 @@ import struct
 #: A seed that begins like this gives keys of that type.  Any other gives ``aes``, which has CVE-2025-30156.
 AES256K = "aes256k:"
 #: Ceph's number of each type, and the bytes of its secret.
-_AES_FORM, _AES256K_FORM = (1, 16), (2, 32)
+_AES_FORM = (1, 16)
+_AES256K_FORM = (2, 32)
 
 
 def derive_key(seed: str, user: str) -> str:

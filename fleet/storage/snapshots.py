@@ -17,9 +17,12 @@ from .cluster import STORAGE
 #: :class:`Snapshots`, by a volume's name in the storage.
 SNAPSHOTS = STORAGE + b"snapshots/"
 
-RELEASE, RESTORE, BACKUP = "before-release", "before-restore", "backup"
+RELEASE = "before-release"
+RESTORE = "before-restore"
+BACKUP = "backup"
 #: How many snapshots of a volume are kept from before jobs, new images and restores, each; and for how many seconds.
-KEPT_MAX, KEPT_S = 3, 7 * 24 * 3600.0
+KEPT_MAX = 3
+KEPT_S = 7 * 24 * 3600.0
 #: Restores belong to one series while no more seconds lie between two.
 SERIES_S = 24 * 3600.0
 #: A backup deletes its snapshot.  If its machine is lost, that happens after so many seconds.

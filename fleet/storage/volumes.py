@@ -21,7 +21,8 @@ from .snapshots import Snapshots
 #: :class:`ReplicatedVolume`, by the name that units use.
 REPLICATED = STORAGE + b"volumes/"
 #: :class:`Clients` and :class:`VolumeUsage`, by the name in the storage.
-CLIENTS, USAGE = STORAGE + b"clients/", STORAGE + b"usage/"
+CLIENTS = STORAGE + b"clients/"
+USAGE = STORAGE + b"usage/"
 
 DEFAULT_SIZE = 1024**3
 REPLICATED_MAX = 1_000
@@ -143,7 +144,8 @@ def creation_refusal(
         return "the connected Ceph has no file system for shared volumes"
     if len(volumes) + len(new) > REPLICATED_MAX:
         return f"replicated_max: a cluster has at most {REPLICATED_MAX} replicated volumes"
-    needed, free = sum(one.size for one in new if not one.yields), free_room(cluster, volumes, snapshots)
+    needed = sum(one.size for one in new if not one.yields)
+    free = free_room(cluster, volumes, snapshots)
     if needed > free:
         return (
             f"{format_size(needed)} of replicated storage are needed, and {format_size(free)} of "

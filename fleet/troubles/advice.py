@@ -24,7 +24,9 @@ from .trouble import Kind, Severity, argosy, deploy_again, id_of
 _DAY_S = 86400
 #: Seconds before its end from which a certificate is a problem: a host's, the authority's, and a context's.  All but
 #: those of ``access grant`` are renewed much earlier by themselves.
-HOST_CERTIFICATE_S, AUTHORITY_S, CONTEXT_S = 60 * _DAY_S, 365 * _DAY_S, 30 * _DAY_S
+HOST_CERTIFICATE_S = 60 * _DAY_S
+AUTHORITY_S = 365 * _DAY_S
+CONTEXT_S = 30 * _DAY_S
 #: What to do without a valid context file.
 NEW_CONTEXT = "Get a new context file. Any administrator can make one, and so can root on a voter, who needs none"
 #: Machines with an ingress from which fewer are recommended, unless the operator has chosen them.
@@ -50,7 +52,9 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
     """
     if voters.margin > 0:
         return []
-    count, silent, unable = len(voters.voting), voters.silent, voters.unable
+    count = len(voters.voting)
+    silent = voters.silent
+    unable = voters.unable
     causes = [
         f"{some(names)}: {what}" for names, what in ((silent, "not responding"), (unable, "cannot write")) if names
     ]
@@ -139,12 +143,11 @@ def _is_version(text: str) -> bool:
 
 def _of_version(ident: str, summary: str, reason: str, has_slots: bool) -> Problem:
     if has_slots:
-        remedy, fix = (
-            "Roll out the release, unless a rollout is already in progress",
-            argosy("release", "rollout", "VERSION"),
-        )
+        remedy = "Roll out the release, unless a rollout is already in progress"
+        fix = argosy("release", "rollout", "VERSION")
     else:
-        remedy, fix = "Upgrade them", argosy("cluster", "upgrade")
+        remedy = "Upgrade them"
+        fix = argosy("cluster", "upgrade")
     details = argosy("release", "status") if has_slots else argosy("machine", "list")
     return Problem(
         check=Check.VERSIONS, id=ident, summary=summary, reason=reason, remedy=remedy, fix=fix, details=details

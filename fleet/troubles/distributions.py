@@ -12,7 +12,8 @@ from . import unpatched
 from .report import Check, Problem, as_problem, some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
-_DETAILS, _ENABLE = argosy("machine", "updates"), argosy("machine", "updates", "enable")
+_DETAILS = argosy("machine", "updates")
+_ENABLE = argosy("machine", "updates", "enable")
 #: The most machines that a fix names.
 FIXED_MAX = 10
 
@@ -37,10 +38,8 @@ def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
     """Pending reboots, updates that fail or are not coordinated, and machines that differ."""
     states = {machine.name: machine.distribution for machine in machines if machine.distribution is not None}
     if due := sorted(name for name, state in states.items() if state.needs_reboot):
-        reason, fix = (
-            f"{some(due)}: installed updates take effect only after a reboot",
-            argosy("machine", "reboot", *due[:FIXED_MAX]),
-        )
+        reason = f"{some(due)}: installed updates take effect only after a reboot"
+        fix = argosy("machine", "reboot", *due[:FIXED_MAX])
         yield _problem("reboot-required", "machines need a reboot", reason, "Reboot them, one at a time", fix)
     if problems := {name: state.problem for name, state in states.items() if state.problem}:
         yield as_problem(unpatched.failing("", problems))  # An older leader does not list it among its troubles.
@@ -54,10 +53,8 @@ def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
             _ENABLE,
         )
     if differences := list(_differences(machines)):
-        summary, remedy = (
-            "machines with the same distribution have different kernel or Docker versions",
-            "Update them manually, or enable automatic security updates",
-        )
+        summary = "machines with the same distribution have different kernel or Docker versions"
+        remedy = "Update them manually, or enable automatic security updates"
         yield _problem("distributions", summary, some(differences), remedy, _ENABLE)
 
 

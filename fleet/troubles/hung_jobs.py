@@ -10,7 +10,8 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
 
 #: A run is a trouble once it has skipped so many turns, and has lasted so many seconds.
-SKIPPED_TURNS, RUN_S_MIN = 3, 60.0
+SKIPPED_TURNS = 3
+RUN_S_MIN = 60.0
 #: After so many seconds one skipped turn is enough: a monthly job must not hang for three months.
 _LONG_RUN_S = 6 * 3600.0
 
@@ -25,7 +26,8 @@ def overdue_at(timers: Iterable[TimerSpec], since: float) -> float | None:
             for _ in range(SKIPPED_TURNS):
                 if moment is not None and (moment := calendar.next_tick(moment)) is not None:
                     turns.add(moment)
-    due, limits = sorted(turns), ((SKIPPED_TURNS, RUN_S_MIN), (1, _LONG_RUN_S))
+    due = sorted(turns)
+    limits = ((SKIPPED_TURNS, RUN_S_MIN), (1, _LONG_RUN_S))
     return min((max(due[count - 1], since + seconds) for count, seconds in limits if len(due) >= count), default=None)
 
 

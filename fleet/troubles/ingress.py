@@ -159,19 +159,17 @@ def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:
     if row.state is State.PROVISIONAL and is_ordered and inventory.directory and not inventory.order_of(host).problem:
         return None  # the first order has not failed
     if row.state is State.UNREADABLE:
-        remedy, fix = (
-            "Use your recovery key to make the cluster's secrets readable again",
-            argosy("secret", "recover", "FILE"),
-        )
+        remedy = "Use your recovery key to make the cluster's secrets readable again"
+        fix = argosy("secret", "recover", "FILE")
     elif row.source == Source.OPERATOR or (row.state is State.PROVISIONAL and not is_ordered):
-        remedy, fix = "Add a new certificate", argosy("certificate", "add", "FILE")
+        remedy = "Add a new certificate"
+        fix = argosy("certificate", "add", "FILE")
     elif is_ordered and not inventory.directory:
-        remedy, fix = (
-            f"Configure an ACME server, or remove tls={Tls.ACME} from the route",
-            argosy("ingress", "enable", "--acme", "URL"),
-        )
+        remedy = f"Configure an ACME server, or remove tls={Tls.ACME} from the route"
+        fix = argosy("ingress", "enable", "--acme", "URL")
     else:
-        remedy, fix = "Fix the cause, and retry now", argosy("certificate", "renew", host)
+        remedy = "Fix the cause, and retry now"
+        fix = argosy("certificate", "renew", host)
     return Trouble(
         id=id_of(Kind.CERTIFICATE, "ingress", row.name),
         kind=Kind.CERTIFICATE,

@@ -33,9 +33,11 @@ def of_clocks(readings: Mapping[str, Reading]) -> tuple[list[Problem], list[str]
     """
     precise = [one for one in readings.values() if one.error_s <= SKEW_S / 4]
     reference = median_low(precise) if precise else Reading(0.0, 0.0)
-    problems, unknown = [], []
+    problems = []
+    unknown = []
     for name, one in sorted(readings.items()):
-        offset, error = one.offset_s - reference.offset_s, one.error_s + reference.error_s
+        offset = one.offset_s - reference.offset_s
+        error = one.error_s + reference.error_s
         if abs(offset) - error > SKEW_S:
             problems.append(_skewed(name, offset, error))
         elif abs(offset) + error > SKEW_S:

@@ -31,11 +31,14 @@ def with_application(trouble: Trouble) -> Trouble:
 
 def image_gone(tag: str, digest: str, unit: str, app: str, is_restorable: bool) -> Problem:
     """No live machine keeps a pushed image that a unit names; ``is_restorable``: see :func:`with_application`."""
-    remedy, fix = "Push the image again; if it has changed, update the unit as well", argosy("image", "push", tag)
+    remedy = "Push the image again; if it has changed, update the unit as well"
+    fix = argosy("image", "push", tag)
     if is_restorable:
-        remedy, fix = "Restore the application; its backup includes its images", argosy("app", "restore", app)
+        remedy = "Restore the application; its backup includes its images"
+        fix = argosy("app", "restore", app)
     elif app:
-        remedy, fix = "Push the image again, or redeploy the application if it builds the image", deploy_again(app)
+        remedy = "Push the image again, or redeploy the application if it builds the image"
+        fix = deploy_again(app)
     return Problem(
         check=Check.UNITS,
         id=f"image-gone/{digest.removeprefix('sha256:')[:12]}",

@@ -119,7 +119,8 @@ def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: 
 
 def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write: bool) -> Trouble:
     if summary == ProblemCode.DISK_FULL:
-        kind, (remedy, fix) = Kind.DISK_FULL, _make_room(set(re.findall(r"\(for ([^)]*)\)", reason)))
+        kind = Kind.DISK_FULL
+        (remedy, fix) = _make_room(set(re.findall(r"\(for ([^)]*)\)", reason)))
         return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, remedy, fix)
     kind = Kind.CERTIFICATE if summary == ProblemCode.CERTIFICATE_NOT_RENEWED else Kind.MACHINE_PROBLEM
     remedy, fix = _REPAIRS.get(
@@ -147,8 +148,10 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
 
 def disk_low(machine: str, name: str, disk: Disk) -> Trouble:
     """The fullest disk of a machine is nearly full."""
-    kind, reason = Kind.DISK_LOW, f"{disk.path} is {disk.used:.0%} full, with {disk.free_bytes // _MIB} MiB free"
-    summary, (remedy, fix) = f"a disk of {name} is nearly full", _make_room(set(disk.uses))
+    kind = Kind.DISK_LOW
+    reason = f"{disk.path} is {disk.used:.0%} full, with {disk.free_bytes // _MIB} MiB free"
+    summary = f"a disk of {name} is nearly full"
+    (remedy, fix) = _make_room(set(disk.uses))
     return replace(_trouble(id_of(kind, machine), kind, name, summary, reason, remedy, fix), severity=Severity.WARNING)
 
 

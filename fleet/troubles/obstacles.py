@@ -40,7 +40,8 @@ def of_container(spec: UnitSpec) -> Iterator[Obstacle]:
     """What a container has of its machine, apart from volumes.  A global unit has that on every machine."""
     if spec.container is None or spec.is_global:
         return
-    unit, service = spec.name.template or spec.name.full, _service(spec)
+    unit = spec.name.template or spec.name.full
+    service = _service(spec)
     yield from _published_ports(spec, spec.container, unit, service)
     if "host" in spec.container.networks and not spec.is_job:
         reason = f"{service} uses the machine's network, so any port that it opens changes its address in a failover"

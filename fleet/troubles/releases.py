@@ -117,9 +117,11 @@ def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, f
     )
     if is_canceled or record.is_given_up or (until is not None and now >= until):
         return None
-    remedy, fix = "Fix the cause or revert the change, and update the unit again", deploy_again("")
+    remedy = "Fix the cause or revert the change, and update the unit again"
+    fix = deploy_again("")
     if is_paused:
-        remedy, fix = "Fix the cause and resume the rollout, or roll it back", argosy("unit", "rollback", unit)
+        remedy = "Fix the cause and resume the rollout, or roll it back"
+        fix = argosy("unit", "rollback", unit)
     trouble = Trouble(
         id=id_of(Kind.RELEASE_FAILED, unit, f"{record.began:.0f}"),
         kind=Kind.RELEASE_FAILED,

@@ -15,7 +15,8 @@ from .kinds import Check as Check  # noqa: PLC0414 - it is part of this module's
 from .trouble import TEXT_CHARS_MAX, Severity, Trouble, Troubles
 
 #: Problems that a report has of one check, beside the troubles; and the names in one sentence.
-PROBLEMS_MAX, NAMES_MAX = 100, 5
+PROBLEMS_MAX = 100
+NAMES_MAX = 5
 #: The first part of the id of an obstacle to failover.
 OBSTACLE = "obstacle"
 #: The ids of the findings about the cluster that concern each application.

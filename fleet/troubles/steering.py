@@ -15,15 +15,18 @@ def of_steering(problems: Mapping[str, str], is_moving: bool) -> list[Trouble]:
     for subject, problem in problems.items():
         is_down = subject == "address" and is_moving and problem != UNCONFIRMED
         if subject in ("records", "zone"):
-            summary, fix = "DNS records would not follow a failover", argosy("ingress", "dns", "enable", "--help")
+            summary = "DNS records would not follow a failover"
+            fix = argosy("ingress", "dns", "enable", "--help")
         else:
-            summary, fix = "the floating address would not follow a failover", argosy("ingress", "enable")
+            summary = "the floating address would not follow a failover"
+            fix = argosy("ingress", "enable")
         remedy = "Fix the cause, and check the result"
         if subject == "zone":
             summary = "other DNS records have changed during an update"
             remedy = "Restore them at the provider, unless that was your own edit. Then enable the records again"
         if problem == UNCONFIRMED:
-            remedy, fix = "If this cluster replaces the old one, confirm that", argosy("ingress", "confirm")
+            remedy = "If this cluster replaces the old one, confirm that"
+            fix = argosy("ingress", "confirm")
         trouble = Trouble(
             id=id_of(Kind.ROUTE_DOWN, "steering", subject),
             kind=Kind.ROUTE_DOWN,

@@ -28,7 +28,8 @@ RESULTS = {
     "start-limit-hit": "it was started too often",
 }
 #: A restart loop: so many runs in a row have failed, each within so many seconds.
-LOOP_RUNS, SHORT_RUN_S = 3, 300.0
+LOOP_RUNS = 3
+SHORT_RUN_S = 300.0
 #: A loop has ended after so many seconds of running, or twice its longest run.  So many seconds for all its runs
 #: make a loop even of clean exits.
 CALM_S = 60.0
@@ -149,7 +150,8 @@ def _loop(copy: Copy, state: StateRecord) -> Trouble:
 
 def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since: float, cause: Cause) -> Trouble:
     if result == "oom-kill":
-        remedy, fix = "Raise the memory limit, and deploy again", deploy_again(copy.app)
+        remedy = "Raise the memory limit, and deploy again"
+        fix = deploy_again(copy.app)
     elif copy.app and cause is Cause.IMAGE_DELETED:
         remedy = "The registry no longer has this image. Deploy the image that its tag now points to"
         fix = f"{deploy_again(copy.app)} --pull"
@@ -204,16 +206,12 @@ def unplaced(copy: Copy, volume: str = "") -> Trouble:
         fix = argosy("volume", "restore", volume, "--machine", "MACHINE")
     elif copy.machine:
         reason = f"its machine {copy.machine} is lost"
-        remedy, fix = (
-            f"Start {copy.machine}; if it is permanently lost, remove it",
-            argosy("machine", "remove", copy.machine),
-        )
+        remedy = f"Start {copy.machine}; if it is permanently lost, remove it"
+        fix = argosy("machine", "remove", copy.machine)
     else:
         reason = "no machine can take it"
-        remedy, fix = (
-            "Add a machine that meets the unit's requirements, or relax them and deploy again",
-            deploy_again(copy.app),
-        )
+        remedy = "Add a machine that meets the unit's requirements, or relax them and deploy again"
+        fix = deploy_again(copy.app)
     found = _trouble(copy, Kind.UNIT_UNPLACED, "cannot be scheduled", reason, remedy, fix)
     return replace(found, details=argosy("unit", "why", copy.unit))
 
@@ -237,7 +235,8 @@ def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) ->
     if trouble.machine:
         is_said = obstacle is not None and obstacle.kind is ObstacleKind.LOST_VOLUME
         return trouble if is_said else replace(trouble, reason=f"{trouble.reason}; {refusal}")
-    remedy, fix = trouble.remedy, trouble.fix
+    remedy = trouble.remedy
+    fix = trouble.fix
     match obstacle:
         case Obstacle(ObstacleKind.MISSING_LABEL, label):
             remedy = "Correct the placement constraint, or add that label to a machine"
@@ -246,11 +245,13 @@ def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) ->
             remedy = "Fix the error that 'argosy volume list' shows, and try again"
             fix = argosy("volume", "restore", volume, "REPOSITORY", "--machine", "MACHINE")
         case Obstacle(ObstacleKind.VOLUME_OPERATION):
-            remedy, fix = "Wait for the operation to finish. To see its progress", argosy("volume", "list")
+            remedy = "Wait for the operation to finish. To see its progress"
+            fix = argosy("volume", "list")
         case Obstacle(ObstacleKind.PINNED):
             remedy = "Add that machine, free resources on it, or pin the unit to another machine and deploy again"
         case Obstacle(ObstacleKind.DRAIN):
-            remedy, fix = "Add a machine, or undrain one", argosy("machine", "undrain", "MACHINE")
+            remedy = "Add a machine, or undrain one"
+            fix = argosy("machine", "undrain", "MACHINE")
     return replace(trouble, reason=f"{trouble.reason}: {refusal}", remedy=remedy, fix=fix)
 
 
@@ -258,9 +259,11 @@ def of_backup(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
     """The trouble of a backup's service, which lasts until a run succeeds; ``content``: its file."""
     last = state.runs[-1] if state.runs else None
     if state.active == "failed":
-        reason, since = _why_failed(state), state.since
+        reason = _why_failed(state)
+        since = state.since
     elif state.is_busy and last is not None and last.result != "success":
-        reason, since = f"{last.exit or last.result}; the next attempt is running", last.ended
+        reason = f"{last.exit or last.result}; the next attempt is running"
+        since = last.ended
     else:
         return None
     volume = found[1] if (found := re.search(r"^WithVolumes=(\S+)", content, re.MULTILINE)) else copy.unit

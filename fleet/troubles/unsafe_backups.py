@@ -51,9 +51,13 @@ def trouble(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
         name = _volumes(content)[0]
         app = copy.app
     elif task.is_of_cluster:
-        subject, name, app = Subject.CLUSTER, "cluster", ""
+        subject = Subject.CLUSTER
+        name = "cluster"
+        app = ""
     else:
-        subject, name, app = Subject.APP, task.application, task.application
+        subject = Subject.APP
+        name = task.application
+        app = task.application
     return Trouble(
         id=problem.id,
         kind=Kind.BACKUP_FAILED,

@@ -104,7 +104,9 @@ def first_since_0_4(settings: Sequence[Setting]) -> Setting | None:
 
 
 def _is_new(setting: Setting, is_timer: bool) -> bool:
-    section, key, value = setting.section, setting.key, setting.value
+    section = setting.section
+    key = setting.key
+    value = setting.value
     if section not in _SECTIONS or (key.startswith("X-") and section != "X-Fleet"):
         return False
     if is_timer:
@@ -118,7 +120,8 @@ def _is_new(setting: Setting, is_timer: bool) -> bool:
 
 
 def _persistent_without_calendar(last: dict[tuple[str, str], Setting]) -> Setting | None:
-    persistent, calendar = last.get(("Timer", "Persistent")), last.get(("Timer", "OnCalendar"))
+    persistent = last.get(("Timer", "Persistent"))
+    calendar = last.get(("Timer", "OnCalendar"))
     is_set = persistent is not None and persistent.value.lower() not in syntax.FALSE
     return persistent if is_set and not (calendar and calendar.value) else None
 

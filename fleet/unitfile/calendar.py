@@ -142,15 +142,19 @@ class Calendar:
     def _day_from(self, year: int, month: int, day: int) -> date | None:
         while (found_year := _first(self.year, year, YEAR_MAX)) is not None:
             if found_year > year:
-                month, day = 1, 1
+                month = 1
+                day = 1
             while (found_month := _first(self.month, month, 12)) is not None:
                 if found_month > month:
                     day = 1
                 found_day = self._day_in(found_year, found_month, day)
                 if found_day is not None:
                     return date(found_year, found_month, found_day)
-                month, day = found_month + 1, 1
-            year, month, day = found_year + 1, 1, 1
+                month = found_month + 1
+                day = 1
+            year = found_year + 1
+            month = 1
+            day = 1
         return None
 
     def _day_in(self, year: int, month: int, day: int) -> int | None:
@@ -166,15 +170,19 @@ class Calendar:
     def _time_from(self, hour: int, minute: int, microsecond: int) -> tuple[int, int, int] | None:
         while (found_hour := _first(self.hour, hour, 23)) is not None:
             if found_hour > hour:
-                minute, microsecond = 0, 0
+                minute = 0
+                microsecond = 0
             while (found_minute := _first(self.minute, minute, 59)) is not None:
                 if found_minute > minute:
                     microsecond = 0
                 found = _first(self.microsecond, microsecond, 60 * _SECOND - 1)
                 if found is not None:
                     return found_hour, found_minute, found
-                minute, microsecond = found_minute + 1, 0
-            hour, minute, microsecond = found_hour + 1, 0, 0
+                minute = found_minute + 1
+                microsecond = 0
+            hour = found_hour + 1
+            minute = 0
+            microsecond = 0
         return None
 
 
@@ -248,7 +256,8 @@ def _gap_end(wall: datetime, zone: tzinfo | None) -> datetime:
 
 def _next_fold(second: int, zone: tzinfo | None) -> int | None:
     """When the clock is set back, if that will repeat the local time of ``second``; both in seconds."""
-    low, high = second, _instant(_wall(second * _SECOND, zone).replace(fold=1), zone) // _SECOND
+    low = second
+    high = _instant(_wall(second * _SECOND, zone).replace(fold=1), zone) // _SECOND
     if high <= low:
         return None
     return low + bisect_left(range(low, high), 1, key=lambda at: _wall(at * _SECOND, zone).fold)
@@ -336,7 +345,8 @@ def _weekdays(word: str) -> tuple[int, ...]:
         names = [name for name in match.groups() if name] if match else [entry]
         if any(name not in _WEEKDAY_NUMBERS for name in names):
             raise ValueError(f"the weekday {entry!r}: Mon to Sun, Monday to Sunday and Mon..Fri are accepted")
-        first, last = _WEEKDAY_NUMBERS[names[0]], _WEEKDAY_NUMBERS[names[-1]]
+        first = _WEEKDAY_NUMBERS[names[0]]
+        last = _WEEKDAY_NUMBERS[names[-1]]
         if first > last:
             raise ValueError(f"the weekday {entry!r} runs backwards: a week goes from Mon to Sun")
         found.update(range(first, last + 1))
@@ -411,7 +421,8 @@ def _span(part: str, entry: str, low: int, high: int, from_end: bool) -> Span:
     if step == 0 or step > _NUMBER_MAX:
         raise ValueError(f"the {part} {entry!r} has an invalid step: 1 or more is accepted")
     if part == "year":
-        start, stop = _full_year(start), _full_year(stop)
+        start = _full_year(start)
+        stop = _full_year(stop)
     if not low <= start <= high or stop > high or (match[2] and stop < low):
         shown = "0 to 59.999999" if seconds else f"{low} to {high}"
         raise ValueError(f"the {part} {entry!r} is out of range: {shown} are accepted")
@@ -452,7 +463,8 @@ def _weekdays_text(weekdays: tuple[int, ...]) -> str:
             runs.append([weekday])
     out: list[str] = []
     for run in runs:
-        first, last = _WEEKDAYS[run[0]][:3], _WEEKDAYS[run[-1]][:3]
+        first = _WEEKDAYS[run[0]][:3]
+        last = _WEEKDAYS[run[-1]][:3]
         out += [first] if len(run) == 1 else [first, last] if len(run) == 2 else [f"{first}..{last}"]
     return ",".join(out)
 

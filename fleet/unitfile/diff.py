@@ -10,7 +10,8 @@ ALIGNED_LINES_MAX = 500
 
 def lines(stored: str, new: str) -> list[str]:
     """A unified diff; of long files, the lines that only one of them has."""
-    before, after = stored.splitlines(), new.splitlines()
+    before = stored.splitlines()
+    after = new.splitlines()
     if max(len(before), len(after)) <= ALIGNED_LINES_MAX:
         return list(difflib.unified_diff(before, after, "stored", "new", lineterm="", n=1))
     if before == after:

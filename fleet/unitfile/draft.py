@@ -68,7 +68,8 @@ class Draft(Generic[S]):
         return [self.expand(word) for word in words]
 
     def _specifier(self, letter: str) -> str | None:
-        name, machine = self.name, self.machine
+        name = self.name
+        machine = self.machine
         self.specifiers.add(letter)
         if letter in _RELEASE:
             return dict(machine.release).get(_RELEASE[letter], "") if machine.release else _ANY_RELEASE

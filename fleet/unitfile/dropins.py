@@ -111,7 +111,8 @@ def _append(path: str, text: str, parts: Sequence[Part]) -> tuple[str, Origins]:
     if not parts:
         return text, Origins()
     check_size(path, len(parts), len(text) + sum(len(part) for _, part in parts))
-    whole, origins = text, Origins([1], [path])
+    whole = text
+    origins = Origins([1], [path])
     for name, part in sorted(parts, key=_order):
         lines = [line.strip() for line in part.split("\n")]
         begun = next((n for n, line in enumerate(lines, 1) if line and line[0] not in "#;"), 0)

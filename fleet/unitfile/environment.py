@@ -61,13 +61,17 @@ def parse(text: str) -> dict[str, str]:
 
 def _scan(text: str) -> Variables:
     found = Variables({}, [])
-    at, line, counted = 0, 1, 0
+    at = 0
+    line = 1
+    counted = 0
     while start := _START.match(text, at):
         at = start.end()
         if start["name"] is None:
             continue
-        line, counted = line + text.count("\n", counted, at), at
-        name, warning = start["name"].rstrip(" \t"), "is ignored: it is not NAME=value"
+        line = line + text.count("\n", counted, at)
+        counted = at
+        name = start["name"].rstrip(" \t")
+        warning = "is ignored: it is not NAME=value"
         if start["equals"]:
             value, at, warning = _value(text, at)
             if _UNDECODED.search(name + value):

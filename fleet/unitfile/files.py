@@ -14,13 +14,15 @@ from . import secrets
 FILES_MAX = 100
 #: ``$ARGOSY_FILES`` in a container.
 CONTAINER_FOLDER = "/run/files"
-FILE_VERSION_KEY, SECRET_VERSION_KEY = "FileVersion", "SecretVersion"
+FILE_VERSION_KEY = "FileVersion"
+SECRET_VERSION_KEY = "SecretVersion"  # noqa: S105
 _OWNER = r"[A-Za-z0-9:_.@\\-]{1,256}"
 _FILE_VERSION = re.compile(rf"(.+) ({_OWNER}/[0-9a-f]{{64}})")
 _SECRET_VERSION = re.compile(r"([^@]+)@[0-9a-f]{32}")
 _OPTIONS = ("target", "mode", "uid", "gid", "mount")
 #: The values of ``mount=``: the container may change its copy; the folder's edits go into the volume at its target.
-WRITABLE, SYNCED = "rw", "sync"
+WRITABLE = "rw"
+SYNCED = "sync"
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +144,10 @@ def problems_of_container(
     files: Iterable[ShippedFile], mounted: Iterable[str], of_volumes: Iterable[str] = ()
 ) -> list[str]:
     """What is wrong with the files of a container that has these other mount points, some of named volumes."""
-    found, taken, volumes, is_synced = [], set(mounted), set(of_volumes), dict[str, bool]()
+    found = []
+    taken = set(mounted)
+    volumes = set(of_volumes)
+    is_synced = dict[str, bool]()
     for file in files:
         if is_synced.setdefault(file.source, file.mount == SYNCED) != (file.mount == SYNCED):
             found.append(f"{file.source} is shipped both with and without mount={SYNCED}")

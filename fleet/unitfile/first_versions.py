@@ -34,7 +34,8 @@ def needs_of_file(unit: str, text: str) -> Iterator[tuple[str, Setting]]:
 
 def require(unit: str, text: str, machines: Iterable[MachineRecord]) -> None:
     """Raise :class:`UnitFileError` if one of these machines could not read a valid file."""
-    listed, newest = list(machines), None
+    listed = list(machines)
+    newest = None
     for version, setting in needs_of_file(unit, text) if listed else ():
         if newest is None or is_older(newest[0], version):
             newest = version, setting

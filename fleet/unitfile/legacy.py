@@ -23,7 +23,8 @@ def lines(text: str) -> Iterator[tuple[int, int, str]]:
                 continue
             line = line.lstrip()
         else:
-            start, indent = number, len(line) - len(line.lstrip())
+            start = number
+            indent = len(line) - len(line.lstrip())
             line = line.strip()
             if not line or line[0] in "#;":
                 continue
@@ -63,7 +64,8 @@ def split_words(value: str) -> list[str]:
         elif char.isspace():
             if inside or word:
                 words.append(word)
-            word, inside = "", False
+            word = ""
+            inside = False
         else:
             word += char
             inside = True

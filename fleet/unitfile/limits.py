@@ -17,7 +17,8 @@ WORDS_MAX = 20_000
 #: The maximum number of specifiers in a file: each may stand for 256 characters.
 SPECIFIERS_MAX = 2_000
 #: The maximum number of unit files in one command, and their size with drop-ins.
-FILES_MAX, COMMAND_BYTES_MAX = 10_000, 8 * 1024 * 1024
+FILES_MAX = 10_000
+COMMAND_BYTES_MAX = 8 * 1024 * 1024
 #: The longest path of a file or drop-in, which each message about it repeats.
 PATH_CHARS_MAX = 4_096
 #: If variables add more than this to a unit's commands, both readings are taken to differ without a comparison.
@@ -53,7 +54,8 @@ def of_file(file: str, settings: list[Setting], uncounted: str = "") -> Problem 
     entries = Counter[tuple[str, str]]()
     words = specifiers = 0
     for setting in settings:
-        key, value = setting.key, setting.value
+        key = setting.key
+        value = setting.value
         count = len(value.split()) or 1
         words += count
         specifiers += value.replace("%%", "").count("%")

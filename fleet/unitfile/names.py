@@ -13,7 +13,8 @@ NAME_CHARS_MAX = 256
 #: The maximum number of names that one range expands to.
 RANGE_NAMES_MAX = 10_000
 #: The longest text with ranges, in characters, and the maximum number of ranges in it.
-PATTERN_CHARS_MAX, RANGES_MAX = 4_096, 8
+PATTERN_CHARS_MAX = 4_096
+RANGES_MAX = 8
 #: The size of the cache of parsed names: a command parses each of up to 10,000 names a dozen times.
 PARSED_MAX = 16_384
 SUFFIXES = (".service", ".timer")
@@ -139,7 +140,8 @@ def expand(pattern: str) -> list[str]:
             raise NameError_(f"{pattern!r}: {match[0]} is not a range; write numbers as {{1..3}}, or a list as {{a,b}}")
         middles = listed.split(",")
     else:
-        first, last = int(low), int(high)
+        first = int(low)
+        last = int(high)
         if abs(last - first) >= RANGE_NAMES_MAX:
             raise NameError_(f"{pattern!r}: a range gives at most {RANGE_NAMES_MAX} names")
         step = 1 if last >= first else -1

@@ -35,7 +35,8 @@ __all__ = ["MachineSpecifiers", "check", "content_hash", "load", "load_timer", "
 #: The size of the cache of template files, whose instances share a spec.
 TEMPLATES_MAX = 1_024
 #: Files from this length on are parsed once, however often commands ask for them; and the size of that cache.
-LARGE_CHARS, LARGE_MAX = 4_096, 256
+LARGE_CHARS = 4_096
+LARGE_MAX = 256
 #: The size of the cache of shorter files: a deployment asks for each of its files dozens of times.
 _SMALL_MAX = 1_024
 #: The entries that each application of a cluster adds to that cache, and to the cache of templates.
@@ -198,7 +199,8 @@ def needs_legacy(unit: str, text: str) -> bool:
 
 def _legacy_warnings(reader: _Reader, text: str) -> list[str]:
     """The warnings of a file that 0.2.0 accepted, if all its problems are harmless in that dialect; otherwise none."""
-    draft, text = reader.draft, unmarked(text)
+    draft = reader.draft
+    text = unmarked(text)
     effects = [_legacy_effect(problem) for problem in reader.problems]
     if not effects or not all(effects) or draft.specifiers & LOCAL_SPECIFIERS - {"a", "v"} or instances.own_texts(text):
         return []
@@ -230,7 +232,8 @@ def _local_rights(reader: _Reader, text: str) -> list[Problem]:
     other = _read(draft.name.full, text, Dialect.CURRENT, OTHER_MACHINE, draft.file)
     if other.problems:
         return []
-    here, there = _rights(draft.spec), _rights(other.draft.spec)
+    here = _rights(draft.spec)
+    there = _rights(other.draft.spec)
     reason = f"{_NOT_LOCAL} {letters}: access is checked on other machines; write the value, or use %H or %i"
     return [Problem(draft.file, 0, key, reason) for key in here if here[key] != there[key]]
 
@@ -276,10 +279,12 @@ def _read(
     name = names.parse(unit)
     spec = TimerSpec(name) if name.suffix == ".timer" else UnitSpec(name)
     draft = Draft(spec, name, file or name.full, machine or MachineSpecifiers(), dialect)
-    text, origins = unmarked(text), origins or Origins()
+    text = unmarked(text)
+    origins = origins or Origins()
     if name.instance and not draft.is_legacy and name.instance in (own := instances.own_texts(text)):
         in_section = Origins([1], [f"{draft.file} [{instances.SECTION}{name.instance}]"])
-        text, origins = own[name.instance], origins.instances.get(name.instance, in_section)
+        text = own[name.instance]
+        origins = origins.instances.get(name.instance, in_section)
     reader = _Reader(draft, origins, has_systemd)
     reader.read(text)
     return reader
@@ -345,7 +350,8 @@ class _Reader:
 
     def take(self, setting: Setting) -> None:
         """Apply one assignment."""
-        section, key = setting.section, setting.key
+        section = setting.section
+        key = setting.key
         if self._is_container and reading.is_own(setting):
             return
         if section == "Quadlet" and not self._is_timer:
@@ -393,7 +399,8 @@ class _Reader:
             spec.is_compose_service = compose_starts.is_translated(spec.container, settings)
 
     def _take_unknown(self, setting: Setting) -> None:
-        section, key = setting.section, setting.key
+        section = setting.section
+        key = setting.key
         if section == "Service" and key in native.KEYS and not self._is_timer:
             self._set(setting, _take_native, (self.draft, key, not self._is_container), setting.value)
             if not self._has_systemd and not self._is_container:

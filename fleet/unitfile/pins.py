@@ -30,7 +30,8 @@ def may_have(text: str) -> bool:
 
 def of_unit(text: str) -> Pins:
     """The pins of a unit; of a template, also those of the instances that have their own drop-ins."""
-    found, whole = Pins(), unmarked(text)
+    found = Pins()
+    whole = unmarked(text)
     for one in (whole, *instances.own_texts(whole).values()):
         settings = _settings(one)
         for source, version in _sources(settings).items():

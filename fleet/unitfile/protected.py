@@ -34,7 +34,8 @@ _HARMLESS = frozenset(
 
 def differences(old: UnitSpec, new: UnitSpec) -> list[str]:
     """The names of the protected fields in which two specs differ."""
-    before, after = _fields(old), _fields(new)
+    before = _fields(old)
+    after = _fields(new)
     exempt = _HARMLESS | (_OPEN_OF_PROCESS if old.container is None else _OPEN_OF_CONTAINER)
     return [name for name in before | after if name not in exempt and before.get(name) != after.get(name)]
 

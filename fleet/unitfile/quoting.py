@@ -63,7 +63,8 @@ def split(value: str, backslash: Backslash = Backslash.ESCAPE, *, lenient: bool 
 def scan(value: str, backslash: Backslash = Backslash.ESCAPE, *, lenient: bool = False) -> Iterator[Word]:
     """The words of a value; raises ``ValueError``.  ``lenient``: the end of the value closes an open quote."""
     tokens: list[str] = []
-    start, quote = 0, ""
+    start = 0
+    quote = ""
     for match in _TOKENS[backslash].finditer(value):
         token = match[0]
         if token == quote:
@@ -73,7 +74,8 @@ def scan(value: str, backslash: Backslash = Backslash.ESCAPE, *, lenient: bool =
         elif not quote and token in WHITESPACE:
             if start < match.start():
                 yield _word(tokens, value[start : match.start()], backslash)
-            tokens, start = [], match.end()
+            tokens = []
+            start = match.end()
         else:
             tokens.append(token)
     if quote and not lenient:
@@ -87,7 +89,8 @@ def _word(tokens: list[str], source: str, backslash: Backslash) -> Word:
         return Word("".join(tokens), source)
     if backslash is Backslash.QUOTE:
         return Word("".join(token.removeprefix("\\") for token in tokens), source)
-    data, unknown = bytearray(), ""
+    data = bytearray()
+    unknown = ""
     for token in tokens:
         escaped = _unescape(token) if token[0] == "\\" else None
         if escaped is None and token[0] == "\\":

@@ -16,7 +16,8 @@ from .syntax import Problem, UnitFileError
 from .timer import TimerSpec
 
 #: The most characters of a value, and the most machines, that a message shows.
-_SHOWN_CHARS_MAX, _SHOWN_MACHINES_MAX = 200, 5
+_SHOWN_CHARS_MAX = 200
+_SHOWN_MACHINES_MAX = 5
 #: Fields of a spec whose values would not tell a user what changes.
 _EXPLAINED = {
     "legacy_architecture": "%a: it is the machine's architecture, not always x86-64",
@@ -118,7 +119,8 @@ def _differences(path: str, old: object, new: object) -> Iterator[str]:
         return
     names = _field_names(old) if type(old) is type(new) and not isinstance(old, ExecCommand) else ()
     for name in names:
-        before, after = getattr(old, name), getattr(new, name)
+        before = getattr(old, name)
+        after = getattr(new, name)
         if name in _EXPLAINED and before != after:
             yield _EXPLAINED[name]
         else:

@@ -197,7 +197,8 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     shared = set(spec.shared_volumes)
     known = f"one of {', '.join(own)}" if own else "declare one with Volume=NAME:PATH or StateDirectory="
     if set(own).difference(spec.movable_volumes) and not spec.is_global and "OnPartition" not in given:
-        spec.on_partition, spec.is_stop_implied = "stop", True
+        spec.on_partition = "stop"
+        spec.is_stop_implied = True
     if not spec.is_global:  # a global unit has separate data on each machine
         movable = set(spec.movable_volumes)  # they come last: messages name the first volume that holds a unit back
         spec.volumes = tuple(sorted((name for name in own if name not in shared), key=movable.__contains__))
@@ -213,7 +214,8 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
 def _finish_storage(spec: UnitSpec, own: set[str], known: str) -> Problems:
     """Of several lines of VolumeStorage= for one volume, the last counts."""
     spec.volume_storage = list({one.volume: one for one in spec.volume_storage}.values())
-    problems, bound = [], set(spec.volumes)
+    problems = []
+    bound = set(spec.volumes)
     for one in spec.volume_storage:
         if one.volume not in own:
             problems.append(f"{one.volume!r} is not a volume of this unit: {known[:500]}")

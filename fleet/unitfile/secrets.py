@@ -109,7 +109,8 @@ def parse(value: str, in_container: bool = True) -> Secret:
         if not equals or key not in ("type", "target", "uid", "gid", "mode"):
             raise ValueError(f"{word!r} is not one of type=, target=, uid=, gid=, mode=")
         given[key] = text
-    kind, target = given.get("type", "mount"), given.get("target", "") or check_name(name)
+    kind = given.get("type", "mount")
+    target = given.get("target", "") or check_name(name)
     if kind not in ("mount", "env"):
         raise ValueError(f"type={kind} is not one of mount, env")
     if kind == "env":

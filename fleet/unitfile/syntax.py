@@ -114,7 +114,8 @@ def _lines(text: str) -> Iterator[tuple[int, int, str]]:
         if content.startswith(("#", ";")):
             continue
         if not pieces:
-            start, indent = number, len(line) - len(content)
+            start = number
+            indent = len(line) - len(content)
         if is_trimmed:
             line = content.rstrip()
         if is_trimmed and line.endswith("\\"):
@@ -123,7 +124,8 @@ def _lines(text: str) -> Iterator[tuple[int, int, str]]:
         if _is_continued(line):
             pieces.append(line[:-1] + " ")
             continue
-        whole, pieces = "".join([*pieces, line]), []
+        whole = "".join([*pieces, line])
+        pieces = []
         if whole.strip(WHITESPACE):
             yield start, indent, whole
 
@@ -189,7 +191,8 @@ def duration(value: str) -> float:
     text = value.strip()
     if text == "infinity":
         return INFINITY
-    total, at = 0.0, 0
+    total = 0.0
+    at = 0
     for match in _SPAN.finditer(text):
         unit = match.group(2) or "s"
         if text[at : match.start()].strip() or unit not in _UNITS:
@@ -221,13 +224,17 @@ _SIZE = re.compile(r"(\d{1,20}(?:\.\d{0,20})?)\s*([kmgtpe]?)b?\s*")
 
 def size(value: str) -> int:
     """Parse a size such as ``512M``, ``1.5G`` or ``1G 512M`` into bytes (base 1024)."""
-    text, total, at, last = value.strip().lower(), 0, 0, INFINITY
+    text = value.strip().lower()
+    total = 0
+    at = 0
+    last = INFINITY
     while at < len(text) or not at:
         match = _SIZE.match(text, at)
         if match is None or _SIZES[match[2]] >= last:  # the units of its parts get smaller
             raise ValueError(f"{value!r} is not a size: a number with K, M, G or T")
         total += int(Decimal(match[1]) * _SIZES[match[2]])
-        at, last = match.end(), _SIZES[match[2]]
+        at = match.end()
+        last = _SIZES[match[2]]
     return total
 
 

@@ -32,7 +32,8 @@ IGNORED = {
     "Install": {**ignored.INSTALL, "Alias": "a timer cannot have aliases"},
 }
 #: The default accuracy in seconds, and the least: the leader always acts a little after an elapse.
-ACCURACY_S, ACCURACY_S_MIN = 60.0, 1.0
+ACCURACY_S = 60.0
+ACCURACY_S_MIN = 1.0
 #: Elapses of one calendar that are tried within its random delay before the rest is skipped.
 DELAYED_MAX = 1000
 #: Seconds by which a recorded time may be in the future.  Beyond that, the clock is or was wrong.

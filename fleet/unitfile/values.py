@@ -22,7 +22,8 @@ _LIMITS = {
 }
 LIMITS = {name: kind for kind, listed in _LIMITS.items() for name in listed.split()}
 #: A client on macOS lacks these signals of Linux, and must accept files that name them.
-SIGRTMIN, SIGRTMAX = 34, 64
+SIGRTMIN = 34
+SIGRTMAX = 64
 _SIGNALS = {"SIGSTKFLT": 16, "SIGCLD": 17, "SIGPOLL": 29, "SIGPWR": 30, "SIGRTMIN": SIGRTMIN, "SIGRTMAX": SIGRTMAX}
 _SIGNALS |= {name: int(number) for name, number in signal.Signals.__members__.items()}
 #: The longest WithdrawDelay=, in seconds: a whole stop fits into the default deadline of a rollout.

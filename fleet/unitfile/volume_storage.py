@@ -8,7 +8,8 @@ from ..sizes import format_size
 from . import syntax
 
 KINDS = ("block", "shared", "local")
-SIZE_MIN, SIZE_MAX = 16 * 1024**2, 16 * 1024**4
+SIZE_MIN = 16 * 1024**2
+SIZE_MAX = 16 * 1024**4
 _FORM = "VOLUME block|shared|local [size=10G] [sync=no]"
 
 
@@ -29,7 +30,8 @@ def parse(words: list[str]) -> VolumeStorage:
     volume, kind, *options = words
     if options and kind == "local":
         raise ValueError("a local volume has no options")
-    size, sync = 0, None
+    size = 0
+    sync = None
     for option in options:
         name, _, value = option.partition("=")
         if name == "size":

@@ -18,7 +18,8 @@ from .probes import longest_s
 #: The maximum number of windows, and of blockers of each kind, in a policy.
 RULES_MAX = 50
 #: Seconds by which a zone changes its clock, at most, and starts of windows that are compared around a change.
-CHANGE_S_MAX, STARTS_MAX = 3 * 3600.0, 400
+CHANGE_S_MAX = 3 * 3600.0
+STARTS_MAX = 400
 DAY_S = 86400.0
 
 

@@ -25,10 +25,14 @@ from kernel.errors import CodedError
 #: The maximum size of a chunk, in bytes.
 CHUNK_BYTES = 64 * 1024
 #: Limits of one release.
-MANIFEST_BYTES_MAX, FILES_MAX, FILE_BYTES_MAX, SIGNATURES_MAX = 8 * 1024 * 1024, 200_000, 8 * 1024**3, 32
+MANIFEST_BYTES_MAX = 8 * 1024 * 1024
+FILES_MAX = 200_000
+FILE_BYTES_MAX = 8 * 1024**3
+SIGNATURES_MAX = 32
 #: The maximum number of path components that are followed to resolve a link; more count as a loop.
 STEPS_MAX = 4096
-_PRODUCT, _HASH = r"[a-z0-9][a-z0-9.-]{0,31}", r"[0-9a-f]{64}"
+_PRODUCT = r"[a-z0-9][a-z0-9.-]{0,31}"
+_HASH = r"[0-9a-f]{64}"
 #: The syntax of a channel's name, for messages.
 CHANNEL_FORM = "lower-case letters, digits, '.' and '-', at most 32 of them"
 

@@ -18,7 +18,8 @@ from .versions import PACKAGES_MAX, platform_of
 
 ROUND = b"/_argosy/reboot-round"  # RebootRound
 #: Seconds that a machine has to return healthy from a reboot, and to install updates.
-RETURN_S, INSTALL_S = 900.0, 3600.0
+RETURN_S = 900.0
+INSTALL_S = 3600.0
 #: Seconds from the end of a round until the next may begin by itself.
 REST_S = 3600.0
 CANCEL = "argosy machine reboot --cancel"
@@ -126,8 +127,10 @@ def _begin(last: RebootRound, cluster: Cluster) -> RebootRound:
 
 
 def _follow(current: RebootRound, turn: Turn, cluster: Cluster) -> RebootRound:
-    machine, left = current.left[0], current.left[1:]
-    name, is_alive = cluster.machines[machine].name, machine in cluster.alive
+    machine = current.left[0]
+    left = current.left[1:]
+    name = cluster.machines[machine].name
+    is_alive = machine in cluster.alive
     if turn.failure:
         return replace(current, failure=f"{name}: {turn.failure}")
     if turn.is_over:
@@ -194,7 +197,8 @@ def _managed(cluster: Cluster) -> dict[str, DistributionState]:
 
 
 def _judge_canary(current: RebootRound, cluster: Cluster) -> RebootRound:
-    record, turn = cluster.machines.get(current.canary), cluster.turns.get(current.canary)
+    record = cluster.machines.get(current.canary)
+    turn = cluster.turns.get(current.canary)
     if record is not None and turn is not None and turn.before is not None:
         why = regression(turn.before, record.problems, bool(record.engine_version), {})
         if why or current.canary not in cluster.alive:

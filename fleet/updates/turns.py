@@ -38,7 +38,8 @@ def has_drain_failed(facts: Facts) -> bool:
 
 
 def _decide(facts: Facts, own: TurnFacts) -> Decision:
-    turn, system = own.turn, own.system
+    turn = own.turn
+    system = own.system
     if own.has_rebooted or turn.is_canceled or turn.failure or turn.untested:
         return _ending(facts, own)
     may_install = turn.installs and not turn.is_installed

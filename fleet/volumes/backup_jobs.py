@@ -18,9 +18,13 @@ from .backup_policy import VARIABLE, Policy
 #: A command that is in no directory: the host replaces it with the program of its own version.
 PROGRAM = usage.BACKUP_PROGRAM
 #: The default limit of the pause, and the highest, in seconds.
-PAUSE_S, PAUSE_S_MAX = 10.0, 600.0
+PAUSE_S = 10.0
+PAUSE_S_MAX = 600.0
 #: The tag of a backup of one instant, and the prefixes of tags with the fields of :class:`kernel.backups.Snapshot`.
-SAFE_TAG, UNSAFE_TAG, RUN_TAG, DUMP_TAG = "argosy-safe", "argosy-unsafe=", "argosy-run=", "argosy-dump="
+SAFE_TAG = "argosy-safe"
+UNSAFE_TAG = "argosy-unsafe="
+RUN_TAG = "argosy-run="
+DUMP_TAG = "argosy-dump="
 #: The prefix of the tag with the id of the cluster that made a backup.
 CLUSTER_TAG = "argosy-cluster="
 #: The variable of a backup's service with the name of snapshots that were taken for it.  Version 0.5.0 ignores it.

@@ -65,7 +65,8 @@ def _with_facts(snapshot: Snapshot, facts: set[str]) -> Snapshot:
 
 def obsolete(remaining: Sequence[Snapshot]) -> list[Snapshot]:
     """This cluster's notes that say nothing about the remaining snapshots, and are not those of the latest check."""
-    notes, keys = [one for one in remaining if one.volume == NOTE], set(map(_key, remaining))
+    notes = [one for one in remaining if one.volume == NOTE]
+    keys = set(map(_key, remaining))
     latest = [one for one in notes if _part_of(one)][-1:]
     return [one for one in notes if one.is_own and one not in latest and keys.isdisjoint(dict(_facts(one)))]
 
@@ -127,7 +128,8 @@ def due_part(snapshots: Sequence[Snapshot], days: int, now: float, is_urgent: bo
         return last
     if now - checked_at < CHECK_INTERVAL_S and not is_urgent and last.outcome is not Outcome.SMALL:
         return None
-    parts, first = 1, last.first if last.outcome is Outcome.BEGUN else (last.first + last.parts) % PARTS
+    parts = 1
+    first = last.first if last.outcome is Outcome.BEGUN else (last.first + last.parts) % PARTS
     while parts < PARTS and parts / PARTS < (now - checked_at) / (days * 86400.0):
         parts *= 2
     return Part(first // parts * parts, parts)

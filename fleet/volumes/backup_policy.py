@@ -12,9 +12,11 @@ from msgspec import Struct, structs
 from kernel.backups import Snapshot
 
 #: The default number of backups that are kept, and the value of ``keep`` with which none is deleted.
-KEEP, KEEP_ALL = 30, 0
+KEEP = 30
+KEEP_ALL = 0
 #: The default days in which all data is read back, and the default time limit of a dump in seconds.
-CHECK_DAYS, DUMP_S = 30, 4 * 3600
+CHECK_DAYS = 30
+DUMP_S = 4 * 3600
 #: The variable of a backup's service that holds its policy.  Version 0.4.0 would refuse an option, but ignores this.
 VARIABLE = "ARGOSY_BACKUP_POLICY"
 #: The prefix of the tag with the policy under which a backup was made.

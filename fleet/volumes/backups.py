@@ -86,7 +86,8 @@ run forget --host "{volume}" --group-by host --keep-last {keep} --prune"""
 
 def check_repository(address: str) -> None:
     """Raise ``ValueError`` unless this is a directory or a restic repository address."""
-    password, shown = repository_addresses.password_in(address), repository_addresses.scrubbed(address, address)
+    password = repository_addresses.password_in(address)
+    shown = repository_addresses.scrubbed(address, address)
     ends_in_path = re.match(r"\d+/|[^/?#]*@[^/?#]*/", password)  # the last @ may be in the path
     if re.search(r"[\s\"'`%\\$]" if ends_in_path else r"[\s\"'`%\\$/?#]", password):
         raise ValueError(f"the password in {shown!r} cannot contain white space, quotes or one of / ? # % \\ $")

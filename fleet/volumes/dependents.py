@@ -17,7 +17,9 @@ _NEEDS = ("Requires", "Requisite", "BindsTo", "PartOf", *SERVICE_RELATIONS)
 
 def of(users: Sequence[UnitSpec], others: Collection[UnitSpec]) -> list[UnitSpec]:
     """Those of ``others`` that depend on the users of a volume, also through a job or another service."""
-    known, queue, found = {spec.name.full for spec in users}, list(users), []
+    known = {spec.name.full for spec in users}
+    queue = list(users)
+    found = []
     needing: dict[str, list[UnitSpec]] = {}
     for spec in others:
         for key in (*_NEEDS, *(["After"] if spec.application else [])):

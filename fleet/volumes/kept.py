@@ -22,7 +22,8 @@ RECLAIMED_MAX = 20
 #: The end of a refusal for lack of room.
 NO_KEEP = "; --no-keep gives the present data up instead"
 #: A disk is about to fill up with less than this share free, but never with more than so many bytes.
-_LOW_SHARE, _LOW_BYTES_MAX = 0.02, 1 << 30
+_LOW_SHARE = 0.02
+_LOW_BYTES_MAX = 1 << 30
 
 
 class Kept(NamedTuple):
@@ -97,7 +98,8 @@ def _is_ended_by(kept: Kept, later: VolumeOperation) -> bool:
 
 def expired(operations: Sequence[VolumeOperation], now: float) -> list[VolumeOperation]:
     """The restores that need keep nothing any more."""
-    keeping, needed = [one for one in operations if one.kept_until], set[str]()
+    keeping = [one for one in operations if one.kept_until]
+    needed = set[str]()
     for volume in {one.volume for one in keeping}:
         found = of_volume(operations, volume)
         old = snapshots.expired([one.snapshot for one in found], now)

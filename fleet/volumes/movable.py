@@ -14,7 +14,8 @@ from .operations import RUNNING_MAX
 #: Seconds after which a move that has failed is tried again; each attempt may stop the unit.
 AGAIN_S = 120.0
 #: Seconds for which data is not given up: on a machine that may only be cut off, and on one that is probably booting.
-LOSS_S, BOOT_S = 30.0, 600.0
+LOSS_S = 30.0
+BOOT_S = 600.0
 #: Seconds for which a drained machine that still has volumes must stay empty: the move for a unit that has followed
 #: another begins only after its stop, and a unit returns after a move that has failed.
 SETTLE_S = 2.0

@@ -48,7 +48,8 @@ def to_store(unit: str, text: str, stored: str, replicated: Collection[str], is_
 
     ``stored``: the unit's text so far; ``replicated``: the names of all replicated volumes.
     """
-    spec, own = _spec(unit, text), dialect.unmarked(text)
+    spec = _spec(unit, text)
+    own = dialect.unmarked(text)
     if spec is None or not (_may_follow(spec) or (spec.is_stop_implied and _has_one_writer(spec))):
         return text
     is_same = stored.startswith(own)  # a release adds comments

@@ -39,7 +39,8 @@ def move(
 
     ``wanted``: the units that should be placed.  ``among``: the units that have volumes, if the caller knows them.
     """
-    there, group = state.volumes.on(source), {volume}
+    there = state.volumes.on(source)
+    group = {volume}
     while True:
         users = _users(state, group, source, among)
         more = _overlapping(there, group).union(*(spec.volumes for spec in users)).intersection(there) - group
@@ -134,7 +135,8 @@ def first_home(state: Placements, specs: list[UnitSpec], volume: str) -> str:
         state.set_spec(spec.name.full, spec)
     inside = {spec.name.full for spec in group}
     group = [replace(spec, machine_of=[peer for peer in spec.machine_of if peer not in inside]) for spec in group]
-    preferred, reasons = placement.choose(group[0], state).machine, []
+    preferred = placement.choose(group[0], state).machine
+    reasons = []
     for machine in sorted(state.machines.values(), key=lambda machine: (machine.id != preferred, machine.name)):
         refusals = ((spec, placement.refusal(spec, machine, state)) for spec in group)
         reason = next((f"{spec.name.full} on {machine.name}: {why}" for spec, why in refusals if why), "")

@@ -192,7 +192,8 @@ class Volumes:
 
     def bind(self, spec: UnitSpec, machine: str, name: str) -> dict[str, VolumeCopy]:
         """Give a unit's volumes a home on a machine of this name, unless they have one; returns the changed copies."""
-        unit, bound = spec.name.full, {}
+        unit = spec.name.full
+        bound = {}
         for volume in spec.volumes:
             if self.kind(volume) == "block" and self.copies(volume) and machine not in self.copies(volume):
                 continue  # it has just moved, and the unit follows
@@ -204,7 +205,8 @@ class Volumes:
 
     def set_operations(self, operations: Iterable[VolumeOperation]) -> None:
         """Replace the known operations with the stored ones."""
-        self._operations, self._operations_on = {}, {}
+        self._operations = {}
+        self._operations_on = {}
         self._all_operations = sorted(operations, key=lambda operation: operation.began)
         for operation in self._all_operations:
             for volume in operation.volumes:
@@ -308,7 +310,8 @@ class Volumes:
 
     def _busy(self, volume: str, machine: str) -> str:
         """What prevents units from using a volume on a machine, or from creating it there."""
-        copies, operations = self.copies(volume), self.operations(volume)
+        copies = self.copies(volume)
+        operations = self.operations(volume)
         running = [operation for operation in operations if not operation.phase.is_over]
         does = _doing(running[-1]) if running else _DOINGS["move"]
         if self.awaits_renaming(volume, machine):
@@ -372,7 +375,8 @@ class Links:
         """The machines with volumes that other units need beside those that this unit is about to create."""
         found: set[str] = set()
         todo = [volume for volume in spec.volumes if not volumes.copies(volume)]
-        seen, visited = set(todo), set[str]()
+        seen = set(todo)
+        visited = set[str]()
         while todo:
             for user in self._users.get(todo.pop(), {}).values():
                 if user.name.full in visited:

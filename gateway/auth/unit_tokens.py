@@ -33,8 +33,10 @@ class UnitTokens:
         if named is None:
             return None
         machine, unit = named
-        live, where = self._store().live, f"{machine}/{unit}".encode()
-        placement, state = live.get(PLACES + where), live.get(STATES + where)
+        live = self._store().live
+        where = f"{machine}/{unit}".encode()
+        placement = live.get(PLACES + where)
+        state = live.get(STATES + where)
         alive = live.get(key_of(ALIVE, machine))
         if placement is None or state is None or alive is None:
             return None

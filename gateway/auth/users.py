@@ -185,7 +185,8 @@ class Access:
 
     def _renew(self, signature: str, expires: int) -> bool:
         """Note the use of a token; False if it has expired."""
-        now, used = self._now(), self._used
+        now = self._now()
+        used = self._used
         if expires < now and used.get(signature, -math.inf) + self._token_s < now:
             return False
         used[signature] = now

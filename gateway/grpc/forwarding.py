@@ -146,7 +146,8 @@ class ForwardedCall(Forwarding):
             error = json.loads(self._body)
             return V3Error(int(error["code"]), str(error["message"]))
         except (ValueError, TypeError, KeyError):
-            code, text = _CODES_OF_STATUS.get(self._status, Grpc.INTERNAL), self._body.decode(errors="replace").strip()
+            code = _CODES_OF_STATUS.get(self._status, Grpc.INTERNAL)
+            text = self._body.decode(errors="replace").strip()
             return V3Error(code, f"HTTP status {self._status}: {text[:500]}")
 
     def _is_done(self) -> bool:

@@ -35,7 +35,8 @@ class Frames:
     def feed(self, data: bytes) -> int:
         """Add bytes; returns the size of the messages that they complete.  Raises :class:`V3Error`."""
         if not self.count and not self._data and self._is_one_message(data):
-            self._first, self.count = data, 1
+            self._first = data
+            self.count = 1
             return len(data)
         self._data += data
         before = at = self._complete
@@ -63,7 +64,8 @@ class Frames:
             return None
         self.count -= 1
         if self._first:
-            first, self._first = self._first, b""
+            first = self._first
+            self._first = b""
             return first[_PREFIX_BYTES:]
         end = _PREFIX_BYTES + int.from_bytes(self._data[1:_PREFIX_BYTES])
         message = bytes(self._data[_PREFIX_BYTES:end])

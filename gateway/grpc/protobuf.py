@@ -122,7 +122,8 @@ class AnswerEncoder:
 
     def encode(self, name: str, header: Header, fields: dict[str, Any]) -> bytes:
         """The message of this name; in protobuf, concatenated parts of a message are that message."""
-        last, self._last = self._last, header
+        last = self._last
+        self._last = header
         if (header.cluster_id, header.member_id, header.raft_term) != (last.cluster_id, last.member_id, last.raft_term):
             self._header.cluster_id = header.cluster_id
             self._header.member_id = header.member_id

@@ -23,11 +23,13 @@ logger = logging.getLogger("argosy.http")
 
 #: Connections one server accepts, and which part of this process's descriptors they may take: the others are for the
 #: log, the transport and the units.
-CONNECTIONS_MAX, DESCRIPTORS_PART = 20_000, 0.55
+CONNECTIONS_MAX = 20_000
+DESCRIPTORS_PART = 0.55
 #: Seconds in which the head of a request that has begun must be complete.
 HEAD_S_MAX: Final = 10.0
 #: Seconds in which so many further bytes of a body, or its end, must come.
-BODY_S_MAX, BODY_BYTES_LEAST = 60.0, 16 * 1024
+BODY_S_MAX = 60.0
+BODY_BYTES_LEAST = 16 * 1024
 #: Seconds that a connection may be open without a request; clients in use close theirs after 90 s or less.
 IDLE_S_MAX: Final = 300.0
 #: Seconds between two checks whether a client has disconnected while reading is paused.
@@ -38,7 +40,9 @@ LEAVE_S_MAX: Final = 30.0
 CANDIDATES_MAX: Final = 100
 #: Connections that are read in one turn of the loop, that are closed after their client's end, and that continue
 #: their TLS handshake.
-READS_PER_TURN, ENDS_PER_TURN, HANDSHAKES_PER_TURN = 512, 16, 4
+READS_PER_TURN = 512
+ENDS_PER_TURN = 16
+HANDSHAKES_PER_TURN = 4
 
 
 class Client(Protocol):
@@ -141,7 +145,8 @@ class Clients:
         self._unflushed.append(connection)
 
     def _flush(self) -> None:
-        connections, self._unflushed = self._unflushed, []
+        connections = self._unflushed
+        self._unflushed = []
         for connection in connections:
             try:
                 connection.flush()

@@ -104,7 +104,8 @@ class Connection(asyncio.Protocol):
         if self._refused:
             return
         if self._request is None and self._clients.streams_of_http2 is not None:
-            data, self._first = self._first + data, b""
+            data = self._first + data
+            self._first = b""
             if data.startswith(PREFACE[: len(data)]):
                 if len(data) < len(PREFACE):
                     self._first = data
@@ -137,13 +138,15 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():
             return
         self._is_reading = True
-        self._begun, left = 0, READ_BYTES_PER_TURN
+        self._begun = 0
+        left = READ_BYTES_PER_TURN
         while self._unread and self._begun <= 1 and not self._should_pause:
             is_in_body = self._has_head and not self._is_whole
             if left <= 0 and not is_in_body:  # a body is read to its end
                 break
             size = READ_BYTES_PER_TURN if is_in_body or self._active is not None else PIPELINED_BYTES_PER_TURN
-            data, self._unread = self._unread[:size], self._unread[size:]
+            data = self._unread[:size]
+            self._unread = self._unread[size:]
             left -= size
             self._parse(data)
         self._is_reading = False
@@ -203,7 +206,8 @@ class Connection(asyncio.Protocol):
             self._refuse(503, f"gateway_bytes_max: {GATEWAY_BYTES_MAX} bytes are buffered for clients")
 
     def _await_client(self) -> None:
-        clients, request = self._clients, self._request
+        clients = self._clients
+        request = self._request
         due: Deadlines[Any] | None
         if self._refused:
             due = None
@@ -222,7 +226,8 @@ class Connection(asyncio.Protocol):
             self._due.end(self)
         if due is not None:
             due.begin(self, self._loop.time())
-        self._due, self._due_since = due, since
+        self._due = due
+        self._due_since = since
 
     def _count(self) -> int:
         """Report the bytes that are buffered for this client; returns those of its requests."""
@@ -313,20 +318,27 @@ class Connection(asyncio.Protocol):
         self._clients.bytes.add(self.client, -self._counted)
         self._counted = 0
         self._refused = True  # whatever was still to be parsed
-        active, self._active = self._active, None
+        active = self._active
+        self._active = None
         if active is not None:
             active.abandon()
         self._waiting.clear()
-        self._parser, self._request, self._due_since = _NO_PARSER, None, (None, 0)  # old cycles are never collected
+        # old cycles are never collected
+        self._parser = _NO_PARSER
+        self._request = None
+        self._due_since = (None, 0)
 
     def _refuse(self, status: int, text: str) -> None:
         self._refused = True
         self._waiting.clear()
-        self._unread, self._held, self._buffered_header = b"", 0, 0
+        self._unread = b""
+        self._held = 0
+        self._buffered_header = 0
         self._body = bytearray()
         if self._request is not None:
             self._request.release()
-        active, self._active = self._active, None
+        active = self._active
+        self._active = None
         if active is not None:
             active.abandon()
         if active is not None and active.begun:  # an error cannot be sent in the middle of another answer
@@ -359,7 +371,8 @@ class Connection(asyncio.Protocol):
         if self._has_head:  # trailers, which nobody here reads: they must not pass for headers
             return
         assert self._request is not None
-        headers, name = self._request._headers, name.lower()
+        headers = self._request._headers
+        name = name.lower()
         if name == b"host" and name in headers:
             raise HttpError(400, "a request has one Host header")
         headers[name] = headers[name] + b", " + value if name in headers else value
@@ -426,7 +439,8 @@ class Connection(asyncio.Protocol):
             return
         request.open = False
         if request in self._waiting:  # it was complete before its turn
-            request.body, request.unread = bytes(request.unread), None
+            request.body = bytes(request.unread)
+            request.unread = None
             self._held += len(request.body)
         else:
             self._hand(request)
@@ -450,7 +464,8 @@ class Connection(asyncio.Protocol):
         """Pass new parts of an open body, and its end, to the handler."""
         if request is not self._active or request.held or request.on_body is None or request.unread is None:
             return
-        data, more = bytes(request.unread), request.open
+        data = bytes(request.unread)
+        more = request.open
         if data or not more:
             request.unread.clear()
             self._clients.hand(request, data, more)
@@ -510,7 +525,8 @@ class Connection(asyncio.Protocol):
 
     def flush(self) -> None:
         """Send the answers that wait for the end of the turn."""
-        data, self._unsent = self._unsent, b""
+        data = self._unsent
+        self._unsent = b""
         if data and not self._transport.is_closing():
             self._transport.write(data)
 
@@ -522,7 +538,9 @@ class Connection(asyncio.Protocol):
         """Discard the rest of an answered request; closing now could reset the connection and lose the answer."""
         self._refused = True
         self._waiting.clear()
-        self._unread, self._held, self._buffered_header = b"", 0, 0
+        self._unread = b""
+        self._held = 0
+        self._buffered_header = 0
         self.flush()
         self._transport.write_eof()
         self._loop.call_later(LINGER_S_MAX, self.close)

@@ -80,7 +80,8 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 def head_at(data: bytes, at: int) -> tuple[int, int, int, int]:
     """(bytes of the payload, type, flags, stream) of the frame that begins there; raises :class:`Http2Error`."""
     size_and_kind, flags, stream = _HEAD.unpack_from(data, at)
-    size, kind = size_and_kind >> 8, size_and_kind & 0xFF
+    size = size_and_kind >> 8
+    kind = size_and_kind & 0xFF
     if size > PAYLOAD_BYTES_MAX or _SIZES.get(kind, size) != size:
         raise Http2Error(Code.FRAME_SIZE_ERROR, f"a frame of type {kind} with {size} bytes")
     return size, kind, flags, stream & 0x7FFF_FFFF

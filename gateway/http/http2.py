@@ -37,18 +37,24 @@ HEADERS_MAX: Final = 200
 #: Bytes that a client may send on all streams before they are taken.
 CONNECTION_WINDOW: Final = 16 * 1024 * 1024
 #: Bytes that are taken before a window update: a part of the window, so that there is always room for a message.
-STREAM_TAKEN, CONNECTION_TAKEN = STREAM_WINDOW // 4, CONNECTION_WINDOW // 4
+STREAM_TAKEN = STREAM_WINDOW // 4
+CONNECTION_TAKEN = CONNECTION_WINDOW // 4
 #: Seconds in which a client may read the last bytes of a closed connection, and the reason for a protocol error.
-LEAVE_S_MAX, LINGER_S_MAX = 10.0, 2.0
+LEAVE_S_MAX = 10.0
+LINGER_S_MAX = 2.0
 #: Credit of a connection for frames without a request: its maximum, its gain per second, and per message or so many
 #: bytes that are sent.  Beyond it the connection is closed with ENHANCE_YOUR_CALM.
-CREDIT_MAX, CREDIT_PER_S, CREDIT_PER_MESSAGE, MESSAGE_BYTES = 4000.0, 400.0, 4.0, 1024
+CREDIT_MAX = 4000.0
+CREDIT_PER_S = 400.0
+CREDIT_PER_MESSAGE = 4.0
+MESSAGE_BYTES = 1024
 #: What a stream costs that the client resets: 1000 at once, and 100 a second (CVE-2023-44487).
 RESET_COST: Final = 4.0
 #: What SETTINGS cost for each open stream, whose window they may change.
 SETTINGS_COST_PER_STREAM: Final = 0.1
 #: Frames that are read in one turn of the loop, where so many bytes of headers count as one more.
-FRAMES_PER_TURN, HEADER_BYTES_PER_FRAME = 100, 64
+FRAMES_PER_TURN = 100
+HEADER_BYTES_PER_FRAME = 64
 #: Frames that are read, and streams that are canceled, in a turn however long that takes.
 FRAMES_MIN: Final = 8
 #: The shortest gRPC message: DATA that carry less are not worth a frame.
@@ -91,7 +97,9 @@ class Http2(Link):
         self._streams: dict[int, Stream] = {}
         self._new: list[Stream] = []  # of this turn
         self._behind: OrderedDict[int, Stream] = OrderedDict()  # wait for the connection's window or the socket
-        self._room, self._unannounced = CONNECTION_WINDOW, 0  # as of a stream
+        # as of a stream
+        self._room = CONNECTION_WINDOW
+        self._unannounced = 0
         self._window = self._first_window = frames.WINDOW  # of the connection, and of a new stream
         self._payload_max = frames.PAYLOAD_BYTES_MAX
         self._out: list[bytes] = []  # frames of this turn
@@ -139,7 +147,9 @@ class Http2(Link):
 
     def _take_frames(self) -> bool:
         """Whether there is another one for the next turn."""
-        data, at, until = self._unread, 0, self._backlog.deadline()
+        data = self._unread
+        at = 0
+        until = self._backlog.deadline()
         while len(data) - at >= frames.HEAD_BYTES:
             size, kind, flags, number = frames.head_at(data, at)
             end = at + frames.HEAD_BYTES + size
@@ -196,7 +206,8 @@ class Http2(Link):
 
     def _cancel(self, streams: list[Stream]) -> None:
         """End streams, from the last one on; thousands take several turns."""
-        until, later = self._backlog.deadline(), len(streams) - FRAMES_MIN
+        until = self._backlog.deadline()
+        later = len(streams) - FRAMES_MIN
         while streams and (len(streams) > later or monotonic() < until):
             self._forget(streams.pop())
         if streams:
@@ -305,7 +316,8 @@ class Http2(Link):
             if flags & frames.END_HEADERS:
                 self._on_block(number, bool(flags & frames.END_STREAM), payload)
                 return
-            self._head_of, self._head_flags = number, flags
+            self._head_of = number
+            self._head_flags = flags
         elif not self._head_of:
             raise Http2Error(Code.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
         else:
@@ -315,7 +327,8 @@ class Http2(Link):
         if self._head_bytes > HEADERS_BYTES_MAX:
             raise Http2Error(Code.ENHANCE_YOUR_CALM, f"headers_bytes_max: {HEADERS_BYTES_MAX} bytes of headers")
         if flags & frames.END_HEADERS:
-            block, self._head = bytes(self._head), bytearray()
+            block = bytes(self._head)
+            self._head = bytearray()
             self._head_of = self._head_bytes = 0
             self._on_block(number, bool(self._head_flags & frames.END_STREAM), block)
 
@@ -392,7 +405,8 @@ class Http2(Link):
             self._send(frame(frames.SETTINGS, frames.ACK, 0, b""))
             self._owes_table_size |= frames.HEADER_TABLE_SIZE in given
             window = given.get(frames.INITIAL_WINDOW_SIZE, self._first_window)
-            grown, self._first_window = window - self._first_window, window
+            grown = window - self._first_window
+            self._first_window = window
             if grown:
                 for stream in list(self._streams.values()):
                     self._widen(stream, grown)
@@ -494,7 +508,9 @@ class Http2(Link):
             self._unfinished.end(stream)
             if not self._streams and not self._is_lost:
                 self._idle.begin(self, self._loop.time())
-            handler, stream.handler = stream.handler, NO_HANDLER  # it refers to its stream
+            # it refers to its stream
+            handler = stream.handler
+            stream.handler = NO_HANDLER
             handler.gone()
 
     def _send(self, data: bytes) -> None:

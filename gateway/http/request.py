@@ -196,8 +196,12 @@ class Request:
         keep_alive: bool,
     ) -> None:
         """Fill in a request that an agent has received."""
-        self.method, self.path, self.query, self._headers = method, path, query, headers
-        self.keep_alive, self.open = keep_alive, is_open
+        self.method = method
+        self.path = path
+        self.query = query
+        self._headers = headers
+        self.keep_alive = keep_alive
+        self.open = is_open
         self.body, self.unread = (b"", bytearray(body)) if is_open else (body, None)
 
     def all_headers(self) -> dict[bytes, bytes]:
@@ -233,7 +237,10 @@ class Request:
 
     def release(self) -> None:
         """Free the memory of an answered request, however long its connection stays open."""
-        self.body, self.taken, self._headers, self.head_bytes = b"", b"", {}, 0
+        self.body = b""
+        self.taken = b""
+        self._headers = {}
+        self.head_bytes = 0
         if self.unread is not None:
             self.unread.clear()
 

@@ -16,7 +16,8 @@ from .request import Request
 from .tls import ClientTls, TlsConnection
 
 #: Connections that wait to be accepted: also limited to a part of the descriptors, as all are accepted at once.
-BACKLOG_MAX, BACKLOG_PART = 1024, 0.1
+BACKLOG_MAX = 1024
+BACKLOG_PART = 0.1
 #: Seconds between two checks of the time limits.
 TICK_S: Final = 1.0
 

@@ -14,11 +14,13 @@ from .frames import Code
 from .headers import FixedHeaders, Headers
 
 #: Memory that is counted for each stream, and the bytes of a request that this includes.
-STREAM_BYTES, SMALL_BYTES = 8 * 1024, 2 * 1024
+STREAM_BYTES = 8 * 1024
+SMALL_BYTES = 2 * 1024
 #: Bytes that a client may send on one stream before they are taken.
 STREAM_WINDOW: Final = 1024 * 1024
 #: Bytes that wait for a slow client before streams pause, and before it is cut off.
-WAITING_BYTES_FULL, WAITING_BYTES_MAX = 1024 * 1024, 64 * 1024 * 1024
+WAITING_BYTES_FULL = 1024 * 1024
+WAITING_BYTES_MAX = 64 * 1024 * 1024
 #: Bytes of requests that are not complete yet, of all streams of a connection.
 KEPT_BYTES_MAX = 64 * 1024 * 1024
 

@@ -62,7 +62,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._clients = clients
         self._tls = tls
         self._socket: Any = None
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._session: Any = None  # from the client's first bytes on: a probe of the port costs nothing
         self._protocol: Any = None  # after the handshake
         self._is_notified = False  # close_notify was sent
@@ -142,7 +143,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._socket.write_eof()
 
     def _decrypt(self, data: bytes) -> None:
-        incoming, read = self._incoming, self._session.read
+        incoming = self._incoming
+        read = self._session.read
         pieces: list[bytes] = []
         is_over = False
         try:
@@ -191,7 +193,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         if self._leaving is not None:
             self._leaving.cancel()
             self._leaving = None
-        protocol, self._protocol = self._protocol, None
+        protocol = self._protocol
+        self._protocol = None
         if protocol is not None:
             protocol.connection_lost(exc)
 
@@ -214,7 +217,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def write(self, data: bytes | bytearray | memoryview) -> None:
         if self._is_notified or self._socket.is_closing():
             return
-        records, rest = [], memoryview(data)
+        records = []
+        rest = memoryview(data)
         try:
             while rest:
                 rest = rest[self._session.write(rest[:PIECE_BYTES]) :]

@@ -274,7 +274,8 @@ def outcome_json(outcome: Outcome, now_ms: int, no_value: bool) -> dict[str, Any
 
 def outcome_body(outcome: Outcome, log_time_ms: Callable[[], int], no_value: bool) -> bytes:
     """:func:`outcome_json` as bytes; the answer to most writes is rendered by hand, without the log's time."""
-    node, prev = outcome.node, outcome.prev
+    node = outcome.node
+    prev = outcome.prev
     plain = node.value is not None and not node.expires and (prev is None or not prev.expires)
     if no_value or not plain or (prev is not None and prev.value is None):
         return dumps(outcome_json(outcome, log_time_ms(), no_value))
@@ -316,7 +317,8 @@ def _node_parts(node: Node, now_ms: int, before: bytes) -> Iterator[bytes]:
 
 
 def _file_json(node: Node) -> bytes:
-    key, value = _string(node.path.encode()), _string(node.value or b"")
+    key = _string(node.path.encode())
+    value = _string(node.value or b"")
     return b'{"key":"%b","value":"%b","modifiedIndex":%d,"createdIndex":%d}' % (key, value, node.modified, node.created)
 
 

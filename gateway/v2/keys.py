@@ -87,7 +87,8 @@ class Keys:
         self._needs_tokens: bool = backend.policy.keys_are_closed
         fixed = {**backend.cors, "Content-Type": "application/json", "X-Etcd-Cluster-Id": backend.cluster_id}
         self._head = "".join(f"{name}: {value}\r\n" for name, value in fixed.items()).encode()
-        self._last_head, self._last_position = b"", (-1, -1, -1)
+        self._last_head = b""
+        self._last_position = (-1, -1, -1)
 
     def answer(self, request: Request) -> None:
         """Read a request; answer it, or watch."""
@@ -115,7 +116,8 @@ class Keys:
         raft = self.replica().raft
         position = (revision, raft.log.applied, raft.term)
         if position != self._last_position:
-            self._last_head, self._last_position = self._head + _POSITION % position, position
+            self._last_head = self._head + _POSITION % position
+            self._last_position = position
         return self._last_head
 
 

@@ -19,7 +19,8 @@ from ..large_reads import KEYS_PER_STEP, PIECE_BYTES, LargeRead, Steps
 from .convert import listing_parts
 
 #: Memory of a node besides its path, and what it adds to an answer besides its path and value.
-NODE_BYTES, FIELDS_BYTES = 140, 60
+NODE_BYTES = 140
+FIELDS_BYTES = 60
 
 
 class ListingRequest(Protocol):
@@ -72,7 +73,8 @@ class LargeListing(LargeRead):
             size += len(part)
             if size >= PIECE_BYTES or len(ready) >= KEYS_PER_STEP:
                 self.send(b"".join(ready))
-                ready, size = [], 0
+                ready = []
+                size = 0
                 yield False
         if ready:
             self.send(b"".join(ready))

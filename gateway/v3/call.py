@@ -110,7 +110,8 @@ class Call:
 
     def _header(self, revision: int | None) -> Header:
         replica = self.backend.replica()
-        cluster, member = number_of(self.backend.cluster_id), number_of(replica.machine)
+        cluster = number_of(self.backend.cluster_id)
+        member = number_of(replica.machine)
         return Header(cluster, member, replica.store.revision if revision is None else revision, replica.raft.term)
 
     def respond(self, revision: int, fields: dict[str, Any]) -> None:

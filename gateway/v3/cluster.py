@@ -26,7 +26,8 @@ from .exchange import Message
 from .messages import ALARM, ALARM_ACTION, DOWNGRADE_ACTION
 
 #: Seconds between two checks whether the leadership was transferred, and their number.
-TRANSFER_CHECK_S, TRANSFER_CHECKS_MAX = 0.02, 250
+TRANSFER_CHECK_S = 0.02
+TRANSFER_CHECKS_MAX = 250
 
 # -- members --------------------------------------------------------------------------------------
 

@@ -17,7 +17,8 @@ from .messages import COMPARED, PERMISSION, RESULT, TARGET
 #: Largest request, in bytes of its JSON body (etcd's default is 1.5 MiB of protobuf).
 REQUEST_BYTES_MAX: Final = 3 * 1024 * 1024
 #: Seconds that a lease lives at least, and at most.
-LEASE_TTL_S_MIN, LEASE_TTL_S_MAX = 2, 9_000_000_000
+LEASE_TTL_S_MIN = 2
+LEASE_TTL_S_MAX = 9_000_000_000
 #: etcd's messages for the errors that it has too.
 SENTENCES: Final = {
     "key_not_found": "etcdserver: key not found",
@@ -186,8 +187,10 @@ def txn_of(m: dict[str, Any]) -> Operation:
 
 
 def _compare_of(m: dict[str, Any]) -> Compare:
-    key, end = need_key(m["key"]), end_of(m["range_end"])
-    compared, result = COMPARED.name(m["target"]), RESULT.name(m["result"])
+    key = need_key(m["key"])
+    end = end_of(m["range_end"])
+    compared = COMPARED.name(m["target"])
+    result = RESULT.name(m["result"])
     if not compared or not result:
         return _compare_unknown(key, end, compared, result)
     target, field = _TARGETS[compared]

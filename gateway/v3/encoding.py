@@ -107,7 +107,8 @@ def _read(message: str, value: Any, depth: int, entries: Iterator[int] | None) -
         value = {}
     if type(value) is not dict:
         raise BadMessage(f"a {message} message must be an object, not {_kind_of(value)}")
-    kinds, names = _KINDS[message], _NAMES[message]
+    kinds = _KINDS[message]
+    names = _NAMES[message]
     out: dict[str, Any] = {}
     if entries is not None:
         out.update(_ZEROS[message])

@@ -89,7 +89,9 @@ class JsonExchange(Exchange):
         return None if self._request.open else self._read_body()
 
     def _read_body(self) -> Iterator[Message]:
-        name, settings, size = self._method.request, self._settings, len(self._request.body)
+        name = self._method.request
+        settings = self._settings
+        size = len(self._request.body)
         if size > max(convert.REQUEST_BYTES_MAX, 2 * settings.request_bytes):
             raise convert.refusal("too_large")
         several = self._method.path in STREAMS
@@ -189,7 +191,8 @@ class JsonExchange(Exchange):
 
     def cancel(self, code: int, text: str) -> None:
         if not self.done:
-            closed, self._request.on_close = self._request.on_close, None
+            closed = self._request.on_close
+            self._request.on_close = None
             self.refuse(V3Error(code, text))
             if closed is not None:
                 closed()

@@ -26,7 +26,8 @@ from .pieces import Pairs, grpc_pieces, json_pieces, pairs_in
 logger = logging.getLogger("argosy.gateway")
 
 #: Memory of a key in the list of an answer, and of one that is sorted or was read at once.
-LISTED_BYTES, PAIR_BYTES = 18, 100
+LISTED_BYTES = 18
+PAIR_BYTES = 100
 #: Bytes of the longest message of gRPC that clients accept.
 MESSAGE_BYTES_MAX = 2**31 - 1
 
@@ -130,7 +131,8 @@ class LargeRange(_V3Read):
         keys = 0 if options.count_only else kv.count_known(store, key, end)
         listed_bytes = min(keys, options.limit or keys) * LISTED_BYTES if kv.is_plain(options) else keys * PAIR_BYTES
         super().__init__(call, listed_bytes, options.revision or store.revision)
-        self._key, self._end = key, end
+        self._key = key
+        self._end = end
         self._options = options
         self._pairs = Pairs([], keys_only)
         self._count = 0  # of the keys in the range
@@ -153,10 +155,12 @@ class LargeRange(_V3Read):
 
     def _read_first(self, store: Store, view: View) -> Steps:
         """Read the keys up to the limit; the others only if there is no quicker way to count them."""
-        options, is_counted = self._options, False
+        options = self._options
+        is_counted = False
         while kv.is_countable(store, self._key, self._end, view.revision) and store.compacted < view.revision:
             if store.behind(view.revision) <= KEYS_PER_STEP:
-                self._count, is_counted = kv.count_keys(store, self._key, self._end, options), True
+                self._count = kv.count_keys(store, self._key, self._end, options)
+                is_counted = True
                 break
             store.difference(view.revision, KEYS_PER_STEP)
             yield False

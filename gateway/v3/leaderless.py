@@ -12,7 +12,8 @@ from .exchange import Exchange
 
 #: Seconds between two checks, and the checks in a row without a leader after which streams end.  An election takes
 #: less time, and must not cost a client its streams.
-CHECK_S, CHECKS_MAX = 0.5, 6
+CHECK_S = 0.5
+CHECKS_MAX = 6
 
 
 class LeaderlessStreams:
@@ -34,7 +35,8 @@ class LeaderlessStreams:
 
     def _check(self) -> None:
         self._failed_checks = 0 if self._has_leader() else self._failed_checks + 1
-        streams, self._streams = [stream for stream in self._streams if not stream.done], []
+        streams = [stream for stream in self._streams if not stream.done]
+        self._streams = []
         if self._failed_checks >= CHECKS_MAX:
             error = convert.refusal("no_leader")
             for stream in streams:

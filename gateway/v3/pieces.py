@@ -149,7 +149,8 @@ def _parts(message: str, document: dict[str, Any]) -> list[bytes | _Field]:
     small = {name: value for name, value in document.items() if name not in large}
     parts: list[bytes | _Field] = [from_document(message, small).SerializeToString()]
     for name in large:
-        value, (number, kind) = document[name], MESSAGES[message][name]
+        value = document[name]
+        (number, kind) = MESSAGES[message][name]
         if isinstance(value, Pairs):
             parts.append(_Field(message, name, value))
             continue

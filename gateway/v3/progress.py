@@ -17,7 +17,8 @@ from ..subscriptions import WatchSubscription
 #: The id in messages that concern no single watch.
 NO_WATCH = -1
 #: Seconds until a waiting notification is tried again: the first time, and at most.  They double in between.
-RETRY_S_MIN, RETRY_S_MAX = 0.001, 0.5
+RETRY_S_MIN = 0.001
+RETRY_S_MAX = 0.5
 #: Requests of one stream that wait for their answers; further ones share an answer.
 REQUESTS_MAX = 10_000
 

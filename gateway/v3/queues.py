@@ -84,7 +84,8 @@ class Queue:
         self._queues = queues
         self._name = name
         self._waiting: dict[bytes, list[Waiter]] = {}  # by the key of the claim
-        prefix, source = name + b"/", queues.source
+        prefix = name + b"/"
+        source = queues.source
         self._subscription = WatchSubscription(source, prefix, prefix_end(prefix), source.store().revision + 1, self)
 
     def join(self, waiter: Waiter) -> None:
@@ -125,7 +126,8 @@ class Queue:
 
     def lost(self, error: BaseException) -> None:
         """Wake all waiters, or refuse them if there are too many watches."""
-        waiting, self._waiting = self._waiting, {}
+        waiting = self._waiting
+        self._waiting = {}
         self._queues.forget(self._name)
         for waiter in chain.from_iterable(waiting.values()):
             if code_of(error) == "watches_max":

@@ -59,7 +59,8 @@ class V3Request(Call):
 
         One watch in it that the caller may not create refuses it all.
         """
-        unread, after = self.exchange.all_messages(), self.backend.after
+        unread = self.exchange.all_messages()
+        after = self.backend.after
         if unread is None:
             messages = OpenMessages(self.exchange, after)
             self._admit(path)
@@ -118,7 +119,9 @@ class V3Request(Call):
 
     def range(self, m: Message) -> None:
         """``/kv/range``."""
-        key, end, options = convert.need_key(m["key"]), convert.end_of(m["range_end"]), convert.options_of(m)
+        key = convert.need_key(m["key"])
+        end = convert.end_of(m["range_end"])
+        options = convert.options_of(m)
         self.need(auth.READ, key, end)
 
         def read_store(store: Store) -> tuple[int, Found | None]:
@@ -152,12 +155,14 @@ class V3Request(Call):
 
     def delete(self, m: Message) -> None:
         """``/kv/deleterange``."""
-        key, end = convert.need_key(m["key"]), convert.end_of(m["range_end"])
+        key = convert.need_key(m["key"])
+        end = convert.end_of(m["range_end"])
         if m["prev_kv"]:
             self.need(auth.READ, key, end)
 
         def done(result: Any) -> None:
-            revision, prevs = result["revision"], result["prevs"]
+            revision = result["revision"]
+            prevs = result["prevs"]
             if m["prev_kv"] and is_large(prevs):
                 fields = convert.delete_answer(prevs, True, lean, deferred)
                 self.backend.large_reads.add(LargeAnswer(self, revision, fields, revision - 1))
@@ -191,7 +196,9 @@ class V3Request(Call):
             else:
                 self.respond(revision, convert.txn_answer(m, result, revision, self.exchange.form))
 
-        compares, success, failure = txn.compares, txn.success, txn.failure
+        compares = txn.compares
+        success = txn.success
+        failure = txn.failure
         if kv.is_read(success) and kv.is_read(failure):
             self.query(
                 lambda store: kv.read_txn(store, compares, success, failure, True, limit), done, _is_serializable(m)
@@ -238,7 +245,8 @@ class V3Request(Call):
 
     def lease_grant(self, m: Message) -> None:
         """``/lease/grant``."""
-        lease, ttl = m["ID"] or secrets.randbits(62) + 1, max(m["TTL"], convert.LEASE_TTL_S_MIN)
+        lease = m["ID"] or secrets.randbits(62) + 1
+        ttl = max(m["TTL"], convert.LEASE_TTL_S_MIN)
         if ttl > convert.LEASE_TTL_S_MAX:
             raise convert.refusal("lease_ttl")
         if lease < 0:

@@ -61,7 +61,8 @@ class Campaign:
         self.key = b"%b/%x" % (self._name, self.lease)
         if self.key.startswith(OWN_PREFIX):
             raise convert.auth_error("permission denied")
-        put, get = commands.put_leased(self.key, self._value, self.lease), commands.get(self.key)
+        put = commands.put_leased(self.key, self._value, self.lease)
+        get = commands.get(self.key)
         claim = commands.client_txn([commands.created_at(self.key, 0)], [put, get], [get])
         self._call.propose(claim, self._claimed, grows=True)
 

@@ -131,7 +131,8 @@ class KeepAlives:
         self._messages.close()
 
     def _proceed(self) -> None:
-        exchange, batch = self._call.exchange, self._batch
+        exchange = self._call.exchange
+        batch = self._batch
         if self._asking or self._closed or exchange.done:
             return
         try:

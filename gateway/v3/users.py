@@ -186,7 +186,8 @@ def role_grant(call: Call, m: Message) -> None:
     right = {"READ": "r", "WRITE": "w", "READWRITE": "rw"}.get(PERMISSION.name(perm["permType"]))
     if right is None:
         raise V3Error(Grpc.INVALID_ARGUMENT, f"permType must be one of {', '.join(PERMISSION.names)}")
-    key, end = perm["key"], convert.end_of(perm["range_end"])
+    key = perm["key"]
+    end = convert.end_of(perm["range_end"])
     if (end is None and not key) or (end and end <= key):  # a range without keys
         raise auth_error("invalid auth management")
     _commit(call, commands.role_grant(m["name"], right, key, end))

@@ -38,7 +38,8 @@ class _Watch:
         self.ident = ident
         self._key = asked["key"] or b"\0"  # etcd: no key is the first one
         self._end = convert.end_of(asked["range_end"])
-        self._no_put, self._no_delete = 0 in asked["filters"], 1 in asked["filters"]
+        self._no_put = 0 in asked["filters"]
+        self._no_delete = 1 in asked["filters"]
         self._prev = asked["prev_kv"]
         self._fragment = asked["fragment"]
         self._start = max(0, asked["start_revision"])
@@ -62,7 +63,8 @@ class _Watch:
         form = (self._no_put, self._no_delete, self._prev, begins, type(self._stream.exchange))
         shown = batch.once(form, lambda: self._show(batch, begins))
         if shown:
-            self.is_quiet, self._has_sent = False, True
+            self.is_quiet = False
+            self._has_sent = True
             self.position = batch.events[-1].revision
             self._send(shown, self.position)
         return not self._stream.full
@@ -92,7 +94,8 @@ class _Watch:
 
     def lost(self, error: BaseException) -> None:
         """Cancel the watch; if its revision was compacted, name the first one that is left."""
-        stream, store = self._stream, self._stream.backend.store()
+        stream = self._stream
+        store = self._stream.backend.store()
         if code_of(error) == "compacted":
             if not self.is_created:  # etcd creates a watch before it reads the history
                 stream.send(self.ident, store.revision, created=True)

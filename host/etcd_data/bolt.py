@@ -19,7 +19,8 @@ _LEAF_ENTRY = struct.Struct("<IIII")
 _BRANCH_ENTRY = struct.Struct("<8xQ")
 #: the root page of a bucket, or 0 if its only page follows
 _BUCKET = struct.Struct("<Q8x")
-_BRANCH, _LEAF = 1, 2
+_BRANCH = 1
+_LEAF = 2
 _IS_BUCKET = 1
 
 
@@ -90,7 +91,8 @@ class Bolt:
 
     def _entries(self, root: range) -> Iterator[tuple[bytes, range, bool]]:
         """(key, offsets of the value, whether it is a bucket) of the tree below a page."""
-        waiting, last = [root], b""
+        waiting = [root]
+        last = b""
         while waiting:
             page = waiting.pop()
             _, kind, count, _ = self._unpack(_PAGE, page.start, page.stop)
@@ -108,4 +110,5 @@ class Bolt:
                 if at + offset != end or value.stop > page.stop or (key := self._data[end : value.start]) <= last:
                     raise DamagedError(f"the entry at offset {at} is damaged")
                 yield key, value, bool(flags & _IS_BUCKET)
-                last, end = key, value.stop
+                last = key
+                end = value.stop

@@ -54,7 +54,8 @@ def read_database(data: bytes, secret: str, now_ms: int) -> Imported:
     bolt = Bolt(data)
     if b"key" not in bolt or b"meta" not in bolt:
         raise DamagedError("it is a bbolt file, but not one of etcd 3")
-    meta, notes = dict(bolt.items(b"meta")), list[str]()
+    meta = dict(bolt.items(b"meta"))
+    notes = list[str]()
     compactions = (meta.get(name, b"")[:8] for name in (b"scheduledCompactRev", b"finishedCompactRev"))
     keys = _Keys(max(map(int.from_bytes, compactions)))
     for revision, value in bolt.items(b"key"):
@@ -86,7 +87,8 @@ class _Keys:
 
     def take(self, name: bytes, value: bytes) -> None:
         """Add one version, or a deletion."""
-        revision, is_put = int.from_bytes(name[:8]), len(name) == _REVISION_BYTES
+        revision = int.from_bytes(name[:8])
+        is_put = len(name) == _REVISION_BYTES
         try:
             pair = CLASSES["KeyValue"].FromString(value)
         except DecodeError:

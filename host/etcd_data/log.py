@@ -16,7 +16,11 @@ from .fields import Fields
 
 _ENTRY_RECORD = 2
 #: Fields of ``InternalRaftRequest``.
-_HEADER, _GRANT, _REVOKE, _ENABLE, _DISABLE = 100, 8, 9, 1000, 1011
+_HEADER = 100
+_GRANT = 8
+_REVOKE = 9
+_ENABLE = 1000
+_DISABLE = 1011
 #: Those that change keys, users or roles.
 _WRITES = frozenset({4, 5, 6, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204})
 

@@ -107,7 +107,8 @@ def start_over(
         tls.write_private(fresh / name, data)
         sync_directory(fresh)
         membership.cluster = cluster  # members of the old cluster that return are refused
-        membership.seeds, membership.wants_vote = {}, False
+        membership.seeds = {}
+        membership.wants_vote = False
         membership.save(folder)
         aside = set_aside(folder / "raft", fresh)
     except OSError as error:

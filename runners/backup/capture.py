@@ -26,7 +26,8 @@ from .scratch import Scratch, check_room
 logger = logging.getLogger("argosy.backup")
 
 #: The most passes before the pause, and the seconds of one that is short enough to be the last.
-PASSES_MAX, SHORT_S = 4, 0.2
+PASSES_MAX = 4
+SHORT_S = 0.2
 #: The most passes during the pause.
 PAUSED_PASSES_MAX = 6
 #: The longest tick of the kernel's clock for files, in seconds.
@@ -42,7 +43,9 @@ def capture(
     """The copy of each volume, or why there is none.  ``cleanup`` deletes the copies."""
     if not limit:
         return dict.fromkeys(volumes, NotCaptured(Unsafe.NO_PAUSE, "--max-pause is 0"))
-    copies, mirrors, failures = dict[str, Scratch](), dict[str, Mirror](), dict[str, NotCaptured]()
+    copies = dict[str, Scratch]()
+    mirrors = dict[str, Mirror]()
+    failures = dict[str, NotCaptured]()
 
     def abandon(names: list[str], error: Exception) -> None:
         cause = Unsafe.NO_ROOM if isinstance(error, OSError) and error.errno == errno.ENOSPC else Unsafe.CANNOT_COPY
@@ -89,7 +92,8 @@ def _first_pass(source: int, target: int, require_room: Callable[[int], None]) -
 
 def _catch_up(mirrors: Mapping[str, Mirror]) -> None:
     for _ in range(PASSES_MAX - 1):
-        began, how = time.monotonic(), Pass(WRITE_S, mapped_inodes(all_processes()))
+        began = time.monotonic()
+        how = Pass(WRITE_S, mapped_inodes(all_processes()))
         for mirror in mirrors.values():
             mirror.update(how)
             mirror.prune()
@@ -115,6 +119,7 @@ def _complete(base: Path, mirrors: Mapping[str, Mirror], writers: Writers, limit
                 break
         else:
             raise NotCaptured(Unsafe.OTHER_WRITER, f"it changed {changed[0]}")
-        seconds, instant = time.monotonic() - began, time.time()
+        seconds = time.monotonic() - began
+        instant = time.time()
     logger.info("captured %s in a pause of %.2f s", ", ".join(mirrors), seconds)
     return instant

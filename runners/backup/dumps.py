@@ -19,7 +19,8 @@ from ..volumes import restic
 PIECE_BYTES = 1024 * 1024
 #: The most open dumps on a machine, and the seconds after which an unread one is closed: a database that loads it may
 #: spend long on one statement.
-DUMPS_MAX, ABANDONED_S = 4, 3600.0
+DUMPS_MAX = 4
+ABANDONED_S = 3600.0
 #: Seconds for which a repository may send nothing before a dump begins.
 _SILENT_S = 90.0
 
@@ -75,7 +76,8 @@ class Dumps:
     def read(self, session: str, offset: int) -> bytes:
         """The next piece; empty at the end."""
         with self._lock:
-            dump, piece = self._idle.pop(session, None), b""
+            dump = self._idle.pop(session, None)
+            piece = b""
         try:
             if dump is None or dump.offset != offset:
                 raise VolumeError("the dump is incomplete: its transfer was interrupted; start it again")

@@ -133,7 +133,8 @@ def suggests_damage(error: str) -> bool:
 
 def clear_mended(snapshots: Sequence[Snapshot], is_own: Callable[[Snapshot], bool]) -> None:
     """Take the mark from the damaged backups whose data has been saved again; older ones are less likely to be."""
-    mended, hopeless = list[Snapshot](), set[tuple[str, str, str]]()
+    mended = list[Snapshot]()
+    hopeless = set[tuple[str, str, str]]()
     for one in reversed([one for one in snapshots if one.is_damaged and is_own(one)]):
         kind = (one.id if one.volume == IMAGE else one.volume, one.series, one.dump)
         if kind in hopeless or _size([one], "--no-cache") is None:
@@ -161,7 +162,9 @@ def _read(part: Part, is_short: bool) -> _Findings:
 
 def _mend(found: _Findings) -> Flaw | None:
     """None if the errors are only those of backups that are marked already."""
-    needs_repair, affected, flaw = bool(found.packs or found.has_bad_index), set[str](), Flaw.REPAIRED
+    needs_repair = bool(found.packs or found.has_bad_index)
+    affected = set[str]()
+    flaw = Flaw.REPAIRED
     if not needs_repair and not _LOST.search(found.errors):
         raise VolumeError(f"restic: {found.errors[-600:]}")
     if needs_repair:
@@ -170,7 +173,8 @@ def _mend(found: _Findings) -> Flaw | None:
             _repair(found.packs)
         except VolumeError as error:
             logger.warning("error: it could not be repaired: %s", error)
-            affected, flaw = _users_of(found.packs), Flaw.DAMAGED
+            affected = _users_of(found.packs)
+            flaw = Flaw.DAMAGED
     intact = _intact(repository.snapshots())
     lost = [one for one in intact if one.id in affected]
     try:
@@ -213,7 +217,8 @@ def _repair(damaged: list[str]) -> None:
 
 def _users_of(damaged: list[str]) -> set[str]:
     """The ids of the snapshots with data in these packs.  ``restic find --pack`` would have to read them."""
-    restic, found = repository.restic(), set[str]()
+    restic = repository.restic()
+    found = set[str]()
     blobs = [blob for listed in packs.contents(restic, damaged).values() for blob in listed] if damaged else []
     for kind, option in (("data", "--blob"), ("tree", "--tree")):
         ids = [blob.id for blob in blobs if blob.type == kind]

@@ -61,9 +61,11 @@ from .tree import fingerprint
 logger = logging.getLogger("argosy.backup")
 
 #: Seconds for which a backup waits for its host process at the beginning, and around the pause.
-HOST_S, HOST_AGAIN_S = 60.0, 0.5
+HOST_S = 60.0
+HOST_AGAIN_S = 0.5
 #: A dump may have so many bytes, and so many times the size of its volume more: an endless one fills the repository.
-DUMP_BYTES, DUMP_FACTOR = 2**30, 100
+DUMP_BYTES = 2**30
+DUMP_FACTOR = 100
 
 
 class Host(Protocol):

@@ -20,7 +20,8 @@ from .tree import REPLACED, Entry, walk
 #: Bytes that are compared at a time: two blocks fit in a processor's cache.
 BLOCK_BYTES = 128 * 1024
 #: The directory with the finished copy, and the one with the contents.
-TREE, _POOL = "tree", "pool"
+TREE = "tree"
+_POOL = "pool"
 
 
 class _Node(NamedTuple):
@@ -64,7 +65,8 @@ class Mirror:
 
     def update(self, how: Pass) -> str:
         """Make one pass; returns a path that has changed since the last one, or an empty string."""
-        changed, names = "", {}
+        changed = ""
+        names = {}
         for entry in walk(self._source):
             key = names[entry.path] = f"{_POOL}/{entry.info.st_dev}-{entry.info.st_ino}"
             try:
@@ -74,7 +76,8 @@ class Mirror:
                     raise OSError(error.errno, error.strerror, entry.path) from None
                 changed = entry.path
                 del names[entry.path]
-        before, self._names = self._names, names
+        before = self._names
+        self._names = names
         return changed or ("" if names == before else ".")
 
     def prune(self) -> None:
@@ -89,7 +92,8 @@ class Mirror:
         root = path_of(self._target)
         for path, key in self._names.items():
             self._check_room()
-            node, place = self._nodes[key], f"{root}/{TREE}{path[1:]}"
+            node = self._nodes[key]
+            place = f"{root}/{TREE}{path[1:]}"
             if stat.S_ISDIR(node.mode):
                 os.mkdir(place)
             elif stat.S_ISREG(node.mode):
@@ -104,8 +108,10 @@ class Mirror:
 
     def _refresh(self, entry: Entry, key: str, how: Pass) -> bool:
         """Read an inode unless it is known to be unchanged; returns whether it has changed."""
-        info, known = entry.info, self._nodes.get(key)
-        version, is_mapped = (info.st_ctime_ns, info.st_size), info.st_ino in how.mapped
+        info = entry.info
+        known = self._nodes.get(key)
+        version = (info.st_ctime_ns, info.st_size)
+        is_mapped = info.st_ino in how.mapped
         if known and known.version == version and known.is_settled and not (is_mapped or info.st_ino in how.suspect):
             return False
         is_settled = not is_mapped and abs(time.time() - info.st_ctime) > how.recent_s
@@ -126,7 +132,10 @@ class Mirror:
             self._check_room()
             target = os.open(key, os.O_RDWR | os.O_CREAT, 0o600, dir_fd=self._target)
             files.callback(os.close, target)
-            size, offset, differs, (new, old) = entry.info.st_size, 0, False, self._blocks
+            size = entry.info.st_size
+            offset = 0
+            differs = False
+            (new, old) = self._blocks
             os.ftruncate(target, size)
             while (offset := min(_next_data(source, offset, size), _next_data(target, offset, size))) < size:
                 how.check()

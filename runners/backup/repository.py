@@ -34,7 +34,8 @@ __all__ = ["LOCK_S", "Check", "Source"]
 logger = logging.getLogger("argosy.backup")
 
 #: The variables in which the host gives its programs its directory, and the id of its cluster.
-BASE_VARIABLE, CLUSTER_VARIABLE = "ARGOSY_BACKUP_BASE", "ARGOSY_BACKUP_CLUSTER"
+BASE_VARIABLE = "ARGOSY_BACKUP_BASE"
+CLUSTER_VARIABLE = "ARGOSY_BACKUP_CLUSTER"
 #: A deletion that the repository refuses, as an append-only one does.
 NOT_REMOVED = re.compile(
     r"Remove\(<(?!lock)\w+/\w+>\).*(403|[Ff]orbidden|[Dd]enied|not permitted)|unable to remove (?!lock)"
@@ -54,7 +55,8 @@ def _base() -> Path | None:
 
 def ensure() -> None:
     """Create the repository unless it exists, and remove the locks of this machine's killed backups."""
-    driver, probe = restic(), ["cat", "config", "--no-lock"]
+    driver = restic()
+    probe = ["cat", "config", "--no-lock"]
     if driver.attempt(probe).status:
         with open(require_restic(), "rb") as lock:  # two ``restic init`` at once may leave keys that do not match
             fcntl.flock(lock, fcntl.LOCK_EX)

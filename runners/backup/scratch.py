@@ -19,7 +19,8 @@ from fleet.volumes.backups import STAGING_PREFIX
 from ..volumes.paths import VolumeDirectory, open_folder, path_of, remove_entry
 
 #: The share of a disk's bytes and inodes that stays free, and the most bytes that this means.
-RESERVE, RESERVE_BYTES_MAX = 0.1, 5 * 2**30
+RESERVE = 0.1
+RESERVE_BYTES_MAX = 5 * 2**30
 _NOTES = "backup.copies"
 
 

@@ -16,7 +16,8 @@ import struct
 import sys
 import time
 
-_PTRACE_SEIZE, _PTRACE_INTERRUPT = 0x4206, 0x4207
+_PTRACE_SEIZE = 0x4206
+_PTRACE_INTERRUPT = 0x4207
 #: Seconds to wait for system calls in progress.  A thread that needs longer stops before it learns the result, so
 #: nothing can depend on that call.
 _CALLS_S = 0.25
@@ -25,7 +26,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 def _die_after(seconds: float) -> None:
     """Have the kernel send SIGKILL, which unlike SIGALRM also ends a process that is stopped."""
-    library, timer = ctypes.CDLL("librt.so.1", use_errno=True), ctypes.c_void_p()
+    library = ctypes.CDLL("librt.so.1", use_errno=True)
+    timer = ctypes.c_void_p()
     event = struct.pack("Pi", 0, signal.SIGKILL).ljust(64, b"\0")
     due = struct.pack("4l", 0, 0, *divmod(int(seconds * 1e9) + 1, 10**9))
     failed = library.timer_create(time.CLOCK_BOOTTIME, event, ctypes.byref(timer))

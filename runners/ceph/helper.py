@@ -29,7 +29,8 @@ T = TypeVar("T")
 SYSTEM_PYTHON = "/usr/bin/python3"
 BINDINGS = "python3-rados python3-rbd python3-cephfs"
 #: Seconds that a request may take unless it says otherwise, and after which Ceph's library gives up one operation.
-REQUEST_S, OPERATION_S = 10.0, 20
+REQUEST_S = 10.0
+OPERATION_S = 20
 #: The process is replaced when a request is still unanswered so many seconds after its deadline.
 HUNG_S = 30.0
 #: The most unanswered requests; each has a thread in the helper.
@@ -151,7 +152,8 @@ class Helper:
                 return
             if self._process is not None:
                 self._process.kill()
-            self._connection, self._process = connection, None
+            self._connection = connection
+            self._process = None
         with suppress(StorageError):  # the first request reports it
             self._running()
 

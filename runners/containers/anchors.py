@@ -16,7 +16,8 @@ from pathlib import Path
 from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing, Refused
 
 #: The labels with an anchor's unit and machine.  With those of a unit's container it would be taken for one.
-UNIT, MACHINE = "argosy.anchor.unit", "argosy.anchor.machine"
+UNIT = "argosy.anchor.unit"
+MACHINE = "argosy.anchor.machine"
 IMAGE = "localhost/argosy-anchor"
 
 

@@ -39,10 +39,12 @@ class MachineBridge(Bridge):
 
     def __init__(self, calls: EngineCalls, base: Path) -> None:
         self._calls = calls
-        self._attachments_file, self._ports_file = base / "attachments.json", base / "bridge-ports.json"
+        self._attachments_file = base / "attachments.json"
+        self._ports_file = base / "bridge-ports.json"
         self.saved = _read(self._attachments_file, SavedAttachments)
         self._ports = _read(self._ports_file, BridgePorts)
-        self._saving, self._starting = asyncio.Lock(), asyncio.Lock()
+        self._saving = asyncio.Lock()
+        self._starting = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._sealed: set[SealedNamespace] = set()
         self._peers: Mapping[str, frozenset[str]] = {}

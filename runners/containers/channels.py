@@ -42,11 +42,13 @@ def copy(
     hand_over(theirs)
 
     def work(client: Any) -> None:
-        url, path = f"{client.base_url}/v{client.api_version}/containers/{container}/archive", request.path
+        url = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
+        path = request.path
         if request.follows_link:
             path = _stat(client, url, path).get("linkTarget") or path
         if request.action == "stat":
-            found, mounts = _stat(client, url, path), engine.user_and_mounts(container)[1]
+            found = _stat(client, url, path)
+            mounts = engine.user_and_mounts(container)[1]
             is_mounted = any(f"{posixpath.normpath(path)}/".startswith(f"{one}/") for one in mounts if mounts[one])
             kind = PathKind(
                 "missing" if not found else "folder" if found["mode"] & _FOLDER else "file", path, is_mounted

@@ -44,7 +44,8 @@ HEALTH_DETAIL_CHARS_MAX = 200
 #: Seconds between the health checks of a container that names no interval.
 HEALTH_INTERVAL_S = 30.0
 #: Labels that name the run of a unit, and the step of it.
-INVOCATION, STEP = "argosy.invocation", "argosy.step"
+INVOCATION = "argosy.invocation"
+STEP = "argosy.step"
 #: The label with a container's address on the private network, which may be that of its pod.
 ADDRESS = "argosy.address"
 _OTHER_VERSION = re.compile(r"client version \S+ is too (old|new)")
@@ -120,7 +121,8 @@ class ContainerState:
 
 
 def _parse_state(found: dict[str, Any]) -> ContainerState:
-    state, config = found["State"], found["Config"]
+    state = found["State"]
+    config = found["Config"]
     health = state.get("Health") or {}
     results = health.get("Log") or []
     output = str(results[-1].get("Output", "")).strip() if results else ""
@@ -248,7 +250,8 @@ class Engine:
     def close(self) -> None:
         """Close idle connections."""
         with self._lock:
-            idle, self._idle = self._idle, []
+            idle = self._idle
+            self._idle = []
         for client in idle:
             client.close()
 

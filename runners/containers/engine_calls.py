@@ -21,12 +21,14 @@ class BackOff:
     """Pauses between attempts to reach an engine that does not answer; each is twice as long as the one before."""
 
     def __init__(self, first: float = 0.2, last: float = 5.0) -> None:
-        self._first, self._last = first, last
+        self._first = first
+        self._last = last
         self._next = first
 
     async def pause(self) -> None:
         """Wait before the next attempt."""
-        pause, self._next = self._next, min(self._next * 2, self._last)
+        pause = self._next
+        self._next = min(self._next * 2, self._last)
         await asyncio.sleep(pause)
 
     def reset(self) -> None:
@@ -94,7 +96,8 @@ class EngineCalls:
                 future.set_result(result)
 
         def run() -> None:
-            result, failure = None, None
+            result = None
+            failure = None
             try:
                 result = work()
             except BaseException as error:

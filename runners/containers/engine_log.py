@@ -124,7 +124,8 @@ class Tail:
         with self._lock:
             if epoch != self._epoch:
                 return False
-            floor, copied = self._copied.floor, dict(self._copied.counts)
+            floor = self._copied.floor
+            copied = dict(self._copied.counts)
         options = {"since": (floor - _SINCE_EARLIER) / _SECOND} if floor else {}
         try:
             frames = self._engine.call(

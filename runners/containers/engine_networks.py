@@ -15,9 +15,11 @@ from fleet.container.arguments import EngineNetwork
 
 from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavailable, Missing, Refused
 
-_LABEL, _NOTE = "argosy.stand-in", "engine-networks"
+_LABEL = "argosy.stand-in"
+_NOTE = "engine-networks"
 #: Seconds for the engine to notice that the containers of a stopped cluster have ended, and between two attempts.
-REMOVE_S_MAX, PAUSE_S = 5.0, 0.2
+REMOVE_S_MAX = 5.0
+PAUSE_S = 0.2
 
 
 class StandIns:
@@ -65,7 +67,8 @@ class StandIns:
     def sweep(self) -> None:
         """Remove the networks that no container has used at two sweeps in a row."""
         unused = {name for name in self.existing() if not self._is_used(name)}
-        due, self.unused = unused & self.unused, unused - self.unused
+        due = unused & self.unused
+        self.unused = unused - self.unused
         for name in due:
             self.remove(name)
 
@@ -87,7 +90,8 @@ def remove_all(base: Path) -> None:
     with suppress(OSError, EngineUnavailable, Refused):
         cluster, _, url = (base / _NOTE).read_text().partition(" ")
         with closing(Engine(url)) as engine:
-            stand_ins, deadline = StandIns(engine, cluster), time.monotonic() + REMOVE_S_MAX
+            stand_ins = StandIns(engine, cluster)
+            deadline = time.monotonic() + REMOVE_S_MAX
             while (names := stand_ins.existing()) and time.monotonic() < deadline:
                 for name in names:
                     stand_ins.remove(name)

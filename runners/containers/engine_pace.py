@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import deque
 
 #: A jump is suspect if it lasts this long (microseconds), or if the container typically writes this many bytes in it.
-JUMP_US, JUMP_BYTES = 1_000_000, 256 * 1024
+JUMP_US = 1_000_000
+JUMP_BYTES = 256 * 1024
 #: Bytes that the engine stores for a line beside its time and text.
 _OVERHEAD_BYTES = 40
 
@@ -26,7 +27,8 @@ class Pace:
         """Whether lines may be missing before this one, which was written at ``moment`` and is received ``now``."""
         is_suspect = False
         if moment <= self._received:  # it was there already when the last one arrived
-            first, last = self._recent[0][0], self._recent[-1][0]
+            first = self._recent[0][0]
+            last = self._recent[-1][0]
             jump = moment - last
             is_suspect = jump >= JUMP_US or jump * self._bytes >= JUMP_BYTES * max(last - first, 1000)
         self._received = now

@@ -60,7 +60,8 @@ def rename(engine: Engine, volume: str, name: str) -> bool:
     The data moves in one step that cannot replace other data, so this may be interrupted and repeated.
     """
     if has_data(engine, volume):
-        old, new = engine.volume(volume, create=False), engine.volume(name, create=True)
+        old = engine.volume(volume, create=False)
+        new = engine.volume(name, create=True)
         os.rename(old, new)
         os.mkdir(old)
         parent = os.open(os.path.dirname(new), os.O_RDONLY | os.O_DIRECTORY)

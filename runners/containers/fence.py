@@ -89,7 +89,9 @@ class ContainerFence:
 
     def _seconds_without_guard(self) -> float:
         """Look at the guard's process, and return for how long it has been seen dead or stopped."""
-        guard, since, now = self._guard, self._out_since, boottime()
+        guard = self._guard
+        since = self._out_since
+        now = boottime()
         if guard is not None and not has_ended(*guard) and not is_stopped(guard[0]):
             self._out_since = None
             return 0.0

@@ -46,7 +46,8 @@ class GuardContacts:
         if content != self._written:
             write_atomically(self._path, content, mode=0o600)
             self._written = content
-        self._voters, self._updated_at = voters, time.monotonic()
+        self._voters = voters
+        self._updated_at = time.monotonic()
 
 
 def _resolve(address: str) -> list[tuple[str, int]]:

@@ -93,7 +93,8 @@ class ContainerHandle(Handle):
         self._watch: ContainerWatch | None = None
         self._watching: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        spawn, report = weakly(self._spawn), weakly(self._report)
+        spawn = weakly(self._spawn)
+        report = weakly(self._report)
         owner = Owner(self._record, spawn, report, weakly(self._report_if_empty), weakly(self._write))
         self._commands = MachineCommands(context, unit, fenced, owner)
         self._seal = UnitSeal(context, unit, weakly(self._write))
@@ -135,7 +136,8 @@ class ContainerHandle(Handle):
             if pid and visible_start(pid, current.id):
                 send_signal([pid, *descendants(pid)], signal.SIGKILL)
 
-        argv, environment = list(command.argv), {**command.environment, **self._context.variables}
+        argv = list(command.argv)
+        environment = {**command.environment, **self._context.variables}
         options = command.options if isinstance(command, Inside) else Execute()
         if options.is_privileged and SEAL in current.labels:
             raise OSError("its container is sealed, and a privileged command could open the seal; omit --privileged")
@@ -144,7 +146,9 @@ class ContainerHandle(Handle):
         )
 
     def open_channel(self, request: Channel, size: tuple[int, int] | None, on_news: Callable[[], None]) -> UnitSession:
-        loop, engine, current = self._calls.loop, self._engine, self._current
+        loop = self._calls.loop
+        engine = self._engine
+        current = self._current
         if isinstance(request, Attach):
             if current is not None:
                 raise OSError("it has started already")
@@ -222,7 +226,8 @@ class ContainerHandle(Handle):
         self._spawn(self._quit())
 
     def close(self) -> None:
-        self.is_closed, self._ready = True, False
+        self.is_closed = True
+        self._ready = False
         if self._start is not None:
             self._start.cancel(signal.SIGKILL)
         for task in self._tasks:
@@ -237,7 +242,8 @@ class ContainerHandle(Handle):
 
     async def release(self, kills: bool) -> bool:
         """Close the handle if the kernel shows that nothing runs, and nothing can start; returns whether it did."""
-        running, has_ended = self._record.running, certainty.kill if kills else certainty.is_gone
+        running = self._record.running
+        has_ended = certainty.kill if kills else certainty.is_gone
         if running is not None and not await self._calls.stream(partial(has_ended, running)):
             return False
         is_idle = self._start is None and not self._stale and self._knows_commands and self._commands.is_empty
@@ -320,7 +326,8 @@ class ContainerHandle(Handle):
         """Report ``Hello``: from the engine, or from a live process if the engine does not answer."""
         await self._commands.adopt()
         self._knows_commands = True
-        back_off, began = BackOff(), time.monotonic()
+        back_off = BackOff()
+        began = time.monotonic()
         while True:
             async with self._calls.lock(self.unit):
                 try:
@@ -370,7 +377,8 @@ class ContainerHandle(Handle):
     async def _find(self) -> ContainerState | None:
         """The running container of this run; one that ended is noted in the record and removed."""
         found = await self._call(lambda: self._engine.labelled(self._labels))
-        invocation, current = self._record.invocation, None
+        invocation = self._record.invocation
+        current = None
         self._stale = []
         for seen in found:
             same = bool(invocation) and seen.invocation == invocation
@@ -595,14 +603,16 @@ class ContainerHandle(Handle):
             is_privileged = hook.privileged and command.options.is_privileged  # the label may be the image's
             options = Execute(user=hook.user, workdir=hook.working_dir, is_privileged=is_privileged)
             command = Inside(hook.command, hook.environment, options)
-        argv, environment = list(command.argv), {**command.environment, **self._context.variables}
+        argv = list(command.argv)
+        environment = {**command.environment, **self._context.variables}
         self._report(Started(step, False, 0, current.id))
         try:
             output, code = await self._calls.stream(
                 lambda: self._engine.run_inside(current.id, argv, environment, INSIDE_S_MAX, command.options)
             )
         except (Refused, EngineUnavailable) as error:
-            output, code = str(error).encode(), 203
+            output = str(error).encode()
+            code = 203
         if self._tail is not None:
             for line in output.decode("utf-8", "replace").splitlines():
                 self._tail.note(f"{step}: {line}")

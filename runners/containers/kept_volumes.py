@@ -113,7 +113,9 @@ class KeptVolumes:
 
     def mounts(self, create: dict[str, Any], movable: Collection[str]) -> list[dict[str, str]]:
         """Give the kept data to the container of this request; returns the mounts that must be added for that."""
-        kept, sources, added = self._read(), mount_sources(create["HostConfig"]), []
+        kept = self._read()
+        sources = mount_sources(create["HostConfig"])
+        added = []
         fresh = {posixpath.normpath(target) for target in create.get("Volumes", ())}
         for target, volume in kept.items():
             if not engine_volumes.exists(self._engine, volume):

@@ -68,8 +68,11 @@ class Connector:
 
     async def complete(self, body: dict[str, Any], check: Callable[[], None]) -> dict[str, Any]:
         """The request that creates the container, with what only this machine knows."""
-        wanted, options, labels = self._wanted, dict(body["HostConfig"]), dict(body["Labels"])
-        body, resolv_conf = {**body, "HostConfig": options, "Labels": labels}, ""
+        wanted = self._wanted
+        options = dict(body["HostConfig"])
+        labels = dict(body["Labels"])
+        body = {**body, "HostConfig": options, "Labels": labels}
+        resolv_conf = ""
         if wanted.is_sealed:
             labels[SEAL] = await self._start_holder(body.get("Hostname", ""))
             if labels[SEAL]:

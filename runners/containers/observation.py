@@ -53,7 +53,8 @@ def _observation(engine: Engine, container: str, request: Observe) -> Observatio
         raise OSError("the container runs on a remote Docker engine, which this host cannot enter")
     ports = listeners.open_ports(pid, descendants(pid))
     memory = memory_of(pid) if request.reads_memory else None
-    statuses, deadline = {}, time.monotonic() + _TOTAL_S
+    statuses = {}
+    deadline = time.monotonic() + _TOTAL_S
     addresses = channels.enter_container(found, container) if request.requests else []
     for page in request.requests:
         if time.monotonic() < deadline:

@@ -25,7 +25,9 @@ class Rendezvous:
     """Where the start of a one-off container meets its sessions.  Their threads wait for the futures."""
 
     def __init__(self) -> None:
-        self.created, self.started, self.ended = Future[str](), Future[None](), Future[int]()
+        self.created = Future[str]()
+        self.started = Future[None]()
+        self.ended = Future[int]()
         self.is_claimed = self.is_detached = False
         self.attached = asyncio.Event()
 

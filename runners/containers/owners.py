@@ -47,7 +47,8 @@ def chown_tree(path: str, uid: int, gid: int, check: Callable[[], None]) -> None
     real = paths.resolved(path)
     if real in paths.SYSTEM:
         raise OSError(errno.EPERM, "option U would change the owner of a directory of the system", path)
-    top, is_directory = os.path.basename(real), os.path.isdir(real)
+    top = os.path.basename(real)
+    is_directory = os.path.isdir(real)
     try:
         with paths.parent_of(real) as parent:
             _chown(top, parent, uid, gid)

@@ -21,7 +21,9 @@ def resolved(path: str) -> str:
     """An absolute path without its links.  Raises ``OSError`` for a link that a container or a user may have made."""
     if not path.startswith("/"):
         raise OSError(errno.EINVAL, "not an absolute path", path)
-    real, rest, links = "/", path.split("/")[::-1], 0
+    real = "/"
+    rest = path.split("/")[::-1]
+    links = 0
     while rest:
         step = os.path.normpath(os.path.join(real, rest.pop()))
         if not os.path.islink(step):

@@ -27,7 +27,8 @@ from .engine_log import write_note
 from .kept_volumes import mount_sources
 
 #: Bytes of an archive that are read to find its second entry, and to read /etc/passwd or /etc/group.
-_HEAD_BYTES, _ACCOUNTS_BYTES_MAX = 16 * 1024, 1024 * 1024
+_HEAD_BYTES = 16 * 1024
+_ACCOUNTS_BYTES_MAX = 1024 * 1024
 #: The files that the engine mounts into every container.
 _ENGINE_FILES = ("/etc/hostname", "/etc/hosts", "/etc/resolv.conf")
 

@@ -26,12 +26,16 @@ from .engine_log import LogStart
 from .fence import ContainerFence
 from .secrets import ContainerSecrets
 
-CLUSTER, MACHINE, UNIT = "argosy.cluster", "argosy.machine", "argosy.unit"
-GENERATION, FENCED = "argosy.generation", "argosy.fenced"
+CLUSTER = "argosy.cluster"
+MACHINE = "argosy.machine"
+UNIT = "argosy.unit"
+GENERATION = "argosy.generation"
+FENCED = "argosy.fenced"
 #: The unit of the pod that a container is in.
 POD = "argosy.pod"
 #: On a sealed container: the id of the holder of its network namespace, if it has its own.  On a holder: the unit.
-SEAL, HOLDS = "argosy.seal", "argosy.holds"
+SEAL = "argosy.seal"
+HOLDS = "argosy.holds"
 #: The end of a container that somebody else removed.
 REMOVED = Exit(signal=signal.SIGKILL)
 

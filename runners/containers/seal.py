@@ -38,7 +38,9 @@ class UnitSeal:
     """The seal of one unit.  ``note`` adds a line to its log; methods raise as :meth:`ContainerStart.run` does."""
 
     def __init__(self, context: ContainerContext, unit: str, note: Callable[[str], None]) -> None:
-        self._context, self._unit, self._note = context, unit, note
+        self._context = context
+        self._unit = unit
+        self._note = note
         self._engine = context.calls.engine
         self._labels = {**context.labels, HOLDS: unit}
         self._namespace: SealedNamespace | None = None

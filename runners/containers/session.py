@@ -19,13 +19,16 @@ from ..units.sessions import READ_BYTES, STDERR, STDOUT, UnitSession
 from .engine import Engine
 
 #: Seconds until input is offered again to an engine whose socket was full.
-_RETRY_S_MIN, _RETRY_S = 0.001, 0.05
+_RETRY_S_MIN = 0.001
+_RETRY_S = 0.05
 #: Seconds that the engine has to report the exit status of a command.
 _STATUS_S_MAX = 5.0
 #: So many seconds after a command's exit, Docker silently drops the output that is not in its buffer of so many bytes.
-_LINGER_S, _ENGINE_BYTES = 2.0, 10**6
+_LINGER_S = 2.0
+_ENGINE_BYTES = 10**6
 #: Seconds between two looks for that exit while output waits, and the most bytes that are read ahead after it.
-_EXIT_S, _REST_BYTES_MAX = 0.2, 8 * 2**20
+_EXIT_S = 0.2
+_REST_BYTES_MAX = 8 * 2**20
 _CUT_OFF = "the engine has cut off the command's output"
 
 
@@ -52,7 +55,9 @@ class ContainerSession(UnitSession):
         self._engine = engine
         self._size = size
         self._exec_id = ""
-        self._pid, self._start = 0, ""  # the command's process, once it was seen on this machine
+        # the command's process, once it was seen on this machine
+        self._pid = 0
+        self._start = ""
         self._socket: socket.socket | None = None
         self._stream: Any = None
         self._has_space = threading.Event()
@@ -61,13 +66,16 @@ class ContainerSession(UnitSession):
         self._retry: asyncio.TimerHandle | None = None
         self._pause = _RETRY_S_MIN
         self._is_input_closed = False
-        self._container, self._argv, self._environment = container, argv, environment
+        self._container = container
+        self._argv = argv
+        self._environment = environment
         threading.Thread(target=self._run, name="exec session", daemon=True).start()
 
     # -- in its thread ------------------------------------------------------------------------------
 
     def _run(self) -> None:
-        code, error = 126, ""
+        code = 126
+        error = ""
         try:
             self._connect()
             if self._stream is None:  # it is detached
@@ -103,7 +111,8 @@ class ContainerSession(UnitSession):
 
     def _status(self) -> int:
         """The stream may end a moment before the engine knows how the command did."""
-        deadline, pause = time.monotonic() + _STATUS_S_MAX, _RETRY_S_MIN
+        deadline = time.monotonic() + _STATUS_S_MAX
+        pause = _RETRY_S_MIN
         while True:
             runs, _, code = self._inspect()
             if not runs or self._closed:
@@ -156,12 +165,14 @@ class ContainerSession(UnitSession):
         """Split the engine's frames into standard output and standard error."""
         stream.settimeout(None)
         while True:
-            kind, size = STDOUT, READ_BYTES
+            kind = STDOUT
+            size = READ_BYTES
             if self._size is None:
                 header = _read_exactly(stream, 8)
                 if header is None:
                     return
-                kind, size = (STDERR if header[0] == 2 else STDOUT), int.from_bytes(header[4:])
+                kind = STDERR if header[0] == 2 else STDOUT
+                size = int.from_bytes(header[4:])
             while size:
                 data = stream.recv(min(size, READ_BYTES))
                 if not data and self._size is None:
@@ -243,7 +254,9 @@ class ContainerSession(UnitSession):
 
 def _read_ahead(pieces: Iterator[tuple[str, bytes]], deadline: float) -> tuple[list[tuple[str, bytes]], int]:
     """The next pieces, and how many of their bytes came after a deadline."""
-    found, size, late = [], 0, 0
+    found = []
+    size = 0
+    late = 0
     for kind, data in pieces:
         found.append((kind, data))
         size += len(data)

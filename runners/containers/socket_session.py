@@ -20,7 +20,8 @@ Provider = Callable[[Callable[[socket.socket], None]], None]
 class SocketSession(UnitSession):
     """Ends when the socket has no more output and the provider has returned."""
 
-    input_bytes_max, output_bytes_max = 2 * PIECE_BYTES, PIECE_BYTES
+    input_bytes_max = 2 * PIECE_BYTES
+    output_bytes_max = PIECE_BYTES
 
     def __init__(self, loop: asyncio.AbstractEventLoop, provider: Provider, on_news: Callable[[], None]) -> None:
         super().__init__(on_news)

@@ -14,7 +14,8 @@ from typing import IO
 from fleet.sessions import PIECE_BYTES
 
 #: How gzip, bzip2, xz and Zstandard begin, and how a plain tar archive ends.
-_COMPRESSED, _END = (b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"), bytes(1024)
+_COMPRESSED = (b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd")
+_END = bytes(1024)
 
 
 @contextmanager

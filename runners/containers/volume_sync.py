@@ -24,18 +24,23 @@ from fleet.files.sync import ATTRIBUTE, FIRST_MARKS, TREE_BYTES_MAX, Kind, Mark,
 #: Seconds to wait for another container's start.  The holder of the lock may also be a service, which keeps it.
 LOCK_S = 10.0
 #: Files are written under such a name.  One of this age, in seconds, was left by an interrupted run.
-_DRAFT, _ABANDONED_S = b".argosy-draft-", 60.0
+_DRAFT = b".argosy-draft-"
+_ABANDONED_S = 60.0
 
 
 class _Entry:
     """An open entry of the volume."""
 
     def __init__(self, descriptor: int, path: bytes) -> None:
-        self.descriptor, self.path, self.info = descriptor, path, os.fstat(descriptor)
+        self.descriptor = descriptor
+        self.path = path
+        self.info = os.fstat(descriptor)
         self.name = os.path.basename(path)
         self.handle = b"/proc/self/fd/%d" % descriptor
         mode = self.info.st_mode
-        self.is_file, self.is_folder, self.is_link = stat.S_ISREG(mode), stat.S_ISDIR(mode), stat.S_ISLNK(mode)
+        self.is_file = stat.S_ISREG(mode)
+        self.is_folder = stat.S_ISDIR(mode)
+        self.is_link = stat.S_ISLNK(mode)
 
     def at(self, name: bytes) -> bytes:
         """The path of a name in this folder, wherever that has been moved."""
@@ -73,7 +78,8 @@ class _Entry:
 
     def is_unchanged(self) -> bool:
         """Whether nothing has written, moved or replaced it since it was opened."""
-        now, then = os.fstat(self.descriptor), self.info
+        now = os.fstat(self.descriptor)
+        then = self.info
         return (now.st_ctime_ns, now.st_size, now.st_nlink) == (then.st_ctime_ns, then.st_size, then.st_nlink)
 
 
@@ -81,7 +87,9 @@ class _Merge:
     """One pass over a volume.  A dry run only fills the report."""
 
     def __init__(self, tree: Node, first_marks: dict[bytes, bytes], is_dry: bool) -> None:
-        self._tree, self._first_marks, self._is_dry = tree, first_marks, is_dry
+        self._tree = tree
+        self._first_marks = first_marks
+        self._is_dry = is_dry
         self._report = Report()
         self._is_placeholder = tree.is_placeholder
 
@@ -110,7 +118,8 @@ class _Merge:
             if not node.is_placeholder:
                 self._report.databases.add(folder.path)
             return False
-        attribute, is_complete = self._attribute(folder), True
+        attribute = self._attribute(folder)
+        is_complete = True
         known = sync.load_tokens(attribute)
         tokens = [child.token for child in node.children if child.token in known]
         self._remember(folder, tokens)  # after an interruption, no token may stand for what has been changed
@@ -205,7 +214,8 @@ class _Merge:
 
     def _delete_folder(self, parent: _Entry, folder: _Entry) -> bool:
         """One that was empty stays: git has no empty folders, and the service may need it."""
-        attribute, gone = self._attribute(folder), []
+        attribute = self._attribute(folder)
+        gone = []
         if not attribute or folder.is_database:
             return False
         known = sync.load_tokens(attribute)

@@ -113,7 +113,8 @@ class Archive:
         return self._rings.read(name, grid.start // MINUTE_S, grid.end // MINUTE_S + 1)
 
     def _by_minute(self, name: str, grid: Grid) -> Iterator[tuple[float, Row]]:
-        rows, samples = self._stored(name, grid), self._samples(self._minute)
+        rows = self._stored(name, grid)
+        samples = self._samples(self._minute)
         if any(name in sample for sample in samples):
             rows[self._minute] = self._minute_row(name, samples)
         return ((minute * MINUTE_S, row) for minute, row in rows.items())

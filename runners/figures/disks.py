@@ -17,7 +17,8 @@ from kernel.unix_http import UnixConnection
 from ..images.engine_disk import image_directory
 
 #: Seconds that a sample waits for the disks, and for which an earlier result then stands in.
-WAIT_S, VALID_S = 1.0, 30.0
+WAIT_S = 1.0
+VALID_S = 30.0
 #: Seconds after which an engine that has not named its root directory is asked again.
 ENGINE_AGAIN_S = 30.0
 

@@ -30,9 +30,13 @@ class Group(NamedTuple):
     def memory_bytes(self) -> int | None:
         """The memory in use without the cache that the kernel frees first, as ``docker stats`` shows it."""
         if self.memory_v1:
-            folder, usage, inactive = self.memory_v1, "memory.usage_in_bytes", b"total_inactive_file"
+            folder = self.memory_v1
+            usage = "memory.usage_in_bytes"
+            inactive = b"total_inactive_file"
         else:
-            folder, usage, inactive = self.unified, "memory.current", b"inactive_file"
+            folder = self.unified
+            usage = "memory.current"
+            inactive = b"inactive_file"
         if not folder or (used := number(read(f"{folder}/{usage}"))) is None:
             return None
         return max(0, used - (field(read(f"{folder}/memory.stat"), inactive) or 0))

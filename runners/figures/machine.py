@@ -7,7 +7,9 @@ from fleet.figures.values import Disk, MachineFigures
 from .files import field, read
 
 #: Indexes of idle and iowait among the times of /proc/stat, and their number without those of guests.
-_IDLE, _IOWAIT, _TIMES = 3, 4, 8
+_IDLE = 3
+_IOWAIT = 4
+_TIMES = 8
 
 
 class MachineReader:
@@ -20,8 +22,10 @@ class MachineReader:
     def read(self, time: float, cpus: int | None, disks: tuple[Disk, ...]) -> MachineFigures:
         """A sample; ``cpus``: the processors that are online."""
         memory = read(f"{self._proc}/meminfo")
-        total, available = field(memory, b"MemTotal:"), field(memory, b"MemAvailable:")
-        load, busy = read(f"{self._proc}/loadavg").split(), self._busy_share()
+        total = field(memory, b"MemTotal:")
+        available = field(memory, b"MemAvailable:")
+        load = read(f"{self._proc}/loadavg").split()
+        busy = self._busy_share()
         return MachineFigures(
             time=time,
             cpu=round(busy * cpus, 3) if busy is not None and cpus else None,

@@ -34,7 +34,9 @@ class Sampler:
 
     def __init__(self, base: Path, engine: str) -> None:
         self._base = base
-        self._units, self._machine, self._disks = UnitReader(base), MachineReader(), DiskReader(base, engine)
+        self._units = UnitReader(base)
+        self._machine = MachineReader()
+        self._disks = DiskReader(base, engine)
         self._rates = Rates(time.time())
         self._last = 0.0
 
@@ -45,7 +47,8 @@ class Sampler:
 
     def measure(self, targets: Sequence[Target]) -> Measurement:
         """Take a sample, and add it to the series."""
-        now, restarts = time.monotonic(), self._rates.restarts(targets)
+        now = time.monotonic()
+        restarts = self._rates.restarts(targets)
         readings = self._units.read(targets)
         units = self._rates.figures(readings, now - self._last)
         self._last = now

@@ -24,7 +24,8 @@ class Counter:
 
     def rate(self, value: float | None, seconds: float) -> float | None:
         """The growth per second since the previous sample; None for the first."""
-        last, self._last = self._last, value
+        last = self._last
+        self._last = value
         if value is None:
             return None
         self.total = self.total or 0.0

@@ -10,7 +10,10 @@ from .files import read
 _TICKS = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 #: Indexes of the fields of /proc/PID/stat after the command name: the parent, utime, cutime, and the end of the times.
-_PARENT, _OWN_TIME, _CHILDREN_TIME, _TIMES_END = 1, 11, 13, 15
+_PARENT = 1
+_OWN_TIME = 11
+_CHILDREN_TIME = 13
+_TIMES_END = 15
 #: Samples after which all parents are read again, in case a process id was reused between two samples.
 RESCAN_SAMPLES = 12
 
@@ -42,7 +45,8 @@ class ProcessTable:
 
     def _scan(self) -> dict[int, list[int]]:
         alive = {int(name) for name in os.listdir("/proc") if name.isdigit()}
-        known, self._parents = self._parents, {}
+        known = self._parents
+        self._parents = {}
         children: dict[int, list[int]] = {}
         for pid in alive:
             parent = known.get(pid)

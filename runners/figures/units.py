@@ -58,7 +58,8 @@ class UnitReader:
         sources = {target: source for target, source in found.items() if source is not None}
         # without a main process, nothing tells that the unit has gone on to its next command
         self._sources = {target: source for target, source in sources.items() if target.pid}
-        readings, namespaces = {}, {""}
+        readings = {}
+        namespaces = {""}
         for target, source in sorted(sources.items(), key=lambda item: item[1].first):
             if (reading := self._read(source, source.namespace not in namespaces)) is not None:
                 readings[target.unit] = reading
@@ -66,7 +67,8 @@ class UnitReader:
         return readings
 
     def _read(self, source: Source, has_network: bool) -> Reading | None:
-        cpu, memory = source.group.cpu_s(), source.group.memory_bytes()
+        cpu = source.group.cpu_s()
+        memory = source.group.memory_bytes()
         if cpu is None or memory is None:
             pids = self._processes(source)
             cpu = trees.cpu_s(pids, source.shim) if cpu is None else cpu

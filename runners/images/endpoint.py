@@ -21,7 +21,8 @@ from kernel.errors import Failed
 
 REPOSITORY = "argosy/pushed"
 #: Seconds that a client has to send a request, and the maximum size of its head.
-REQUEST_S, HEAD_BYTES_MAX = 30.0, 16 * 1024
+REQUEST_S = 30.0
+HEAD_BYTES_MAX = 16 * 1024
 #: Connections that have not shown the password yet; a further one closes the oldest.
 STRANGERS_MAX = 32
 _PATH = re.compile(rf"/v2/{REPOSITORY}/(manifests|blobs)/(sha256:[0-9a-f]{{64}})")
@@ -106,7 +107,8 @@ class Endpoint:
         if len(words) != 3:  # containerd tries TLS first, and falls back to HTTP only if it gets a status line
             writer.write(_error(HTTPStatus.BAD_REQUEST, "UNSUPPORTED", "this endpoint speaks plain HTTP"))
             return
-        method, path = words[0], words[1].partition("?")[0]
+        method = words[0]
+        path = words[1].partition("?")[0]
         match = _PATH.fullmatch(path)
         if not self._is_engine(head):
             challenge = 'WWW-Authenticate: Basic realm="argosy"'

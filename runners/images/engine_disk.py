@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 #: The settings of the machine's own containerd, and its default for ``root``.
-CONTAINERD_SETTINGS, CONTAINERD_ROOT = Path("/etc/containerd/config.toml"), "/var/lib/containerd"
+CONTAINERD_SETTINGS = Path("/etc/containerd/config.toml")
+CONTAINERD_ROOT = "/var/lib/containerd"
 
 
 def image_directory(info: Mapping[str, object]) -> str:

@@ -105,7 +105,9 @@ def platforms_of(image: str, login: Login | None, settings: EngineSettings) -> d
     path = repository.removeprefix(f"{registry}/")
     if registry == DEFAULT_REGISTRY and "/" not in path:
         path = f"library/{path}"
-    deadline, busy, problem = time.monotonic() + _TOTAL_S, "", ""
+    deadline = time.monotonic() + _TOTAL_S
+    busy = ""
+    problem = ""
     for source in _sources(registry, login, settings.registry_config or _Registries()):
         try:
             answer = _Client(source, settings, deadline).manifest(path, digest)
@@ -220,7 +222,8 @@ class _Client:
             raise TimeoutError
 
     def _pool(self, url: str) -> urllib3.PoolManager:
-        target, settings = urlsplit(url), self._settings
+        target = urlsplit(url)
+        settings = self._settings
         context = self._tls() if target.scheme == "https" else None
         proxy = settings.https_proxy if target.scheme == "https" else settings.http_proxy
         is_exempt = _is_loopback(target.hostname or "") or proxy_bypass_environment(

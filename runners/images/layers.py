@@ -28,7 +28,8 @@ from .space import Space, space_of
 logger = logging.getLogger("argosy.images")
 
 #: Seconds after which a claim that is not used ends, and the maximum number of claims.
-CLAIM_S, CLAIMS_MAX = 600.0, 64
+CLAIM_S = 600.0
+CLAIMS_MAX = 64
 #: Seconds for which a blob that was verified is served without another check.
 VERIFIED_S = 600.0
 _TICKET = re.compile(r"[0-9a-f]{32}")
@@ -49,7 +50,8 @@ class LayerFiles(Layers):
         self, folder: Path, space: Callable[[Path], Space] = space_of, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._folder = folder
-        self._blobs, self._incoming = folder / "blobs", folder / "incoming"
+        self._blobs = folder / "blobs"
+        self._incoming = folder / "incoming"
         self._space = space
         self._clock = clock
         self._lock = threading.RLock()  # for the following
@@ -134,7 +136,8 @@ class LayerFiles(Layers):
             if claim is None:
                 raise Failed("the push was idle for too long, or the host was restarted; push the image again")
             claim.used = self._clock()
-        size, end = claim.blobs.get(digest, -1), offset + len(data)
+        size = claim.blobs.get(digest, -1)
+        end = offset + len(data)
         if end > size or (is_last and end < size):
             raise CodedError("damaged", f"{digest:.80} does not have the size that the image's manifest gives it")
         path = self._incoming_path(ticket, digest)

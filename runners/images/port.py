@@ -27,7 +27,8 @@ THREADS = 6
 #: Seconds to wait for the next part of a blob: the actor that delivers it may have been restarted.
 PART_S = 100.0
 #: Seconds between looks at the free space during a pull, and between the cleanings that they cause.
-SPACE_S, CLEAN_S = 0.2, 2.0
+SPACE_S = 0.2
+CLEAN_S = 2.0
 
 
 class _Download:
@@ -53,7 +54,8 @@ class _Download:
         self._loop.call_soon_threadsafe(self._parts.put_nowait, Failed(reason))
 
     def _acknowledge(self) -> None:
-        sent, self._sent = self._sent, None
+        sent = self._sent
+        self._sent = None
         if sent is not None:
             sent(None, Failed("the engine has ended the download") if self._is_over else None)
 

@@ -119,7 +119,8 @@ class ImagePull:
         async with self._calls.pulls:
             self._raise_if_cancelled()
             try:
-                free, is_pushed = await self._images.free_bytes(), names.pushed_digest(source.image)
+                free = await self._images.free_bytes()
+                is_pushed = names.pushed_digest(source.image)
                 pulling = self._from_cluster(source) if is_pushed else self._calls.stream(from_registry)
                 await self._unless_cancelled(pulling, self._images.watch_space(free))
             except Failed as error:  # it is tried again: unused images are being removed

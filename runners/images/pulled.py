@@ -53,7 +53,8 @@ class PulledImages(EngineImages):
 
         Its digest is listed too: a release may name it by that, and then needs no pull.
         """
-        name, found = names.canonical(image), self._inspect(image)
+        name = names.canonical(image)
+        found = self._inspect(image)
         if found is not None and (not was_present or name in self.brought()):
             digests = [] if names.local_digest(name) else _of_repository(name, found.get("RepoDigests"))
             new = [_Entry(one, found["Id"]) for one in (name, *digests)]
@@ -127,7 +128,8 @@ class PulledImages(EngineImages):
         digest = names.split(min(known))[2] if known else ""
         was_pulled = _Entry(names.canonical(image), found["Id"]) in self._entries()
         config = found.get("Config") or {}
-        volumes, variables = tuple(config.get("Volumes") or ()), config.get("Env") or ()
+        volumes = tuple(config.get("Volumes") or ())
+        variables = config.get("Env") or ()
         check = (config.get("Healthcheck") or {}).get("Test") or ["NONE"]
         return LocalImage(
             digest,

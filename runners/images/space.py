@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 #: Images leave a tenth of the file system free, within these limits.
-RESERVE_BYTES_MIN, RESERVE_BYTES_MAX = 256 * 1024**2, 2 * 1024**3
+RESERVE_BYTES_MIN = 256 * 1024**2
+RESERVE_BYTES_MAX = 2 * 1024**3
 #: Unused images are removed to keep a fifth of the inodes free, within these limits, but never more than half of all.
 FREE_INODES_MIN = 100_000
 FREE_INODES_MAX = 500_000

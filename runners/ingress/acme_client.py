@@ -110,7 +110,8 @@ class AcmeClient:
 
     def order(self, account: Account, host: str, replaces: str) -> str:
         with self._signed_in(account) as client:
-            url, names = client.directory["newOrder"], [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
+            url = client.directory["newOrder"]
+            names = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
             if replaces and _renewal_info(client):
                 try:
                     return _post(client, url, _NewOrder(identifiers=names, replaces=replaces)).headers["Location"]
@@ -158,7 +159,8 @@ class AcmeClient:
         self._registered = {}  # lego cannot register an account that the server has lost
         with self._signed_in(account) as client:
             assert client.net.account is not None
-            url, key = client.net.account.uri, x509.new_key()
+            url = client.net.account.uri
+            key = x509.new_key()
         return _checked(lego.obtain(account, url, host, key, settings), host, key)
 
     def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
@@ -166,7 +168,8 @@ class AcmeClient:
             if not (url := _renewal_info(client)):
                 return None
             info = messages.RenewalInfo.from_json(client.net.get(f"{url.rstrip('/')}/{renewal_id}").json())
-            start, end = info.suggested_window.start.timestamp(), info.suggested_window.end.timestamp()
+            start = info.suggested_window.start.timestamp()
+            end = info.suggested_window.end.timestamp()
             if end <= start:
                 raise ValueError("the renewal window ends before it starts")
             assert isinstance(client.net, _Network)
@@ -213,7 +216,8 @@ def _translated(error: Exception, net: _Network, url: str, has_directory: bool) 
         return AcmeError(f"no TLS connection to the ACME server {url}: {_root_cause(error)}; {remedy}", False)
     if net.last is None:
         return AcmeError(f"the ACME server {url} cannot be reached: {_root_cause(error)}", False)
-    status, pause = net.last.status_code, 0.0 if net.last.ok else net.retry_after_s
+    status = net.last.status_code
+    pause = 0.0 if net.last.ok else net.retry_after_s
     if status == HTTPStatus.TOO_MANY_REQUESTS:
         pause = pause or LIMITED_S
     if not has_directory and status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
@@ -265,7 +269,8 @@ def _renewal_info(client: ClientV2) -> str:
 
 def _binding(client: ClientV2, account: Account) -> dict[str, object] | None:
     """The external account binding (RFC 8555, 7.3.4), if there is one."""
-    config, key = account.config, account.eab_key.decode(errors="replace").strip()
+    config = account.config
+    key = account.eab_key.decode(errors="replace").strip()
     if not config.acme_eab_id:
         if client.external_account_required():
             remedy = "argosy ingress enable --acme-eab-id ID --acme-eab-secret SECRET"
@@ -279,7 +284,8 @@ def _binding(client: ClientV2, account: Account) -> dict[str, object] | None:
 
 def _register(client: ClientV2, account: Account) -> messages.RegistrationResource:
     """Create the account, or find it and update its address."""
-    email, binding = account.config.acme_email, _binding(client, account)
+    email = account.config.acme_email
+    binding = _binding(client, account)
     wanted = messages.NewRegistration.from_data(
         email=email or None, terms_of_service_agreed=True, external_account_binding=binding
     )

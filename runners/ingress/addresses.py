@@ -19,7 +19,8 @@ from .workers import Servers
 logger = logging.getLogger("argosy.ingress")
 
 #: Seconds after which the name of a machine is looked up again, and that a change waits for the first answers.
-REFRESH_S, FIRST_ANSWER_S = 10.0, 1.0
+REFRESH_S = 10.0
+FIRST_ANSWER_S = 1.0
 
 
 class Addresses:
@@ -36,8 +37,10 @@ class Addresses:
         changed = [found for route, found in servers.items() if self._converted.get(route, (None,))[0] is not found]
         self._look_up({server.host for found in changed for server in found if not _is_address(server.host)})
         if self._used != self._known:
-            self._used, self._converted = dict(self._known), {}
-        before, self._converted = self._converted, {}
+            self._used = dict(self._known)
+            self._converted = {}
+        before = self._converted
+        self._converted = {}
         own = own_addresses() if changed or not before else ()
         for route, found in servers.items():
             entry = before.get(route)
@@ -52,7 +55,8 @@ class Addresses:
         return {haproxy.server_name(server): server for server in resolved if _is_usable(server, own)}
 
     def _look_up(self, names: set[str]) -> None:
-        now, first = time.monotonic(), []
+        now = time.monotonic()
+        first = []
         if any(now - when >= REFRESH_S for when in self._asked.values()):
             hosts = {server.host for found, _ in self._converted.values() for server in found}
             names = names | hosts.intersection(self._asked)

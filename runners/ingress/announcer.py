@@ -67,7 +67,8 @@ class KeepalivedPort(Announcer):
         if self._rendered is not None and self._rendered[0] == share:
             return self._rendered[1]
         place = self._place(share)
-        files, has_all_peers = keepalived.files(share, place), place.peers.keys() == share.floating.peers.keys()
+        files = keepalived.files(share, place)
+        has_all_peers = place.peers.keys() == share.floating.peers.keys()
         self._rendered = (share, files) if has_all_peers else None
         return files
 
@@ -87,7 +88,8 @@ class KeepalivedPort(Announcer):
         self._write({keepalived.STATE: "", keepalived.PRIORITY: "0\n", **self._loaded})
 
     def _apply(self, share: Share | None) -> Holding:
-        pid, state = self._pid(), self._read(keepalived.STATE).strip()
+        pid = self._pid()
+        state = self._read(keepalived.STATE).strip()
         if pid and share is not None:  # a host that has not read the store updates no routes either
             self._write({keepalived.HEARTBEAT: Path("/proc/uptime").read_text().partition(".")[0]})
         cut_off = self._folder / keepalived.CUT_OFF

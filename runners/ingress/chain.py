@@ -84,7 +84,8 @@ def _check_leaf(leaf: x509.Certificate, name: str, now: datetime) -> None:
 
 def _check_strength(certificate: x509.Certificate, name: str) -> None:
     """OpenSSL's security level 2, which Debian's HAProxy enforces, and the curves of TLS 1.3."""
-    key, place = certificate.public_key(), f"{name}: the certificate of {common_name(certificate.subject)}"
+    key = certificate.public_key()
+    place = f"{name}: the certificate of {common_name(certificate.subject)}"
     if isinstance(key, rsa.RSAPublicKey) and key.key_size < RSA_BITS_MIN:
         raise ValueError(f"{place} has a key of {key.key_size} bits; {_KEY_TYPES}")
     if isinstance(key, ec.EllipticCurvePublicKey) and not isinstance(key.curve, _CURVES):
@@ -96,7 +97,8 @@ def _check_strength(certificate: x509.Certificate, name: str) -> None:
 
 def _chain(leaf: x509.Certificate, contents: Contents, now: datetime) -> tuple[list[x509.Certificate], list[str]]:
     """The certificates to send, and warnings.  The root is left out: a client must have it already."""
-    chain, others = [leaf], [certificate for certificate in contents.certificates if certificate != leaf]
+    chain = [leaf]
+    others = [certificate for certificate in contents.certificates if certificate != leaf]
     while chain[-1].issuer != chain[-1].subject:
         issuers = [one for one in others if _is_valid(one, now) and _has_signed(one, chain[-1])]
         if not issuers:

@@ -17,7 +17,9 @@ from fleet.ingress.proxy import ProxyError
 #: Seconds that HAProxy may be silent during a command.
 ANSWER_S = 5.0
 #: Kinds of rows of ``show stat``, which can be added up.
-FRONTENDS, BACKENDS, SERVERS = 1, 2, 4
+FRONTENDS = 1
+BACKENDS = 2
+SERVERS = 4
 _MASTER = re.compile(r"^\d+\s+master\s+(\d+)\s+\[failed: (\d+)\]", re.MULTILINE)
 _WORKER = re.compile(r"^(\d+)\s+worker\s", re.MULTILINE)
 

@@ -26,9 +26,11 @@ from .workers import CurrentWorker, OldWorkers, Servers
 logger = logging.getLogger("argosy.ingress")
 
 #: Seconds between two reloads, and after one that failed.
-RELOAD_GAP_S, FAILED_RELOAD_GAP_S = 0.5, 10.0
+RELOAD_GAP_S = 0.5
+FAILED_RELOAD_GAP_S = 10.0
 #: Seconds that a reload may take, and between two looks at it.
-RELOAD_S_MAX, RELOAD_POLL_S = 60.0, 0.01
+RELOAD_S_MAX = 60.0
+RELOAD_POLL_S = 0.01
 #: Seconds without a change of servers after which the files are written; with many routes that takes a while.
 SAVE_AFTER_S = 1.0
 #: Seconds after which they are written even though the servers keep changing.
@@ -48,7 +50,9 @@ class Driver:
         self._old_workers = OldWorkers(self._control)
         self._tcp_ports = TcpPorts(machine)
         self._layout: Layout | None = None  # the wanted one, as far as this machine can serve it
-        self._identity, self._markers = "", dict[str, str]()  # of that layout
+        # of that layout
+        self._identity = ""
+        self._markers = dict[str, str]()
         self._working: tuple[str, Layout] | None = None  # the last one that a worker had, after its identity
         self._objection = ""  # of HAProxy to the wanted one
         self._pems: Mapping[str, bytes] | None = None  # those in the files
@@ -121,14 +125,16 @@ class Driver:
             is_stale = self._needs_reload or worker.identity != self._identity
             if is_stale and is_due and (previous := self._save_if_accepted(layout, wanted)) is not None:
                 until_applied.enter_context(logged_requests.kept_across_reload(self._control, self._files))
-                processes, is_stale = self._reload(processes), False
+                processes = self._reload(processes)
+                is_stale = False
                 if processes.has_failed:
                     self._write(previous, {})
                 worker = self._current(processes)
                 servers, _ = self._permitted(wanted, worker.markers)
                 worker.set_servers(servers, self._shares_checks)
             if not is_stale and worker.identity == self._identity:
-                self._working, self._objection = (self._identity, layout), ""
+                self._working = (self._identity, layout)
+                self._objection = ""
             if self._working is not None and self._working[0] == worker.identity:
                 self._save_when_quiet(self._working[1], servers)
         busy = worker.collect(wanted.stopping) | self._old_workers.busy(processes.old_workers, servers, wanted.stopping)
@@ -258,4 +264,6 @@ class Driver:
     def _write(self, contents: Mapping[str, bytes], servers: Servers) -> None:
         for name, content in contents.items():
             self._files.write(name, content)
-        self._servers, self._save_at, self._save_by = servers, math.inf, math.inf
+        self._servers = servers
+        self._save_at = math.inf
+        self._save_by = math.inf

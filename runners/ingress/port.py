@@ -99,7 +99,8 @@ class HaproxyPort(Proxy):
 
     def _traffic(self, routes: tuple[str, ...]) -> dict[tuple[str, str], Traffic]:
         """HAProxy counts a response when its header arrives, and leaves those columns empty for TCP."""
-        control, found = self._control(), {}
+        control = self._control()
+        found = {}
         for route in routes:
             rows = control.table(SERVERS, ("svname", "stot", *_RESPONSES), haproxy.backend_name(route))
             for server, requests, *responses in rows:
@@ -119,8 +120,10 @@ class HaproxyPort(Proxy):
         }
 
     def _statistics(self, routes: tuple[str, ...]) -> Statistics:
-        kinds, columns = FRONTENDS + BACKENDS + SERVERS, ("svname", *_COLUMNS)
-        rows, held = dict[str, list[int]](), dict[str, list[int]]()
+        kinds = FRONTENDS + BACKENDS + SERVERS
+        columns = ("svname", *_COLUMNS)
+        rows = dict[str, list[int]]()
+        held = dict[str, list[int]]()
         for server, name, *figures in self._control().table(kinds, columns, server_id=haproxy.HOLD_ID):
             if server in ("FRONTEND", "BACKEND", haproxy.HOLD):
                 (held if server == haproxy.HOLD else rows)[name] = [int(figure or 0) for figure in figures]

@@ -20,7 +20,8 @@ def probe(host: str, thumbprint: str, port: int = 80) -> str:
             connection.request("GET", f"/.well-known/acme-challenge/{token}")
             address = connection.sock.getpeername()[0]
             with connection.getresponse() as response:
-                status, body = response.status, response.read(2 * len(expected))
+                status = response.status
+                body = response.read(2 * len(expected))
     except socket.gaierror:
         return f"{host} does not resolve"
     except (OSError, HTTPException) as error:

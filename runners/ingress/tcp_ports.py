@@ -41,11 +41,15 @@ class TcpPorts:
         taken = {route: found for route in closed if (found := self._look(route)) is not None}
         if layout is not self._given or taken.keys() != self._taken.keys():
             self._usable = replace(layout, routes={one: tls for one, tls in layout.routes.items() if one not in taken})
-        self._given, self._taken = layout, taken
+        self._given = layout
+        self._taken = taken
         return self._usable
 
     def _look(self, route: str) -> tuple[float, str] | None:
-        machine, port, now, last = self._machine, tcp_port(route), time.monotonic(), self._taken.get(route)
+        machine = self._machine
+        port = tcp_port(route)
+        now = time.monotonic()
+        last = self._taken.get(route)
         if last is not None and now - last[0] < LOOK_S:
             return last
         if port in (machine.http.port, machine.https.port):

@@ -11,7 +11,8 @@ from fleet.ingress import haproxy
 from fleet.ingress.unit import PROGRAM
 from fleet.unitfile.execution import SEARCH_PATH
 
-CHECK_S_MAX, REASON_CHARS_MAX = 60.0, 300
+CHECK_S_MAX = 60.0
+REASON_CHARS_MAX = 300
 
 
 def objection(directory: Path, files: Mapping[str, bytes]) -> str:

@@ -63,7 +63,8 @@ def new_authority(now: float) -> tuple[AuthorityRecord, bytes]:
         .add_extension(_key_usage(is_authority=True), critical=True)
         .sign(key, hashes.SHA256())
     )
-    pem, fingerprint = certificate.public_bytes(Encoding.PEM), certificate.fingerprint(hashes.SHA256())
+    pem = certificate.public_bytes(Encoding.PEM)
+    fingerprint = certificate.fingerprint(hashes.SHA256())
     return AuthorityRecord(pem.decode(), fingerprint.hex(), certificate.not_valid_after_utc.timestamp()), key_pem(key)
 
 
@@ -71,7 +72,8 @@ def sign(
     authority: AuthorityRecord, authority_key: bytes, host: str, now: float, days: float = INTERNAL_DAYS
 ) -> Issued:
     """A server's certificate for a host name, with a new key."""
-    issuer, signer = x509.load_pem_x509_certificate(authority.certificate.encode()), load_key(authority_key)
+    issuer = x509.load_pem_x509_certificate(authority.certificate.encode())
+    signer = load_key(authority_key)
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = (
         _builder(_subject(host), issuer.subject, key, now, days)
@@ -93,7 +95,8 @@ def signing_request(host: str, key: bytes) -> x509.CertificateSigningRequest:
 
 def describe(source: Source, name: str, chain: list[x509.Certificate], key: PrivateKeyTypes) -> Issued:
     """The record and the secret of a chain that begins with the certificate of ``key``."""
-    leaf, pem = chain[0], b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
+    leaf = chain[0]
+    pem = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
     record = CertificateRecord(
         source=source,
         name=name,

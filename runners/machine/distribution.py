@@ -29,7 +29,8 @@ from .programs import version_of
 
 T = TypeVar("T")
 #: Seconds to wait for other users of apt, and between two attempts.
-LOCK_S, AGAIN_S = 600.0, 10.0
+LOCK_S = 600.0
+AGAIN_S = 10.0
 #: Seconds after which outdated programs are looked for again, since somebody may have restarted them.
 _RESCAN_S = 900.0
 #: The most skipped packages that a machine reports.

@@ -9,10 +9,12 @@ import os
 import time
 
 #: Seconds for which a kill explains an exit; more by a share of the uptime, because the log's clock drifts.
-RECENT_S, DRIFT = 60.0, 0.001
+RECENT_S = 60.0
+DRIFT = 0.001
 #: Kills that are remembered.
 KILLS_MAX = 1000
-_KILLED, _GROUP = b": Killed process ", b",task_memcg="
+_KILLED = b": Killed process "
+_GROUP = b",task_memcg="
 
 
 class KernelLog:
@@ -51,9 +53,11 @@ class KernelLog:
     def _note(self, record: bytes) -> None:
         head, _, text = record.partition(b";")
         if text.startswith(b"oom-kill:"):
-            pid, group = 0, text.partition(_GROUP)[2].partition(b",")[0]
+            pid = 0
+            group = text.partition(_GROUP)[2].partition(b",")[0]
         elif (number := text.partition(_KILLED)[2].partition(b" ")[0]).isdigit():
-            pid, group = int(number), b""
+            pid = int(number)
+            group = b""
         else:
             return
         fields = head.split(b",")

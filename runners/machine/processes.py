@@ -10,7 +10,10 @@ import signal
 from collections.abc import Callable, Iterable
 
 #: Indexes into :func:`stat_fields`.
-_STATE, _PARENT, _THREADS, _START_TIME = 0, 1, 17, 19
+_STATE = 0
+_PARENT = 1
+_THREADS = 17
+_START_TIME = 19
 
 
 def stat_fields(pid: int) -> list[bytes]:

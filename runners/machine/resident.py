@@ -5,7 +5,9 @@ from __future__ import annotations
 import ctypes
 import resource
 
-_MCL_CURRENT, _MCL_FUTURE, _MCL_ONFAULT = 1, 2, 4
+_MCL_CURRENT = 1
+_MCL_FUTURE = 2
+_MCL_ONFAULT = 4
 #: Larger files, such as an archive of locales, are not code.
 _FILE_BYTES_MAX = 32 * 1024 * 1024
 

@@ -23,13 +23,17 @@ from metrics.sample import Sample
 logger = logging.getLogger("argosy.loop")
 
 #: Seconds from which a turn counts as long and is logged, and from which that is a warning.
-LONG_S, WARNING_S = 0.05, 0.5
+LONG_S = 0.05
+WARNING_S = 0.5
 #: Seconds between two rings on an idle and on a busy loop, and the share of a core from which it is busy.
-IDLE_S, BUSY_S, BUSY_SHARE = 0.05, 0.005, 0.2
+IDLE_S = 0.05
+BUSY_S = 0.005
+BUSY_SHARE = 0.2
 #: The share of a core that ringing faster may take; on a slow processor, it would keep the loop busy by itself.
 OWN_SHARE_MAX = 0.005
 #: The longest turn is that of so many periods of so many seconds, and of the current one.
-PERIODS, PERIOD_S = 12, 5.0
+PERIODS = 12
+PERIOD_S = 5.0
 #: Seconds after a line in the log in which only a turn of twice the length gets another.
 LOG_S = 10.0
 #: Calls that a line in the log names, innermost first.
@@ -83,7 +87,8 @@ class TurnMeter:
             self._collection_s = max(self._collection_s, time.monotonic() - self._collection_at)
 
     def _ring(self) -> None:
-        now, cpu_s = time.monotonic(), self.cpu_s()
+        now = time.monotonic()
+        cpu_s = self.cpu_s()
         used_s = cpu_s - self._cpu_s
         run_s, actor = self._dispatcher.take_longest_run()
         seconds = max(now - self._due, run_s, self._collection_s)
@@ -97,14 +102,16 @@ class TurnMeter:
         delay = IDLE_S
         if used_s > BUSY_SHARE * (now - self._rung_at):
             delay = min(IDLE_S, max(BUSY_S, (self.cpu_s() - cpu_s) / OWN_SHARE_MAX))
-        self.calls, self._collection_s = "", 0.0
+        self.calls = ""
+        self._collection_s = 0.0
         self._rung_at, self._due, self._cpu_s = now, time.monotonic() + delay, cpu_s
         self._timer = self._loop.call_later(delay, self._ring)
 
     def _log(self, seconds: float, used_s: float, actor: str, now: float) -> None:
         if now < self._quiet_until and seconds < 2 * self._logged_s:
             return
-        self._quiet_until, self._logged_s = now + LOG_S, seconds
+        self._quiet_until = now + LOG_S
+        self._logged_s = seconds
         collector = "the garbage collector" if self._collection_s > seconds / 2 else ""
         causes = "; ".join(filter(None, (collector, actor, self.calls))) or "no cause was seen"
         level = logging.WARNING if seconds >= WARNING_S else logging.INFO

@@ -18,16 +18,19 @@ from fleet.network.ranges import bridge_address, probe_address
 from .probe import PROBE_PORT, Probe
 
 #: Seconds to wait for a first answer, which may need a second handshake; and for later ones.
-FIRST_S, LATER_S = 6.0, 3.0
+FIRST_S = 6.0
+LATER_S = 3.0
 #: Seconds to wait for each size while the largest packet is sought, and the precision of that search in bytes.
-SEARCH_S, SEARCH_BYTES = 0.8, 16
+SEARCH_S = 0.8
+SEARCH_BYTES = 16
 #: Seconds between the repetitions of a request.
 REPEAT_S = 0.25
 #: Bytes of a small ping, and of the headers of IPv4 and ICMP.
 SMALL_PING_BYTES = 64
 _IP_HEADER = 20
 _ICMP_HEADER = 8
-_ECHO_REQUEST, _ECHO_REPLY = 8, 0
+_ECHO_REQUEST = 8
+_ECHO_REPLY = 0
 _DNS_PORT = 53
 
 NewSocket = Callable[[int, int], socket.socket]
@@ -53,7 +56,8 @@ class PathCheck:
     def _path(self, target: Target) -> list[Finding]:
         if target.subnet not in self._addresses:
             return [Finding(Step.SETUP, Result.FAILED, target.name, "this machine has not learnt of the peer yet")]
-        bridge, probe = bridge_address(target.subnet), probe_address(target.subnet)
+        bridge = bridge_address(target.subnet)
+        probe = probe_address(target.subnet)
         answers_ping = ping(bridge, SMALL_PING_BYTES, FIRST_S)
         host_connects = _connects(_host_socket, probe) if target.has_probe else None
         probe_connects = _connects(self._probe.new_socket, probe) if host_connects and self._probe else None
@@ -146,7 +150,8 @@ def _largest_ping(address: str, mtu: int) -> int:
         return mtu
     if not ping(address, SMALL_PING_BYTES, LATER_S):
         return 0
-    arrives, is_lost = SMALL_PING_BYTES, mtu
+    arrives = SMALL_PING_BYTES
+    is_lost = mtu
     while is_lost - arrives > SEARCH_BYTES:
         size = (arrives + is_lost) // 2
         if ping(address, size, SEARCH_S):

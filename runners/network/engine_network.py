@@ -44,7 +44,8 @@ class EngineNetwork:
 
     def ensure(self, plan: Plan, underlay: str, mtu: int) -> bool:
         """Create the network, or replace one with another subnet; returns whether anything had to change."""
-        found, trusted = self._inspect(), f"{self._tunnels}:{underlay}"
+        found = self._inspect()
+        trusted = f"{self._tunnels}:{underlay}"
         if found is not None:
             is_current = found["Options"].get(_TRUSTED) == trusted
             if found["Labels"][LABEL] == plan.subnet and (is_current or found.get("Containers")):

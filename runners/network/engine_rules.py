@@ -31,7 +31,8 @@ class EngineRules:
     """
 
     def __init__(self, mark: Path, pid_file: Path = _PID_FILE) -> None:
-        self._mark, self._pid_file = mark, pid_file
+        self._mark = mark
+        self._pid_file = pid_file
 
     def problem(self, has_peers: bool) -> str:
         """The machine's problem; empty if none is known.  Call it only while the engine answers."""

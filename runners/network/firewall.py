@@ -20,7 +20,9 @@ _FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 _BRIDGE_FILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
 _LEGACY_TABLES = Path("/proc/thread-self/net/ip_tables_names")
 #: NETLINK_NETFILTER, and the types of NFT_MSG_GETGEN and NFT_MSG_NEWGEN in its subsystem for nftables.
-_NETFILTER, _GET_GENERATION, _GENERATION = 12, 0xA10, 0xA0F
+_NETFILTER = 12
+_GET_GENERATION = 0xA10
+_GENERATION = 0xA0F
 #: Foreign changes cause at most so many characters of the longest script to be reloaded in a second.
 _RELOADED_CHARS_PER_S = 10_000
 
@@ -101,7 +103,8 @@ def lost_tables(names: set[str]) -> set[str]:
 
     A table may be large, so only its first base chain is read: that always has rules.
     """
-    lost, unread = names - table_names(), set(names)
+    lost = names - table_names()
+    unread = set(names)
     for chain in _listed("chain", "chains"):
         if "hook" in chain and (table := str(chain["table"])) in unread:
             unread.remove(table)
@@ -149,7 +152,8 @@ def set_chains(wanted: dict[str, list[str]], callers: Mapping[str, str] = CALLER
     """
     if not find_program("iptables"):
         return False  # then nothing else has such rules either
-    present, lines = run_program([*_IPTABLES, "-S"]).splitlines(), []
+    present = run_program([*_IPTABLES, "-S"]).splitlines()
+    lines = []
     for chain, caller in callers.items():
         if not any(line.split()[1:2] == [caller] for line in present):
             lines.append(f"-N {caller}")

@@ -88,9 +88,11 @@ def link_with(links: Mapping[str, Link], address: str) -> Link:
 
 def read_routes() -> tuple[set[OwnRoute], list[Route]]:
     """Argosy's IPv4 routes, and those of all tables that are not for its interfaces."""
-    own, others = set(), []
+    own = set()
+    others = []
     for row in json.loads(run_program(["ip", "-json", "-4", "route", "show", "table", "all"])):
-        destination, interface = row["dst"], row.get("dev", "")
+        destination = row["dst"]
+        interface = row.get("dev", "")
         if row.get("protocol") == PROTOCOL:
             gateway = row.get("gateway") or row.get("via", {}).get("host", "")
             mtu = next((metrics["mtu"] for metrics in row.get("metrics", ()) if "mtu" in metrics), 0)
@@ -125,7 +127,8 @@ def set_bridge(present: Link | None, address: str, mtu: int) -> bool:
     """
     if present is not None and present.kind != "bridge":
         raise NetworkError(f"the interface {BRIDGE} exists and is not a bridge; rename or delete it")
-    wanted, mac = f"{address}/{SUBNET_PREFIX}", hardware_address(address)
+    wanted = f"{address}/{SUBNET_PREFIX}"
+    mac = hardware_address(address)
     addresses = [own for own in present.addresses if ":" not in own] if present is not None else []
     commands = [] if present is not None else [f"link add {BRIDGE} mtu {mtu} type bridge"]
     commands += [f"address delete {own} dev {BRIDGE}" for own in addresses if own != wanted]

@@ -102,7 +102,8 @@ class HostNames(Names):
         return protocol.machine_conf().through(self._state.bridge_address, bool(address_of_interface(ENGINE_BRIDGE)))
 
     def resolv_conf_file(self) -> str:
-        conf, path = self.resolv_conf(), self._folder / "resolv.conf"
+        conf = self.resolv_conf()
+        path = self._folder / "resolv.conf"
         if conf is None:
             return ""
         text = conf.text()

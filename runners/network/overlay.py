@@ -122,13 +122,16 @@ class HostOverlay(Overlay):
 
     def apply(self, plan: Plan) -> Applied:
         self._claim_namespace()
-        links, (routes, other_routes) = read_links(), read_routes()
+        links = read_links()
+        (routes, other_routes) = read_routes()
         overlap = collision(plan.config, other_routes)
         if overlap and not any(route.destination == plan.config.container_range for route in routes):
             raise NetworkError(overlap)  # it could cut this machine off; a network that is in use is kept
         underlay = link_with(links, self._address)
-        tunnel, mtu = self._tunnel(plan.config.mode), path_mtu(plan.config, underlay.mtu)
-        loaded, generation = self._tables.copy(), firewall.generation()
+        tunnel = self._tunnel(plan.config.mode)
+        mtu = path_mtu(plan.config, underlay.mtu)
+        loaded = self._tables.copy()
+        generation = firewall.generation()
         firewall_state = generation, plan, underlay.name, loaded, self._last and self._last[1].engine_problem
         may_differ = generation is None or firewall_state != self._verified  # listing the rules takes ten programs
         changed = {
@@ -136,7 +139,10 @@ class HostOverlay(Overlay):
             "bridge": set_bridge(links.get(BRIDGE), plan.bridge_address, container_mtu(underlay.mtu)),
         }
         problems = [overlap] if overlap else []
-        driver, engine_problem, engine_rules, has_tunnel = "", "", "", False
+        driver = ""
+        engine_problem = ""
+        engine_rules = ""
+        has_tunnel = False
         with _noted(problems):
             self._save(plan)
         with _noted(problems):
@@ -256,7 +262,8 @@ class HostOverlay(Overlay):
 
 def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool:
     """``link``: the interface towards other machines; empty while it is broken."""
-    config, source = plan.config, plan.bridge_address
+    config = plan.config
+    source = plan.bridge_address
     wanted = {
         OwnRoute(config.container_range, metric=LAST_RESORT),  # never the default route, which is not encrypted
         OwnRoute(config.service_range, BRIDGE, source=source),

@@ -8,11 +8,18 @@ import struct
 from collections.abc import Callable, Iterator
 
 #: From linux/netlink.h and linux/netfilter/nfnetlink_log.h.
-_NETLINK_NETFILTER, _REQUEST = 12, 1
-_PACKET, _CONFIG = 0x400, 0x401
-_COMMAND, _MODE, _QUEUE_THRESHOLD, _PAYLOAD = 1, 2, 5, 9
-_BIND, _COPY_PACKET = 1, 2
-_MESSAGE, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
+_NETLINK_NETFILTER = 12
+_REQUEST = 1
+_PACKET = 0x400
+_CONFIG = 0x401
+_COMMAND = 1
+_MODE = 2
+_QUEUE_THRESHOLD = 5
+_PAYLOAD = 9
+_BIND = 1
+_COPY_PACKET = 2
+_MESSAGE = struct.Struct("=IHHII")
+_ATTRIBUTE = struct.Struct("=HH")
 #: The header of netfilter's messages: family, version and group.
 _GROUP = struct.Struct("!BBH")
 _IP_HEADER_BYTES = 20
@@ -35,7 +42,8 @@ class PacketReader:
     """Reads the socket of :func:`subscribe`.  Each packet has at least its IP header."""
 
     def __init__(self, log: socket.socket, on_packet: Callable[[bytes], None]) -> None:
-        self._socket, self._on_packet = log, on_packet
+        self._socket = log
+        self._on_packet = on_packet
         asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read)
 
     def close(self) -> None:

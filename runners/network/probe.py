@@ -24,7 +24,8 @@ from .programs import PROGRAM_S_MAX
 
 T = TypeVar("T")
 #: The TCP port on which a probe accepts connections, and the name of its port on the bridge.
-PROBE_PORT, PROBE_INTERFACE = 7002, "argosy-probe"
+PROBE_PORT = 7002
+PROBE_INTERFACE = "argosy-probe"
 #: Seconds after its last use at which the probe is removed.
 IDLE_S = 60.0
 _CLONE_NEWNET = 0x40000000
@@ -51,7 +52,8 @@ class Probe:
             run_batch([f"link set {PROBE_INTERFACE} master {BRIDGE} up"])
             return
         self._work.put(None)
-        self._work, self._subnet = queue.SimpleQueue(), ""
+        self._work = queue.SimpleQueue()
+        self._subnet = ""
         self._thread = threading.Thread(target=self._serve, args=(self._work,), name="argosy-probe", daemon=True)
         self._thread.start()
         self._inside(_enter_new_namespace)

@@ -29,9 +29,11 @@ from .resolver_handover import Sockets, retire
 logger = logging.getLogger("argosy.names")
 
 #: Seconds that a resolver has to start, and for each report to the host process; it sends one every second.
-START_S_MAX, SILENCE_S_MAX = 30.0, 10.0
+START_S_MAX = 30.0
+SILENCE_S_MAX = 10.0
 #: Seconds before the next attempt: after a resolver has ended, and after an error.
-AGAIN_S, RETRY_S = 0.1, 2.0
+AGAIN_S = 0.1
+RETRY_S = 2.0
 #: Unread bytes after which the connection to a resolver is closed; the next one begins with the whole table.
 BACKLOG_BYTES_MAX = 64 * 1024 * 1024
 #: Binds an address that no interface has yet (ip(7)).
@@ -68,7 +70,8 @@ class ResolverKeeper:
         """Say where to listen.  Until that ``is_final``, a running resolver is adopted whatever its settings."""
         if (settings, is_final) == (self._settings, self._is_final):
             return
-        self._settings, self._is_final = settings, is_final
+        self._settings = settings
+        self._is_final = is_final
         self._woken.set()
         if self._writer is not None:
             self._writer.close()  # the next greeting shows whether it can stay
@@ -156,7 +159,8 @@ class ResolverKeeper:
 
     async def _activate(self) -> None:
         """Hold the sockets until the resolver is needed, and start it; returns early if the settings change."""
-        loop, settings = asyncio.get_running_loop(), self._settings
+        loop = asyncio.get_running_loop()
+        settings = self._settings
         assert settings is not None
         with contextlib.ExitStack() as stack:
             wanted = [

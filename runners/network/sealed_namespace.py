@@ -19,7 +19,8 @@ logger = logging.getLogger("argosy.network")
 
 T = TypeVar("T")
 #: Seconds before a failed update is repeated, and for which a refused address may still turn out to be a peer.
-_RETRY_S, _SETTLE_S = 1.0, 2.0
+_RETRY_S = 1.0
+_SETTLE_S = 2.0
 
 
 class SealedNamespace:

@@ -20,10 +20,13 @@ VNI = 7002
 
 def configure_vxlan(plan: Plan, present: Link | None, address: str, mtu: int) -> bool:
     """Create the interface and the entries of the peers; returns whether anything had to change."""
-    name, port, mac = VXLAN_INTERFACE, plan.config.port, hardware_address(plan.bridge_address)
+    name = VXLAN_INTERFACE
+    port = plan.config.port
+    mac = hardware_address(plan.bridge_address)
     commands = []
     if present is not None and (present.port, present.local, present.hardware_address) != (port, address, mac):
-        commands, present = [f"link delete {name}"], None
+        commands = [f"link delete {name}"]
+        present = None
     if present is None:
         commands.append(f"link add {name} address {mac} type vxlan id {VNI} local {address} dstport {port} nolearning")
     if present is None or not present.is_up or present.mtu != mtu:

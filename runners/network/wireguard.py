@@ -79,7 +79,8 @@ class WireGuard:
             except (FileNotFoundError, ValueError):
                 key = X25519PrivateKey.generate()
                 write_atomically(self._key_file, base64.b64encode(key.private_bytes_raw()), mode=0o600, sync=True)
-            private, public = key.private_bytes_raw(), key.public_key().public_bytes_raw()
+            private = key.private_bytes_raw()
+            public = key.public_key().public_bytes_raw()
             self._keys = base64.b64encode(private).decode(), base64.b64encode(public).decode()
         return self._keys
 

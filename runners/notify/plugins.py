@@ -19,7 +19,8 @@ from fleet.notify.services import LOCAL_PLUGINS, SERVICES, Service, service_of
 from .spellings import for_apprise
 
 #: Seconds to wait for a connection, and for each answer, unless the URL says otherwise.
-CONNECT_S, READ_S = 10, 15
+CONNECT_S = 10
+READ_S = 15
 #: Plugins that by default send a test or an end only for an alert which the same process has opened, and else report
 #: success without a request.
 _ONLY_NEW = ("jira", "opsgenie")
@@ -36,7 +37,8 @@ _CAUSES = (
     (r"AUTH extension|authentication method", Outcome("the server offers no way to log in; it may require TLS")),
     (r"timed out", Outcome("the server does not answer in time", may_have_arrived=True)),
 )
-_HTTP_STATUS, _SMTP_STATUS = re.compile(r"error=([1-5]\d\d)\b"), re.compile(r"\(([45]\d\d), b?['\"]")
+_HTTP_STATUS = re.compile(r"error=([1-5]\d\d)\b")
+_SMTP_STATUS = re.compile(r"\(([45]\d\d), b?['\"]")
 
 
 class _Failures(logging.Handler):
@@ -56,9 +58,11 @@ class _Failures(logging.Handler):
 
 def attempt(url: str, message: Message | None) -> Outcome:
     """Send a message; without one, only check the URL."""
-    logger, failures = logging.getLogger("apprise"), _Failures()
+    logger = logging.getLogger("apprise")
+    failures = _Failures()
     logger.setLevel(logging.DEBUG)
-    logger.handlers, logger.propagate = [failures], False
+    logger.handlers = [failures]
+    logger.propagate = False
     try:
         kind, service = _find(url)
         plugin = _load(for_apprise(url, service), kind, service, failures)
@@ -81,7 +85,8 @@ def _find(url: str) -> tuple[Any, Service]:
     if (service := service_of(url)).plugin:
         module, _, name = service.plugin.partition(".")
         return getattr(import_module(f"apprise.plugins.{module}"), name), service
-    manager, scheme = import_module("apprise.manager_plugins").NotificationManager(), url.partition(":")[0].lower()
+    manager = import_module("apprise.manager_plugins").NotificationManager()
+    scheme = url.partition(":")[0].lower()
     if _is_native(url):
         kind = next((one for one in manager.plugins() if _reads(one, url)), None)
         if kind is None:

@@ -167,7 +167,8 @@ def add_hash_tree(system: Path) -> None:
 
 def boot_files(system: Path, folder: Path) -> BootFiles:
     """Extract the boot files of a system into ``folder``."""
-    root, patterns = folder / "boot-files", (LOADER, "boot/vmlinuz-*", "boot/initrd.img-*")
+    root = folder / "boot-files"
+    patterns = (LOADER, "boot/vmlinuz-*", "boot/initrd.img-*")
     run("unsquashfs", "-quiet", "-no-progress", "-no-xattrs", "-dest", root, system, *patterns)
     found = []
     for pattern in patterns:

@@ -27,7 +27,8 @@ SYSTEM_OFFSET = MARGIN_BYTES + EFI_BYTES
 #: The program that the firmware starts from a disk for which it has no boot option.
 DEFAULT_LOADER = "EFI/BOOT/BOOTX64.EFI"
 #: Partition types of sfdisk(8): EFI system partition, Linux file system.
-_EFI_TYPE, _LINUX_TYPE = "U", "L"
+_EFI_TYPE = "U"
+_LINUX_TYPE = "L"
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,8 @@ def write(disk: Path, folder: Path, system: Path, sizes: Sizes, seed: Mapping[st
     with open(disk, "r+b") as file:
         file.seek(SYSTEM_OFFSET)
         copy(system, tree.end, file)
-    volume, offset = _id(tree, "data"), SYSTEM_OFFSET + 2 * sizes.system
+    volume = _id(tree, "data")
+    offset = SYSTEM_OFFSET + 2 * sizes.system
     options = f"offset={offset},nodiscard,hash_seed={volume},lazy_itable_init=1,root_owner=0:0"
     run("mkfs.ext4", "-q", "-F", "-U", volume, "-E", options, disk, f"{sizes.data // MIB}M", epoch=epoch)
     run("sfdisk", "--quiet", "--no-reread", "--wipe-partitions=never", disk, stdin=_table(tree, sizes))
@@ -75,7 +77,8 @@ def write(disk: Path, folder: Path, system: Path, sizes: Sizes, seed: Mapping[st
 
 def _table(tree: verity.HashTree, sizes: Sizes) -> str:
     """The partition table, as input for sfdisk."""
-    lines, start = ["label: gpt", f"label-id: {_id(tree, 'disk')}"], MARGIN_BYTES
+    lines = ["label: gpt", f"label-id: {_id(tree, 'disk')}"]
+    start = MARGIN_BYTES
     for name, kind, size in (
         (loader.EFI, _EFI_TYPE, EFI_BYTES),
         (loader.SYSTEMS["A"], _LINUX_TYPE, sizes.system),

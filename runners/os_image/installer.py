@@ -42,7 +42,8 @@ def write_pxe(out: Path, folder: Path, system: Path) -> None:
 
 def write_iso(out: Path, folder: Path, system: Path, epoch: int) -> None:
     """Write an image that boots from a DVD or a USB drive."""
-    boot, efi = _boot_files(folder, system), folder / "efi.img"
+    boot = _boot_files(folder, system)
+    efi = folder / "efi.img"
     entry = f"title Argosy installer\nlinux /linux\ninitrd /initrd\noptions {_options(system)}\n"
     files: dict[str, Path | bytes] = {
         disk.DEFAULT_LOADER: boot.loader,
@@ -65,7 +66,8 @@ def _options(system: Path) -> str:
 
 def _boot_files(folder: Path, system: Path) -> debian.BootFiles:
     """The boot files of a system, with the system itself as a second archive in the initrd."""
-    boot, size = debian.boot_files(system, folder), verity.read(system).end
+    boot = debian.boot_files(system, folder)
+    size = verity.read(system).end
     with open(boot.initrd, "ab") as initrd:
         initrd.write(bytes(-initrd.tell() % 4) + _cpio_header(_EMBEDDED, size))
         disk.copy(system, size, initrd)

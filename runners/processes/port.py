@@ -40,7 +40,8 @@ ENVIRONMENT_BYTES_MAX = 1024 * 1024
 #: Seconds for which a free port is not handed out again.
 PORT_RESERVED_S = 60.0
 #: Logs that are searched at a time, and the seconds that a search may wait for its turn.
-SEARCHES_MAX, SEARCH_WAIT_S = 2, 8.0
+SEARCHES_MAX = 2
+SEARCH_WAIT_S = 8.0
 
 
 class Processes(workloads.Processes):

@@ -95,7 +95,8 @@ class ProcessSession(UnitSession):
             os.close(handle)
         for path in self._paths:
             Path(path).unlink(missing_ok=True)
-        self._command_ends, self._paths = [], []
+        self._command_ends = []
+        self._paths = []
         if not self._closed and self._input >= 0:
             self._flush_input()
 

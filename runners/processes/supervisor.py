@@ -18,7 +18,9 @@ if TYPE_CHECKING:  # the command line needs only the names
 logger = logging.getLogger("argosy.units")
 
 #: Values of the setting ``supervisor``.
-AUTO, SYSTEMD, BUILT_IN = "auto", "systemd", "built-in"
+AUTO = "auto"
+SYSTEMD = "systemd"
+BUILT_IN = "built-in"
 SUPERVISORS = (AUTO, SYSTEMD, BUILT_IN)
 #: The name of the first process.  A container may see the directories of another systemd.
 _INIT_NAME = Path("/proc/1/comm")

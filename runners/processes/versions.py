@@ -38,7 +38,8 @@ def matches(version: str, expressions: str) -> bool:
     for word in words:
         match = _EXPRESSION.fullmatch(word)
         assert match is not None
-        sign, wanted = match[1] or "$=", match[2] or next(words, "")
+        sign = match[1] or "$="
+        wanted = match[2] or next(words, "")
         if not (_TEXTS[sign](version, wanted) if sign in _TEXTS else _ORDERS[sign](_key(version), _key(wanted))):
             return False
     return True

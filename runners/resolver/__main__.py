@@ -33,7 +33,8 @@ _SO_RCVBUFFORCE = 33
 
 def main() -> None:
     """Detach; the caller's child exits with 0 once the control socket listens."""
-    folder, settings = sys.argv[1], Settings.load(sys.argv[2].encode())
+    folder = sys.argv[1]
+    settings = Settings.load(sys.argv[2].encode())
     sockets = [socket.socket(fileno=int(number)) for number in sys.argv[3:]]
     directory = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     control = _listen(directory)
@@ -55,7 +56,8 @@ def main() -> None:
     for stream in (0, 1, 2):
         os.dup2(null, stream)
     while True:
-        began, guard = time.monotonic(), os.getpid()
+        began = time.monotonic()
+        guard = os.getpid()
         if not (child := os.fork()):
             libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # the host process then replaces both
             os._exit(_serve(Server(settings, directory), control, sockets) if os.getppid() == guard else 1)

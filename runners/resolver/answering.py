@@ -19,9 +19,11 @@ from .protocol import OUTCOMES, Address, Listener, Settings
 from .quota import Asker
 
 #: Seconds that a query waits for the host process, and one from an unknown container for its networks.
-HOST_S, CLIENT_S = 2.0, 1.0
+HOST_S = 2.0
+CLIENT_S = 1.0
 #: Seconds that other servers have to answer; and for a name of one label, which they seldom know.
-FORWARD_S, FORWARD_LOCAL_S = 4.0, 1.0
+FORWARD_S = 4.0
+FORWARD_LOCAL_S = 1.0
 _ANYBODY = Client()
 
 
@@ -105,7 +107,8 @@ class Answering:
         scope = self._table.scope
         if not scope.subnet or source in scope.clients:
             return False
-        address, subnet = ip_address(source), IPv4Network(scope.subnet)
+        address = ip_address(source)
+        subnet = IPv4Network(scope.subnet)
         return address in subnet and address not in (subnet[1], subnet[-2])  # the bridge, and the probe
 
     def _servers(self, listener: Listener, source: str) -> Sequence[Address]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 #: Bytes that the cache may take, and those that an entry takes beside its query and answer.  A full cache is emptied.
-CACHE_BYTES_MAX, ENTRY_BYTES = 16 * 1024 * 1024, 300
+CACHE_BYTES_MAX = 16 * 1024 * 1024
+ENTRY_BYTES = 300
 
 
 class AnswerCache:

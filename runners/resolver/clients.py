@@ -27,7 +27,8 @@ class LocalSources:
         if address.is_loopback or (subnet and address in IPv4Network(subnet)):
             return True
         if time.monotonic() - self._read_at >= REREAD_S:
-            self._bridges, self._read_at = _engine_subnets(), time.monotonic()
+            self._bridges = _engine_subnets()
+            self._read_at = time.monotonic()
         return any(address in bridge for bridge in self._bridges)
 
 

@@ -106,7 +106,8 @@ class Forwarder:
         if not waiting or not await self._open.take(asker, seconds):
             return b""
         asked: set[asyncio.Task[bytes]] = set()
-        reply, deadline = b"", time.monotonic() + seconds
+        reply = b""
+        deadline = time.monotonic() + seconds
         try:
             while (waiting or asked) and (left := deadline - time.monotonic()) > 0:
                 if waiting:

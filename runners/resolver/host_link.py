@@ -12,7 +12,8 @@ from fleet.network.names_table import Change, Table
 from .protocol import QUIT, Report, Settings
 
 #: Seconds for which a service counts as absent after the host has said so, and after which it is asked again.
-ABSENT_S, ASK_AGAIN_S = 1.0, 1.0
+ABSENT_S = 1.0
+ASK_AGAIN_S = 1.0
 #: Names that are remembered as absent or as asked for; all are forgotten when there are more.
 NAMES_MAX = 4_096
 #: Unread bytes beyond which nothing more is sent to a host process.
@@ -35,7 +36,8 @@ class HostLink:
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Follow a host process until it disconnects, or its successor connects."""
-        self._writer, self._asked = writer, {}
+        self._writer = writer
+        self._asked = {}
         self.report(Report(self._settings))
         with contextlib.closing(writer), contextlib.suppress(OSError):
             while (line := await reader.readline()).endswith(b"\n") and self._writer is writer:

@@ -18,7 +18,9 @@ from fleet.network.lookup import Found, Target
 STABLE_TTL_S = 10
 HEADER_BYTES = 12
 #: The largest answers: over UDP without EDNS (RFC 1035), with it (DNS flag day 2020), and over TCP.
-PLAIN_BYTES_MAX, EDNS_BYTES_MAX, TCP_BYTES_MAX = 512, 1232, 65535
+PLAIN_BYTES_MAX = 512
+EDNS_BYTES_MAX = 1232
+TCP_BYTES_MAX = 65535
 
 
 class BadQuery(Exception):
@@ -50,7 +52,8 @@ class Query:
         self._question = message.question[0]
         if self._question.rdclass != IN or self._question.rdtype in (RdataType.AXFR, RdataType.IXFR):
             raise BadQuery(data, Rcode.NOTIMP)
-        self.data, self.is_tcp = data, is_tcp
+        self.data = data
+        self.is_tcp = is_tcp
         #: in lower case, without the final dot
         self.name = self._question.name.to_text(omit_final_dot=True).lower()
 
@@ -62,7 +65,9 @@ class Query:
 
     def answer(self, found: Found) -> bytes:
         """The records of the type that was asked for.  Without any, the name still exists: musl relies on that."""
-        response, name, kind = self._response(), self._question.name, self._question.rdtype
+        response = self._response()
+        name = self._question.name
+        kind = self._question.rdtype
         response.flags |= dns.flags.AA
         if kind == RdataType.SRV:
             targets = {target: host for target in found.targets if (host := _host(target)) is not None}

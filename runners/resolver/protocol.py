@@ -16,9 +16,11 @@ from fleet.network.resolv_conf import ResolvConf
 from fleet.records import Record
 
 #: Files in the resolver's directory.
-SOCKET_FILE, TABLE_FILE = "resolver.sock", "table.json"
+SOCKET_FILE = "resolver.sock"
+TABLE_FILE = "table.json"
 #: Bytes of one line to the resolver, and of one from it.
-CHANGE_BYTES_MAX, REPORT_BYTES_MAX = 256 * 1024 * 1024, 64 * 1024
+CHANGE_BYTES_MAX = 256 * 1024 * 1024
+REPORT_BYTES_MAX = 64 * 1024
 #: Instead of a change: the resolver must exit.
 QUIT = b"quit\n"
 #: How a query can end.

@@ -16,7 +16,8 @@ from .protocol import CHANGE_BYTES_MAX, TABLE_FILE, Address, Listener, Report, S
 from .quota import Asker, Quota
 
 #: Bytes of a query, and the queries that are read before other sockets get their turn.
-QUERY_BYTES_MAX, BURST_MAX = 1_232, 64
+QUERY_BYTES_MAX = 1_232
+BURST_MAX = 64
 #: Queries over UDP that wait for an answer, and TCP connections, for the machine and for one application.  Further
 #: ones are dropped.
 WAITING_MAX = 12_288
@@ -45,7 +46,8 @@ class Server:
 
     async def run(self, control: socket.socket, sockets: list[socket.socket]) -> None:
         """Serve until the host process says to exit, or its directory is removed."""
-        loop, host = asyncio.get_running_loop(), self._answering.host
+        loop = asyncio.get_running_loop()
+        host = self._answering.host
         servers = [await asyncio.start_unix_server(host.serve, sock=control, limit=CHANGE_BYTES_MAX)]
         for listener, udp, tcp in zip(self._settings.listeners, sockets[::2], sockets[1::2], strict=True):
             udp.setblocking(False)
@@ -58,7 +60,9 @@ class Server:
 
     def _read(self, listener: Listener, udp: socket.socket) -> None:
         """The hot path: two system calls and two lookups for a cached answer."""
-        cached, receive, send = self._answering.cache.by_client, udp.recvfrom, udp.sendto
+        cached = self._answering.cache.by_client
+        receive = udp.recvfrom
+        send = udp.sendto
         hits = 0
         try:
             for _ in range(BURST_MAX):

@@ -29,10 +29,13 @@ logger = logging.getLogger("argosy.backup")
 
 _TAG = "argosy-layout="
 #: The most sparse files that are restored one by one, the most links, and the characters of the tag.
-SPARSE_FILES_MAX, LINKS_MAX, _TAG_CHARS_MAX = 32, 256, 100_000
+SPARSE_FILES_MAX = 32
+LINKS_MAX = 256
+_TAG_CHARS_MAX = 100_000
 #: Holes of fewer bytes in all are not worth restoring.
 HOLE_BYTES_MIN = 1024 * 1024
-_PIECE_BYTES, _BLOCK = 1024 * 1024, bytes(4096)
+_PIECE_BYTES = 1024 * 1024
+_BLOCK = bytes(4096)
 _PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 
 
@@ -76,7 +79,9 @@ def of_snapshot(snapshot: Snapshot) -> Layout | None:
 
 def scan(path: str) -> Layout:
     """The layout of a directory, whose files may change meanwhile."""
-    size, holes, linked = 0, 0, set[int]()
+    size = 0
+    holes = 0
+    linked = set[int]()
     sparse: list[tuple[int, SparseFile]] = []
     links: dict[bytes, bytes] = {}
     with _closing(os.open(path, os.O_DIRECTORY)) as folder:
@@ -103,14 +108,17 @@ def _is_utf8(text: str) -> bool:
 
 
 def _sparse_file(entry: Entry) -> SparseFile:
-    info, attributes = entry.info, attributes_of(f"{path_of(entry.parent)}/{entry.name}")
+    info = entry.info
+    attributes = attributes_of(f"{path_of(entry.parent)}/{entry.name}")
     owner = info.st_uid, info.st_gid
     return SparseFile(entry.path[1:], owner, stat.S_IMODE(info.st_mode), info.st_mtime_ns, attributes)
 
 
 def _hole_bytes(entry: Entry) -> int:
     """A file system that compresses also has fewer blocks than bytes, so the holes are looked up."""
-    found, offset, size = 0, 0, entry.info.st_size
+    found = 0
+    offset = 0
+    size = entry.info.st_size
     with suppress(OSError), _closing(os.open(entry.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=entry.parent)) as inode:
         if not stat.S_ISREG(os.fstat(inode).st_mode):  # a container may have put a device in its place
             return 0
@@ -159,7 +167,8 @@ def dig_holes(folder: int, check: Callable[[], None]) -> None:
     punch.argtypes = ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64
     for entry in (one for one in walk(folder) if stat.S_ISREG(one.info.st_mode) and one.info.st_size >= len(_BLOCK)):
         with suppress(PermissionError), _closing(os.open(entry.name, os.O_RDWR, dir_fd=entry.parent)) as file:
-            offset, attributes = 0, attributes_of(file)
+            offset = 0
+            attributes = attributes_of(file)
             with suppress(OSError):  # no data follows
                 while piece := os.pread(file, _PIECE_BYTES, offset := os.lseek(file, offset, os.SEEK_DATA)):
                     check()
@@ -187,7 +196,8 @@ def correct_links(folder: int, links: dict[bytes, bytes]) -> None:
     """Give restored links their exact targets; restic before 0.17 replaces the bytes that are not UTF-8."""
     for path, target in links.items():
         with suppress(FileNotFoundError), _parent(folder, os.fsdecode(path), create=False) as (parent, name):
-            link, around = os.lstat(name, dir_fd=parent), os.fstat(parent)
+            link = os.lstat(name, dir_fd=parent)
+            around = os.fstat(parent)
             if stat.S_ISLNK(link.st_mode):
                 os.unlink(name, dir_fd=parent)
                 os.symlink(target, name, dir_fd=parent)
@@ -208,7 +218,8 @@ def _parent(folder: int, path: str, create: bool) -> Iterator[tuple[int, str]]:
             if create:
                 with suppress(FileExistsError):
                     os.mkdir(part, 0o700, dir_fd=at)
-            outer, at = at, open_folder(part, at)
+            outer = at
+            at = open_folder(part, at)
             os.close(outer)
         yield at, name
     finally:

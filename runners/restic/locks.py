@@ -92,7 +92,8 @@ def dead(folder: Path | None, address: str) -> Iterator[tuple[str, Path]]:
     for path in sorted(folder.glob("*")) if folder is not None else ():
         try:
             with path.open("rb") as file:
-                is_own, is_old = path.name.startswith(prefix), time.time() - path.stat().st_mtime > 48 * STALE_S
+                is_own = path.name.startswith(prefix)
+                is_old = time.time() - path.stat().st_mtime > 48 * STALE_S
                 if not is_own and not is_old:
                     continue
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -50,7 +50,8 @@ def contents(restic: Restic, packs: Collection[str]) -> dict[str, list[Blob]]:
 
 def replace(restic: Restic, pack: str, blobs: list[Blob]) -> None:
     """Save the intact blobs in a new pack, then move the old one away; the index must be rebuilt afterwards."""
-    address, old = restic.address, _path_of(pack)
+    address = restic.address
+    old = _path_of(pack)
     if not address.startswith(("/", "local:", "s3:")):
         raise VolumeError(f"install restic 0.17 or later, or move the file {old} out of the repository")
     key = msgspec.json.decode(restic.run(["cat", "masterkey", "--no-lock"]).output, type=MasterKey)
@@ -94,8 +95,10 @@ class _Bucket:
         address = environment["RESTIC_REPOSITORY"].removeprefix("s3:")
         url = urlsplit(address if address.startswith("http") and "://" in address else f"https://{address.lstrip('/')}")
         self._connect = HTTPConnection if url.scheme == "http" else HTTPSConnection
-        self._host, self._root = url.netloc, url.path.rstrip("/")
-        self._key, self._secret = environment["AWS_ACCESS_KEY_ID"], environment["AWS_SECRET_ACCESS_KEY"]
+        self._host = url.netloc
+        self._root = url.path.rstrip("/")
+        self._key = environment["AWS_ACCESS_KEY_ID"]
+        self._secret = environment["AWS_SECRET_ACCESS_KEY"]
         self._region = environment.get("AWS_DEFAULT_REGION", "us-east-1")
 
     def read(self, name: str) -> bytes:
@@ -108,7 +111,8 @@ class _Bucket:
         self._request("DELETE", name)
 
     def _request(self, method: str, name: str, data: bytes = b"", may_redirect: bool = True) -> bytes:
-        connection, path = self._connect(self._host, timeout=_REQUEST_S), quote(f"{self._root}/{name}")
+        connection = self._connect(self._host, timeout=_REQUEST_S)
+        path = quote(f"{self._root}/{name}")
         try:
             connection.request(method, path, data or None, self._signed(method, path, data))
             response = connection.getresponse()
@@ -130,9 +134,11 @@ class _Bucket:
         return self._request(method, name, data, may_redirect=False)
 
     def _signed(self, method: str, path: str, data: bytes) -> dict[str, str]:
-        now, body = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), hashlib.sha256(data).hexdigest()
+        now = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
+        body = hashlib.sha256(data).hexdigest()
         headers = {"host": self._host, "x-amz-content-sha256": body, "x-amz-date": now}  # sorted
-        names, scope = ";".join(headers), f"{now[:8]}/{self._region}/s3/aws4_request"
+        names = ";".join(headers)
+        scope = f"{now[:8]}/{self._region}/s3/aws4_request"
         request = "\n".join(
             [method, path, "", *(f"{name}:{value}" for name, value in headers.items()), "", names, body]
         )

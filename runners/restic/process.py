@@ -33,11 +33,13 @@ logger = logging.getLogger("argosy.backup")
 #: Seconds for which a reader waits for a lock before it reads without one, which may be that of a lost machine.
 READER_WAIT_S = 10.0
 #: Seconds between two calls of ``check``, and those that restic has to remove its lock when it is interrupted.
-_CHECK_S, _STOP_S = 0.2, 2.0
+_CHECK_S = 0.2
+_STOP_S = 2.0
 #: Seconds to remove a lock that it has left.
 _UNLOCK_S = 20.0
 #: The bytes of restic's standard error that are read from each of its ends, and the characters of it in an error.
-_STDERR_BYTES_MAX, _MESSAGE_CHARS_MAX = 512 * 1024, 600
+_STDERR_BYTES_MAX = 512 * 1024
+_MESSAGE_CHARS_MAX = 600
 #: The status of a command that was not waited for.
 TIMED_OUT = 124
 _LOCKED = "already locked"
@@ -94,7 +96,8 @@ class Call:
     def errors(self) -> str:
         """Its standard error so far, without passwords and Go's stack traces."""
         file = self._errors.fileno()
-        text, size = os.pread(file, _STDERR_BYTES_MAX, 0), os.fstat(file).st_size
+        text = os.pread(file, _STDERR_BYTES_MAX, 0)
+        size = os.fstat(file).st_size
         if size > _STDERR_BYTES_MAX:
             text += os.pread(file, _STDERR_BYTES_MAX, max(_STDERR_BYTES_MAX, size - _STDERR_BYTES_MAX))
         return scrubbed(_STACK_FRAME.sub("", text.decode(errors="replace")), self._address).strip()
@@ -139,7 +142,8 @@ class Restic:
         tolerated: int = 0,
     ) -> Result:
         """As :meth:`attempt`, but it waits ``wait_s`` for a lock, and the exit status must be 0 or ``tolerated``."""
-        deadline, attempts = time.monotonic() + wait_s, 0
+        deadline = time.monotonic() + wait_s
+        attempts = 0
         while (result := self.attempt(arguments, folder, check, source, gives_up)).status and _LOCKED in result.errors:
             attempts += 1
             if attempts > 1 and time.monotonic() > deadline:
@@ -178,7 +182,8 @@ class Restic:
                     check()
                     with suppress(subprocess.TimeoutExpired):
                         call.process.wait(_CHECK_S)
-                errors, status = call.errors(), call.process.returncode
+                errors = call.errors()
+                status = call.process.returncode
             output.seek(0)
             return Result(TIMED_OUT if status is None else status, output.read(), errors)
 
@@ -188,7 +193,8 @@ class Restic:
 
         It goes without a lock if the repository is read-only or full, stays locked, or must not be written to.
         """
-        deadline, attempts = time.monotonic() + self.reader_wait_s, 0
+        deadline = time.monotonic() + self.reader_wait_s
+        attempts = 0
         refusal = ""
         while not self._is_read_only:
             with self._started(arguments, subprocess.DEVNULL, subprocess.PIPE) as call:

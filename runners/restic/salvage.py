@@ -45,10 +45,13 @@ class Blob(Struct):
 
 def salvaged(pack: bytes, blobs: Iterable[Blob], key: MasterKey) -> bytes:
     """A valid pack with those blobs that are intact; empty if none is."""
-    data, header = bytearray(), bytearray()
+    data = bytearray()
+    header = bytearray()
     for blob in sorted(blobs, key=lambda blob: blob.offset):
         sealed = pack[blob.offset : blob.offset + blob.length]
-        nonce, text, code = sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:-_CODE_BYTES], sealed[-_CODE_BYTES:]
+        nonce = sealed[:_NONCE_BYTES]
+        text = sealed[_NONCE_BYTES:-_CODE_BYTES]
+        code = sealed[-_CODE_BYTES:]
         if len(sealed) == blob.length >= _NONCE_BYTES + _CODE_BYTES and hmac.compare_digest(
             code, _code(key, nonce, text)
         ):

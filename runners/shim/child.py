@@ -15,13 +15,22 @@ from .groups import Group
 from .resolver import use_resolv_conf
 
 #: Exit statuses of a process that could not be set up (systemd.exec(5)).
-CHDIR, LIMITS, EXEC, STDOUT, GROUP, USER, CGROUP, DIRECTORY = 200, 205, 203, 209, 216, 217, 219, 233
+CHDIR = 200
+LIMITS = 205
+EXEC = 203
+STDOUT = 209
+GROUP = 216
+USER = 217
+CGROUP = 219
+DIRECTORY = 233
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #: Signals that a shim handles, and its children do not.
 HANDLED = (signal.SIGCHLD, signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
 #: The limit of open files that even root cannot exceed, and so the meaning of infinity.
 _NR_OPEN = "/proc/sys/fs/nr_open"
-PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER, PR_SET_NO_NEW_PRIVS = 1, 36, 38
+PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
+PR_SET_NO_NEW_PRIVS = 38
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -71,7 +80,8 @@ class SetupError(Exception):
 
 def find_user(command: dict) -> tuple[int, int, list[int], dict[str, str]] | None:
     """(uid, gid, groups, variables) for User=, Group= and SupplementaryGroups=; None if none is set."""
-    user, group = command.get("user"), command.get("group")
+    user = command.get("user")
+    group = command.get("group")
     names = command.get("groups") or []
     if not user and not group and not names:
         return None
@@ -80,9 +90,11 @@ def find_user(command: dict) -> tuple[int, int, list[int], dict[str, str]] | Non
         def gid_of(name: str) -> int:
             return int(name) if name.isdigit() else grp.getgrnam(name).gr_gid
 
-        status, name = USER, user or str(os.getuid())
+        status = USER
+        name = user or str(os.getuid())
         entry = pwd.getpwuid(int(name)) if name.isdigit() else pwd.getpwnam(name)
-        status, name = GROUP, group
+        status = GROUP
+        name = group
         gid = gid_of(group) if group else entry.pw_gid
         groups = os.getgrouplist(entry.pw_name, gid)
         for name in names:

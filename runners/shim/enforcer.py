@@ -52,7 +52,8 @@ class Enforcer:
     def end_run(self) -> dict[str, bool]:
         """No process is left; returns the fence's mark for the event that reports it."""
         with self._lock:
-            mark, self._fence.signalled = self._fence.mark(), False
+            mark = self._fence.mark()
+            self._fence.signalled = False
         return mark
 
     def _run(self) -> None:

@@ -86,7 +86,8 @@ class Group:
 
     def had_oom_kill(self) -> bool:
         """Whether the OOM killer has killed a process of the group since the last call."""
-        before, self.oom_kills = self.oom_kills, self.count_oom_kills()
+        before = self.oom_kills
+        self.oom_kills = self.count_oom_kills()
         return self.oom_kills > before
 
     def remove(self) -> None:

@@ -20,7 +20,8 @@ from .shim import Shim
 
 def main() -> None:
     """``DIRECTORY LEASE_FILE|-``: the first process exits once the shim is running."""
-    directory, lease_path = sys.argv[1], sys.argv[2]
+    directory = sys.argv[1]
+    lease_path = sys.argv[2]
     os.chdir(directory)
     ready_write = daemonize({b".": 0, b"b": BUSY})
     lock = os.open("shim.lock", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)

@@ -40,7 +40,8 @@ class Log:
     def flush(self) -> None:
         """Write the last, unterminated line."""
         if self.partial:
-            partial, self.partial = self.partial, b""
+            partial = self.partial
+            self.partial = b""
             self.write([partial])
 
     def write(self, lines: list[bytes]) -> None:
@@ -104,7 +105,8 @@ class Log:
         except OSError:
             pass
         os.close(self.fd)
-        self.fd, self.size = new, 0
+        self.fd = new
+        self.size = 0
 
 
 def losses_of(folder: str) -> Losses:

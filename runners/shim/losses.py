@@ -24,7 +24,9 @@ class Losses:
         self.is_stored = False
         self.rotated = False  # the first lines were rotated away
         # lines that could not be written and have no marker in the log yet: why, how many, and since when
-        self.error, self.dropped, self.since = 0, 0, 0.0
+        self.error = 0
+        self.dropped = 0
+        self.since = 0.0
         try:
             with open(path, "rb") as file:
                 self.rotated, self.error, self.dropped, self.since = _RECORD.unpack(file.read(_RECORD.size))

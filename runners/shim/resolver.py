@@ -7,8 +7,14 @@ RESOLV_CONF = "/etc/resolv.conf"
 NSSWITCH = "nsswitch.conf"
 #: From linux/sched.h and linux/mount.h; move_mount(2) has this number on all architectures that Argosy supports.
 CLONE_NEWNS = 0x20000
-MS_RDONLY, MS_REMOUNT, MS_BIND, MS_PRIVATE, MS_SLAVE = 1, 32, 4096, 1 << 18, 1 << 19
-SYS_MOVE_MOUNT, MOVE_MOUNT_EMPTY_PATHS, MOVE_MOUNT_SET_GROUP = 429, 0x44, 0x100
+MS_RDONLY = 1
+MS_REMOUNT = 32
+MS_BIND = 4096
+MS_PRIVATE = 1 << 18
+MS_SLAVE = 1 << 19
+SYS_MOVE_MOUNT = 429
+MOVE_MOUNT_EMPTY_PATHS = 0x44
+MOVE_MOUNT_SET_GROUP = 0x100
 
 
 def use_resolv_conf(libc: ctypes.CDLL, path: str) -> None:

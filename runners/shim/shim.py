@@ -43,7 +43,8 @@ class Shim:
         self.link = Link(descriptors.server)
         self.descriptors = descriptors
         self.guarded = guarded
-        self.notify, self.out_read = descriptors.notify, descriptors.out_read
+        self.notify = descriptors.notify
+        self.out_read = descriptors.out_read
         self.processes: dict[int, dict] = {}  # pid -> {step, main, start}
         self.starting: dict[int, dict] = {}  # pipe of a process that is being set up -> {pid, program, text}
         self.foreign = ForeignProcesses()
@@ -311,7 +312,8 @@ class Shim:
             return
         os.close(pipe)
         del self.starting[pipe]
-        pid, tracked = info["pid"], self.processes.get(info["pid"])
+        pid = info["pid"]
+        tracked = self.processes.get(info["pid"])
         if tracked is None:
             return
         if not info["text"]:
@@ -416,7 +418,8 @@ class Shim:
         left = [pid for pid in self.all_processes() if pid not in sessions]
         children = [pid for pid in left if parent_of(pid) == os.getpid()]
         # it must be found twice: while a service becomes a daemon, it has short-lived processes
-        candidate, self.candidate = self.candidate, children[0] if len(children) == 1 else 0
+        candidate = self.candidate
+        self.candidate = children[0] if len(children) == 1 else 0
         if command.get("guess") and candidate and candidate == self.candidate:
             self.emit({"ev": "main", "found": self.set_main(candidate), "error": ""})
         else:
@@ -463,7 +466,8 @@ class Shim:
     def accept(self) -> None:
         """Accept a connection, and send the whole state."""
         self.link.accept()
-        pending, self.events = self.events, []
+        pending = self.events
+        self.events = []
         self.emit(
             {
                 "ev": "hello",

@@ -19,7 +19,8 @@ def call_later(
     """Wait before the work, and again before its answer, by its error; the host may end during either delay."""
 
     def run() -> None:
-        value, failure = None, None
+        value = None
+        failure = None
         try:
             value = work()
         except Exception as error:

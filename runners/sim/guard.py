@@ -41,7 +41,8 @@ class SimGuard:
 
     def power_off(self) -> None:
         """The machine has lost power."""
-        self._findings, self.is_stuck = None, False
+        self._findings = None
+        self.is_stuck = False
 
     def _step(self, findings: Findings) -> None:
         if findings is not self._findings:

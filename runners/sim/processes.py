@@ -115,7 +115,8 @@ class _Shim:
 
     def _follow_storage(self, main: KnownProcess) -> None:
         """The container guard's rule; the simulated firewall never fails."""
-        workloads, now = self.workloads, self.workloads.world.now
+        workloads = self.workloads
+        now = self.workloads.world.now
         if self.main is not main or not self.alive:
             return
         if all(map(workloads.accepts_writes, self.follows)):
@@ -134,7 +135,8 @@ class _Shim:
 
     def end(self, number: int) -> None:
         """The main process ends by a signal (0: it exits with status 1)."""
-        main, self.main = self.main, None
+        main = self.main
+        self.main = None
         if main is not None:
             self.workloads.ledger.ended(self.unit, self.workloads.machine.name)
             event = Ended(main.step, True, 0 if number else 1, number, fenced=self.was_fenced)
@@ -144,7 +146,8 @@ class _Shim:
 
     def watch_lease(self) -> None:
         """Stop the workload when the lease ends: SIGTERM first, then SIGKILL."""
-        world, main = self.workloads.world, self.main
+        world = self.workloads.world
+        main = self.main
         if not self.fenced or self.follows or main is None or not self.alive:
             return
         if world.now >= self.workloads.kill_at:
@@ -171,7 +174,8 @@ class _Shim:
 
     def lose_link(self, seconds: float) -> None:
         """Lose the connection for a while, then connect again."""
-        listener, self.listener = self.listener, None
+        listener = self.listener
+        self.listener = None
         if listener is not None:
             listener.break_link(seconds)
 
@@ -239,7 +243,8 @@ class SimSession(Session):
     needs_shim = False
 
     def __init__(self, argv: Sequence[str]) -> None:
-        self.code, self.error = 0, ""
+        self.code = 0
+        self.error = ""
         self._output = [("stdout", f"{' '.join(argv[1:])}\n".encode())]
 
     @property
@@ -247,7 +252,8 @@ class SimSession(Session):
         return True
 
     def fetch(self) -> list[tuple[str, bytes]]:
-        out, self._output = self._output, []
+        out = self._output
+        self._output = []
         return out
 
     def write(self, data: bytes) -> None:
@@ -295,7 +301,8 @@ class SimHandle(Handle):
             shim = shims[self._unit] = _Shim(self._owner.workloads, self._unit, self._fenced, self._owner.in_containers)
         self._shim = shim
         shim.listener = self
-        pending, shim.pending = shim.pending, []
+        pending = shim.pending
+        shim.pending = []
         processes = {shim.pid: shim.main} if shim.main is not None else {}
         self.report(
             Hello(
@@ -518,12 +525,14 @@ class SimProcesses(SimRunner, Processes):
 
     def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
         """Passes while the unit's main process runs; a command or a query passes unless it ends with ``bad``."""
-        passed, detail = False, "simulated"
+        passed = False
+        detail = "simulated"
         if probe.kind == "users":
             detail = ", ".join(self.workloads.users)
             passed = not detail
         elif probe.kind in ("exec", "query"):
-            passed, detail = not probe.target.endswith("bad"), "exit status 1"
+            passed = not probe.target.endswith("bad")
+            detail = "exit status 1"
         elif probe.instance is not None:
             shim = self.workloads.shims.get(probe.instance.unit)
             passed = shim is not None and shim.main is not None

@@ -26,7 +26,8 @@ from .calls import call_later
 
 T = TypeVar("T")
 #: Seconds of one call, and of one that gets no answer.
-STEP_S, TIMEOUT_S = 0.05, 5.0
+STEP_S = 0.05
+TIMEOUT_S = 5.0
 
 
 @dataclass(slots=True)
@@ -165,7 +166,8 @@ class SimReplicated(Replicated):
     def mount(self, volume: Stored, sync: bool = True) -> str:
         if self._find(volume).is_damaged:
             raise StorageError("e2fsck failed", errno.EUCLEAN)
-        found, client = self._find(volume), self._working(volume)
+        found = self._find(volume)
+        client = self._working(volume)
         if not volume.snapshot:
             others = found.writers - client.known_fences - {client.address}
             if others and volume.kind == "block":
@@ -173,7 +175,9 @@ class SimReplicated(Replicated):
                     f"{client.address} mounted {volume.name}, but {sorted(others)} were not fenced before it attached"
                 )
             found.writers.add(client.address)
-        client.is_mounted, client.sync, client.is_relaxed = True, sync, False
+        client.is_mounted = True
+        client.sync = sync
+        client.is_relaxed = False
         return self.path(volume)
 
     def relax(self, volume: Stored) -> None:

@@ -17,7 +17,8 @@ from .replicated import SimStorage
 
 T = TypeVar("T")
 #: Bytes of one piece of a stream, and seconds of one step.
-PIECE_BYTES, STEP_S = 4, 0.05
+PIECE_BYTES = 4
+STEP_S = 0.05
 #: Bytes of a machine's disk.
 DISK_BYTES = 100 << 30
 
@@ -66,7 +67,8 @@ class SimVolumes(Volumes):
 
     def read(self, session: str) -> bytes:
         stream = self._stream(session)
-        piece, stream.data = stream.data[:PIECE_BYTES], stream.data[PIECE_BYTES:]
+        piece = stream.data[:PIECE_BYTES]
+        stream.data = stream.data[PIECE_BYTES:]
         return piece
 
     def receive(self, volume: str, session: str, source: str) -> bool:
@@ -107,7 +109,8 @@ class SimVolumes(Volumes):
 
     def _finding(self, name: str) -> Finding:
         data = self._data[name]
-        was_copied, has_changed = name in self._copied, self._copied.get(name, data) != data
+        was_copied = name in self._copied
+        has_changed = self._copied.get(name, data) != data
         identity = self.measure(name)[1]
         return Finding(identity, not data, stamp=data.hex(), was_copied=was_copied, has_changed=has_changed)
 
@@ -165,7 +168,8 @@ class SimVolumes(Volumes):
         self._streams = {session: stream for session, stream in self._streams.items() if stream.volume != volume}
 
     def switch(self, volume: str, operation: str, replaces: bool) -> None:
-        new, old = f"{operation}:{volume}:new", f"{operation}:{volume}:old"
+        new = f"{operation}:{volume}:new"
+        old = f"{operation}:{volume}:old"
         if old not in self._data:
             self.prepare(volume, operation, Room(0, replaces=replaces))
             if new not in self._data:

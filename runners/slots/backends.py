@@ -167,4 +167,5 @@ def _fetched(fetch: Fetch, chunk: str, entry: Entry) -> bytes:
 def _write_all(handle: int, data: bytes, at: int) -> None:
     while data:
         done = os.pwrite(handle, data, at)
-        data, at = data[done:], at + done
+        data = data[done:]
+        at = at + done

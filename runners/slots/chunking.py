@@ -12,7 +12,8 @@ from pathlib import Path
 from fleet.updates.release import CHUNK_BYTES, Extent
 
 #: The first bytes of a squashfs, and of each block that zstd has compressed (RFC 8878).
-SQUASHFS, _ZSTD_FRAME = b"hsqs", b"\x28\xb5\x2f\xfd"
+SQUASHFS = b"hsqs"
+_ZSTD_FRAME = b"\x28\xb5\x2f\xfd"
 
 
 def cut(path: Path) -> Iterator[bytes]:

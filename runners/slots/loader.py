@@ -18,15 +18,19 @@ from kernel.atomic_file import write_atomically
 from .verity import HashTree
 
 #: Where the entries are on the EFI system partition, and what else the boot loader reads.
-ENTRIES, CONFIGURATION = "loader/entries", "loader/loader.conf"
+ENTRIES = "loader/entries"
+CONFIGURATION = "loader/loader.conf"
 #: Partition labels of the system of each slot, of the data, and of the EFI system partition.
-SYSTEMS, DATA, EFI = {"A": "system-a", "B": "system-b"}, "var", "efi"
+SYSTEMS = {"A": "system-a", "B": "system-b"}
+DATA = "var"
+EFI = "efi"
 #: Where Linux shows partitions by their labels.
 LABELS = Path("/dev/disk/by-partlabel")
 #: A kernel that panics restarts the machine, which costs the entry a try.
 OPTIONS = "root=/dev/mapper/system rootfstype=squashfs ro quiet panic=5 fsck.repair=yes console=tty0 console=ttyS0"
 #: The kernel parameters that name the slot, and the root hash of its system.
-SLOT, HASH = "argosy.slot=", "argosy.hash="
+SLOT = "argosy.slot="
+HASH = "argosy.hash="
 #: Starts that a new system has before the boot loader returns to the other one.
 TRIES = 3
 #: argosy-SLOT-NUMBER, then the tries that are left and those that were made, as systemd-boot writes them.
@@ -128,7 +132,8 @@ class Loader:
         self.remove(slot)
         number = 1 + max((entry.number for entry in self.entries()), default=0)
         folder = self.efi / ENTRIES
-        path, entry = folder / f"argosy-{slot}-{number}+{TRIES}.conf", text(slot, number, title, tree)
+        path = folder / f"argosy-{slot}-{number}+{TRIES}.conf"
+        entry = text(slot, number, title, tree)
         write_atomically(path, entry.encode(), sync=True, temporary=folder / "new.part")  # only *.conf is read
         self._sync()
 

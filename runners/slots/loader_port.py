@@ -81,7 +81,8 @@ class LoaderSlots(HostSlots):
         if self.record().image(self._running).manifest or wanted <= self._searched:
             return
         device = Path(self.devices[self._running])
-        left, absent = verity.read(device).end, set(wanted)
+        left = verity.read(device).end
+        absent = set(wanted)
         for data in chunking.cut(device):
             if (chunk := digest(data)) in absent:
                 self.chunks.put(chunk, data)

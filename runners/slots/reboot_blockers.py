@@ -16,12 +16,14 @@ from pathlib import Path
 from kernel.tls_trust import client_context
 
 #: Where login programs and systemd-logind record sessions.
-UTMP, SESSIONS = Path("/run/utmp"), Path("/run/systemd/sessions")
+UTMP = Path("/run/utmp")
+SESSIONS = Path("/run/systemd/sessions")
 #: One record of utmp(5) on 64-bit Linux: type, pid, line, id, user, host, exit, session, time, address.
 _RECORD = struct.Struct("hxxi32s4s32s256shhiii4i20x")
 _USER_PROCESS = 7
 #: Bytes of an answer that are read, and characters of it that are shown.
-ANSWER_BYTES_MAX, SHOWN = 1024 * 1024, 100
+ANSWER_BYTES_MAX = 1024 * 1024
+SHOWN = 100
 
 
 def logged_in(utmp: Path = UTMP, sessions: Path = SESSIONS) -> list[str]:

@@ -208,7 +208,8 @@ def scan(tree: Path) -> tuple[list[Entry], dict[str, tuple[Path, Extent]]]:
 
     def file_entry(name: str, mode: int, path: Path) -> Entry:
         found = [(release.digest(data), len(data)) for data in chunking.cut(path)]
-        chunks, sizes = tuple(chunk for chunk, _ in found), tuple(size for _, size in found)
+        chunks = tuple(chunk for chunk, _ in found)
+        sizes = tuple(size for _, size in found)
         is_regular = all(size == CHUNK_BYTES for size in sizes[:-1])
         entry = Entry(name, "file", mode, sum(sizes), chunks, sizes=() if is_regular else sizes)
         for extent in entry.extents():

@@ -37,7 +37,8 @@ def read(system: Path) -> HashTree:
         blocks = -(-size // BLOCK_BYTES)
         if signature == SQUASHFS and size < file.seek(0, 2):
             file.seek(blocks * BLOCK_BYTES)
-            header, top = file.read(BLOCK_BYTES), file.read(BLOCK_BYTES)
+            header = file.read(BLOCK_BYTES)
+            top = file.read(BLOCK_BYTES)
             expected = (b"verity\0\0", b"sha256".ljust(32, b"\0"), BLOCK_BYTES, BLOCK_BYTES, blocks, 0)
             if len(top) == BLOCK_BYTES and _TREE.unpack_from(header) == expected:
                 end = (blocks + 1 + _tree_blocks(blocks)) * BLOCK_BYTES

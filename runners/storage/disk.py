@@ -120,7 +120,8 @@ class RealDisk(Disk):
 
     def _drop_optional(self) -> bool:
         """Remove the optional files; returns whether there were any."""
-        optional, self._optional = self._optional, set()
+        optional = self._optional
+        self._optional = set()
         for name in optional:
             self._close_file(name)
             (self._folder / name).unlink(missing_ok=True)

@@ -28,7 +28,8 @@ logger = logging.getLogger("argosy.etcd")
 
 T = TypeVar("T")
 #: Seconds to connect to an endpoint, and seconds that it has to answer.
-CONNECT_S, ANSWER_S = 1.0, 2.0
+CONNECT_S = 1.0
+ANSWER_S = 2.0
 #: Requests that are made at the same time.
 _THREADS = 2
 #: Answers after which a new token is needed.
@@ -143,7 +144,8 @@ class EtcdClient(Etcd):
 
     def _request(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """The answer of the first endpoint that gives one, beginning with the one that answered last."""
-        endpoints, start = self._access.endpoints, self._current
+        endpoints = self._access.endpoints
+        start = self._current
         problems: dict[int, str] = {}
         for at in (*range(start, len(endpoints)), *range(start)):
             try:

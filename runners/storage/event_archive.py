@@ -35,7 +35,8 @@ BYTES_MAX = 128 * 1024 * 1024
 #: Events that are copied to another voter at a time.
 COPIED_MAX = 1_000
 #: Losses that are recorded by unit; and the seconds within which two of a kind are one.
-LOSSES_MAX, ADJACENT_S = 1_000, 120.0
+LOSSES_MAX = 1_000
+ADJACENT_S = 120.0
 
 _FIELDS = EventRow.__struct_fields__
 _COLUMNS = ", ".join(f'"{name}"' for name in _FIELDS)
@@ -101,7 +102,8 @@ class SqliteArchive(EventArchive):
         return database
 
     def _disconnect(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             with suppress(sqlite3.Error):
                 connection.close()
@@ -163,7 +165,8 @@ class SqliteArchive(EventArchive):
             part = Stretch(first, min(last, head.revision), 0.0, head.time)
             for gap in _losses(database, "why = ? AND last >= ? ORDER BY last DESC", Why.GAP, first):
                 if gap.first <= part.last <= gap.last:
-                    part.last, part.until = gap.first - 1, gap.since
+                    part.last = gap.first - 1
+                    part.until = gap.since
                 elif gap.last < part.last:
                     part.first, part.since = gap.last + 1, gap.until
                     break
@@ -231,7 +234,8 @@ def _add_loss(database: sqlite3.Connection, loss: Loss) -> None:
         where = "why = ? AND unit = ? AND since <= ? AND until >= ?"
         values = (loss.why, loss.unit, loss.until + ADJACENT_S, loss.since - ADJACENT_S)
         for other in _losses(database, where, *values):
-            first, since = min(loss.first, other.first), min(loss.since, other.since)
+            first = min(loss.first, other.first)
+            since = min(loss.since, other.since)
             loss = Loss(loss.why, first, max(loss.last, other.last), since, max(loss.until, other.until), loss.unit)
         database.execute(f"DELETE FROM losses WHERE {where}", values)
     database.execute("INSERT INTO losses VALUES (?, ?, ?, ?, ?, ?)", astuple(loss))
@@ -239,7 +243,8 @@ def _add_loss(database: sqlite3.Connection, loss: Loss) -> None:
 
 def _close_gaps(database: sqlite3.Connection, stretch: Stretch) -> None:
     """Leave of each gap what a stretch does not cover."""
-    where, values = "why = ? AND first <= ? AND last >= ?", (Why.GAP, stretch.last, stretch.first)
+    where = "why = ? AND first <= ? AND last >= ?"
+    values = (Why.GAP, stretch.last, stretch.first)
     gaps = _losses(database, where, *values)
     database.execute(f"DELETE FROM losses WHERE {where}", values)
     for gap in gaps:
@@ -269,13 +274,20 @@ def _make_room(database: sqlite3.Connection) -> bool:
         return False
     step = total // 100 + 1
     expired = database.execute("SELECT count(*) FROM events WHERE time < ?", (_head(database).time - KEPT_S,))
-    where, values, why, unit = "1", list[object](), Why.SPACE, ""
+    where = "1"
+    values = list[object]()
+    why = Why.SPACE
+    unit = ""
     if expired.fetchone()[0] < step:
         busiest = "SELECT unit FROM events WHERE unit != '' GROUP BY unit HAVING count(*) > ? ORDER BY count(*) DESC"
         if found := database.execute(busiest, (total // 10 + step,)).fetchone():
-            where, values, unit = "unit = ?", [found[0]], found[0]
+            where = "unit = ?"
+            values = [found[0]]
+            unit = found[0]
         elif routine > total // 5 + step:
-            where, values, why = "level = ?", [Level.ROUTINE], Why.ROUTINE
+            where = "level = ?"
+            values = [Level.ROUTINE]
+            why = Why.ROUTINE
     last = _revision_at(database, where, values, "ASC", step)
     where = f"{where} AND revision <= {last}"
     (until,) = database.execute(f"SELECT max(time) FROM events WHERE {where}", values).fetchone()

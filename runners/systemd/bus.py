@@ -228,7 +228,8 @@ class Systemd:
     def _disconnected(self) -> None:
         self._bus = None
         self._connected.clear()
-        waiting, self._jobs = self._jobs, {}
+        waiting = self._jobs
+        self._jobs = {}
         for future in chain.from_iterable(waiting.values()):
             if not future.done():
                 future.set_exception(Disconnected("the connection to systemd ended"))

@@ -50,7 +50,8 @@ class Guard:
     def __init__(self, lease: str, group: str, folder: str) -> None:
         self._fence = Fence(lease)
         self._group = group
-        self._permission, self._record = f"{folder}/lease", f"{folder}/fenced"
+        self._permission = f"{folder}/lease"
+        self._record = f"{folder}/fenced"
         self._first = 0  # when the units were sent their first signal; microseconds of the monotonic clock
 
     def pin(self) -> None:
@@ -97,7 +98,8 @@ class Guard:
 def main() -> None:
     """Run until systemd stops it."""
     lease, group, folder = sys.argv[1:]
-    guard, relay = Guard(lease, group, folder), Relay(folder)
+    guard = Guard(lease, group, folder)
+    relay = Relay(folder)
     guard.pin()
     while True:
         ready, _, _ = select.select(relay.readers(), relay.writers(), [], guard.check())

@@ -23,7 +23,8 @@ from .record import Properties
 logger = logging.getLogger("argosy.units")
 
 #: Seconds until the next attempt after a start has failed, and after another job has interfered with it.
-_RETRY_S, _RECHECK_S = 1.0, 0.2
+_RETRY_S = 1.0
+_RECHECK_S = 0.2
 #: Signals of the host process that are remembered, to explain the exits of units.
 _KILLS_MAX = 256
 _PROGRAM = Path(__file__).parent
@@ -139,5 +140,6 @@ PassCredentials=yes
         with suppress(OSError, ValueError):
             first, last = map(int, (paths.RUN / "fenced").read_text().split())
             spans.append((first, last))
-        began, ended = found["ExecMainStartTimestampMonotonic"], found["ExecMainExitTimestampMonotonic"]
+        began = found["ExecMainStartTimestampMonotonic"]
+        ended = found["ExecMainExitTimestampMonotonic"]
         return any(began <= last and first <= ended <= last + FENCE_S_MAX * 1e6 for first, last in spans)

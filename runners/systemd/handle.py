@@ -434,7 +434,8 @@ class SystemdHandle(Handle):
         if job.done() and job.result() == "assert":
             self._refuse_without_lease(part.step, part.main)
             return
-        part.pid, part.up = found.get("ControlPID", 0), True
+        part.pid = found.get("ControlPID", 0)
+        part.up = True
         self._report(Started(part.step, part.main, part.pid))
         if not part.pid:
             await self._forked(service, part)
@@ -492,7 +493,8 @@ class SystemdHandle(Handle):
         running = [part for part in self._record.parts.values() if part.up]
         named = [part.pid for part in running if not part.is_session]
         # many programs take a second request to stop as one to abort
-        spared, self._signalled = self._signalled if number != signal.SIGKILL else 0, 0
+        spared = self._signalled if number != signal.SIGKILL else 0
+        self._signalled = 0
         send_signal([pid for pid in (self._processes() if whole else named) if pid != spared], number)
         if not self._processes() and not any(part.up for part in running):
             self._is_empty = True
@@ -507,13 +509,15 @@ class SystemdHandle(Handle):
 
     async def _remember(self, notes: dict[str, Any]) -> None:
         if notes.get("invocation") != self._record.notes.get("invocation"):
-            self._record.ends, self._record.said = {}, {}
+            self._record.ends = {}
+            self._record.said = {}
         self._record.notes = notes
         self._save()
 
     async def _find_main(self, guess: bool) -> None:
         """Make the main process of a daemon the unit's, once systemd has read its id in a file."""
-        part, found = self._record.parts.get(self._unit), self._last_properties.get(self._unit, {})
+        part = self._record.parts.get(self._unit)
+        found = self._last_properties.get(self._unit, {})
         if part is not None and part.forks and found.get("MainPID"):
             part.main, part.pid, part.up, part.ended = True, found["MainPID"], True, False
             self._is_empty = False
@@ -524,7 +528,8 @@ class SystemdHandle(Handle):
         left = self._machine.processes([self._unit], self._record.fenced)
         orphans = [pid for pid in left if parent_of(pid) == 1]
         # it must be found twice: while a service becomes a daemon, it has short-lived processes
-        candidate, self._candidate = self._candidate, orphans[0] if len(orphans) == 1 else 0
+        candidate = self._candidate
+        self._candidate = orphans[0] if len(orphans) == 1 else 0
         if guess and candidate and candidate == self._candidate:
             paths.write(paths.pid_file(self._unit), f"{candidate}\n", 0o644)
         self._report(MainFound(False, running=bool(left)))

@@ -86,7 +86,8 @@ def following(unit: str, position: str, since: float = 0.0, began: float = 0.0) 
                 if _identity(entry.cursor) == _identity(cursor):
                     continue
                 notices = (logs.OVERTAKEN,)
-            line, position = entry.line, PREFIX + entry.cursor
+            line = entry.line
+            position = PREFIX + entry.cursor
             if line.time >= since:
                 lines.append(line)
             size += len(line.text.encode()) + _LINE_BYTES

@@ -116,7 +116,9 @@ class ManualJobs:
                 self._is_due = False
                 if request := await self._request():
                     self._on_event(request)
-        held, self._held, self._checking = self._held, [], None
+        held = self._held
+        self._held = []
+        self._checking = None
         for event in held:
             self._on_event(event)
 
@@ -145,5 +147,6 @@ class ManualJobs:
             self.is_start_asked = False
             await self._systemd.stop(self._gate)
             return None
-        was_asked, self.is_start_asked = self.is_start_asked, True
+        was_asked = self.is_start_asked
+        self.is_start_asked = True
         return None if was_asked else StartAsked()

@@ -18,7 +18,8 @@ LEASE = RUN / "lease"
 #: The host process holds a lock on it for as long as it lives.
 HOST_LOCK = RUN / "host.lock"
 #: Slices: all units, and those that end with the machine's lease.
-SLICE, FENCED_SLICE = "argosy.slice", "argosy-fenced.slice"
+SLICE = "argosy.slice"
+FENCED_SLICE = "argosy-fenced.slice"
 #: The service that stops them.
 FENCE = "argosy-fence.service"
 #: Holds the socket of sd_notify(3) for it, so that messages wait while that service is replaced.

@@ -22,7 +22,8 @@ from .record import UnitRecord, read_record
 from .unit_log import UnitLog
 
 #: Names of the supervisors, as in the setting ``supervisor``.
-SYSTEMD, BUILT_IN = "systemd", port.Processes.supervisor
+SYSTEMD = "systemd"
+BUILT_IN = port.Processes.supervisor
 
 
 def supervisor_of(folder: Path, boot_id: str) -> str:

@@ -20,7 +20,9 @@ SESSION = "exec."
 #: Exit status of a command that systemd could not start at all, as for a program that is missing.
 NOT_STARTED = 203
 #: ``si_code`` of waitid(2) in a service's properties.
-_EXITED, _KILLED, _DUMPED = 1, 2, 3
+_EXITED = 1
+_KILLED = 2
+_DUMPED = 3
 #: Exit statuses that systemd itself gives a process that it could not set up (systemd.exec(5)), and why.
 _SETUP_FAILED = range(200, 246)
 _MISSING = "No such file or directory, or no access to it"

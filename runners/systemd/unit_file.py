@@ -84,7 +84,8 @@ def environment_text(environment: dict[str, str]) -> str:
 
 def text(command: Process, context: ServiceContext) -> str:
     """The unit file."""
-    setup, native = command.setup, command.native
+    setup = command.setup
+    native = command.native
     program, *arguments = command.argv
     # no variables: they are replaced already
     prefix = ":" + ("@" if setup.argv0 else "") + ("!" if native.confined else "+" if native.privileged else "")

@@ -35,7 +35,8 @@ def keep(folder: Path, kept: Path) -> None:
 
 
 def _keep(folder: Path, kept: Path) -> None:
-    losses, earlier = losses_of(str(folder)), losses_of(str(kept))
+    losses = losses_of(str(folder))
+    earlier = losses_of(str(kept))
     new, old = ([path for path in logs.parts(directory) if path.stat().st_size] for directory in (folder, kept))
     retained = [] if losses.rotated else old  # the kept log must have no gap
     while retained and not _fits([*retained, *new]):

@@ -20,9 +20,11 @@ from ..machine import linux
 from ..shim.losses import utc
 
 #: Bytes of lines that are matched at a time, and the seconds that this may take.
-BATCH_BYTES, BATCH_S = 1024 * 1024, 4.0
+BATCH_BYTES = 1024 * 1024
+BATCH_S = 4.0
 #: Seconds after which a search from a position answers, and one from the end gives up.
-FORWARDS_S, BACKWARDS_S = 1.0, 8.0
+FORWARDS_S = 1.0
+BACKWARDS_S = 8.0
 #: Bytes of memory that grep may use.
 GREP_BYTES_MAX = 256 * 1024 * 1024
 _GREP = ("grep", "--perl-regexp", "--text", "--line-number")
@@ -59,13 +61,17 @@ class Search:
     def backwards(self, lines: Iterable[LogLine]) -> Iterator[LogLine]:
         """The selected ones of lines that come newest first, for as long as time allows."""
         batch: list[LogLine] = []
-        size, wanted = 0, BATCH_BYTES // 16  # the last lines often suffice
+        # the last lines often suffice
+        size = 0
+        wanted = BATCH_BYTES // 16
         for line in lines:
             batch.append(line)
             size += len(line.text) + 32
             if size >= wanted:
                 yield from self._select(batch)
-                batch, size, wanted = [], 0, BATCH_BYTES
+                batch = []
+                size = 0
+                wanted = BATCH_BYTES
                 if time.monotonic() - self._began > BACKWARDS_S:
                     self.notices = (f"lines before {utc(line.time)} were not searched in time; --all searches all",)
                     return

@@ -58,7 +58,8 @@ def last(
     Without a ``search``, they come from the ``kept`` log only if the unit has none in its ``folder``.
     """
     own = kept if kept is not None and not (folder / "log").exists() else folder
-    runs, dropping = _Runs(folder, kept), _dropping(own)
+    runs = _Runs(folder, kept)
+    dropping = _dropping(own)
     with _opened(folder, kept) as files:
         position = f"{files[-1].name}:{files[-1].end}" if files else START
         recent = [part for part in files if (search is not None or part.folder == own) and not part.is_before(since)]
@@ -95,7 +96,8 @@ def following(folder: Path, position: str, since: float = 0.0, kept: Path | None
 
     The position stays the same at the end of the log, and only there.
     """
-    was_told, position = position.endswith(_TOLD), position.removesuffix(_TOLD)
+    was_told = position.endswith(_TOLD)
+    position = position.removesuffix(_TOLD)
     name, _, text = position.partition(":")
     runs = _Runs(folder, kept)
     lines: list[LogLine] = []
@@ -171,7 +173,8 @@ class _Part:
 
     def backwards(self) -> Iterator[bytes]:
         """Its lines, the last one first."""
-        end, rest = self.end, b""
+        end = self.end
+        rest = b""
         while end > 0:
             start = max(end - READ_BYTES, 0)
             rest, *whole = (os.pread(self.file.fileno(), end - start, start) + rest).split(b"\n")

@@ -121,7 +121,8 @@ class Prober:
 
     async def _run_command(self, probe: Probe) -> Verdict:
         found = find_user({"user": probe.user, "group": probe.group}) if os.geteuid() == 0 else None
-        environment, identity = probe.environment, dict[str, Any]()
+        environment = probe.environment
+        identity = dict[str, Any]()
         if found is not None:
             uid, gid, groups, variables = found
             identity = {"user": uid, "group": gid, "extra_groups": groups}
@@ -198,7 +199,8 @@ async def _exit_status(process: subprocess.Popen[bytes]) -> int:
         while (code := process.poll()) is None:  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(POLL_S)
         return code
-    loop, ended = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    ended = asyncio.Event()
     loop.add_reader(handle, ended.set)
     try:
         await ended.wait()

@@ -16,14 +16,16 @@ OUTPUT_BYTES_MAX = 256 * 1024
 INPUT_BYTES_MAX = 1024 * 1024
 #: Bytes of one read.
 READ_BYTES = 64 * 1024
-STDOUT, STDERR = "stdout", "stderr"
+STDOUT = "stdout"
+STDERR = "stderr"
 
 
 class UnitSession(workloads.Session):
     """The buffers and the exit status of a session.  Its methods run on the event loop."""
 
     needs_shim = False
-    input_bytes_max, output_bytes_max = INPUT_BYTES_MAX, OUTPUT_BYTES_MAX
+    input_bytes_max = INPUT_BYTES_MAX
+    output_bytes_max = OUTPUT_BYTES_MAX
 
     def __init__(self, on_news: Callable[[], None]) -> None:
         self._on_news = on_news
@@ -34,7 +36,9 @@ class UnitSession(workloads.Session):
         self.error = ""
 
     def fetch(self) -> list[tuple[str, bytes]]:
-        out, self._output, self._output_bytes = self._output, [], 0
+        out = self._output
+        self._output = []
+        self._output_bytes = 0
         self._resume_reading()
         return out
 
@@ -47,7 +51,8 @@ class UnitSession(workloads.Session):
 
     def ended(self, code: int, error: str = "") -> None:
         if self.code is None:
-            self.code, self.error = code, error
+            self.code = code
+            self.error = error
             self._on_news()
 
     def write(self, data: bytes) -> None:

@@ -34,7 +34,12 @@ T = TypeVar("T")
 #: Other users cannot enter the data directory of a host, and programs cannot be executed in /run.
 _SHARED = Path("/var/lib/argosy-files")
 #: The tags of an access control list in the kernel's format (acl(5)), and the id of an entry that has none.
-_OWNER, _USER, _GROUP, _MASK, _OTHERS, _NO_ID = 0x01, 0x02, 0x04, 0x10, 0x20, 0xFFFFFFFF
+_OWNER = 0x01
+_USER = 0x02
+_GROUP = 0x04
+_MASK = 0x10
+_OTHERS = 0x20
+_NO_ID = 0xFFFFFFFF
 
 
 def root_of(base: Path) -> Path:
@@ -117,7 +122,8 @@ class ShippedFiles:
             self._root.rmdir()
 
     def _write(self, unit: str, delivery: Delivery, nodes: list[Node]) -> bool:
-        user, home = _ids(delivery), self._home(unit)
+        user = _ids(delivery)
+        home = self._home(unit)
         self._remove(home)
         for folder in (self._root.parent, self._root):
             with suppress(FileExistsError):

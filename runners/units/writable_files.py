@@ -31,7 +31,9 @@ class WritableFiles:
 
     def keep(self, key: str, file: Path) -> None:
         """Keep a file that has just been shipped, or put the copy that was written last in its place."""
-        folder, digest, info = self._root / key, _digest(file), file.stat()
+        folder = self._root / key
+        digest = _digest(file)
+        info = file.stat()
         stem = f"{digest}-{info.st_mode:o}-{info.st_uid}-{info.st_gid}-"
         written = []
         for copy, content in self._changed(key):

@@ -10,7 +10,8 @@ from contextlib import contextmanager, suppress
 
 def attributes_of(file: int | str) -> dict[bytes, bytes]:
     """The extended attributes, except for the label that the machine's security policy assigns."""
-    found, is_open = {}, isinstance(file, int)
+    found = {}
+    is_open = isinstance(file, int)
     with suppress(OSError):
         for name in os.listxattr(file, follow_symlinks=is_open):
             if name != "security.selinux":

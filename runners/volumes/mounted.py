@@ -24,12 +24,15 @@ from . import listing, traffic
 _RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--checksum", "--inplace", "--whole-file")
 _OPTIONS = ("--info=progress2,del", f"--exclude=/{STAGING_PREFIX}*")
 #: rsync's exit statuses when files have changed or vanished under it.
-_PARTIAL, _VANISHED = 23, 24
+_PARTIAL = 23
+_VANISHED = 24
 _OF_LIVE_FILES = (_PARTIAL, _VANISHED)
 #: Seconds between two calls of ``keep_going``.
 _CHECK_S = 0.05
 #: A copy runs ahead of the storage by what that writes in so many seconds, within these bounds in bytes.
-_AHEAD_S, _AHEAD_MIN, _AHEAD_MAX = 4.0, 8 << 20, 512 << 20
+_AHEAD_S = 4.0
+_AHEAD_MIN = 8 << 20
+_AHEAD_MAX = 512 << 20
 #: A file counts as sparse if its holes have so many bytes.
 _HOLES_MIN = 1 << 20
 
@@ -52,7 +55,8 @@ def mirror(
 def copy_live(source: str, target: str, keep_going: Callable[[int], bool]) -> frozenset[bytes]:
     """Copy a folder while units write to it.  Returns the versions of the files that are known to have arrived."""
     with _listed(source, keep_going) as files:
-        options, settled = _sparse_options(files), frozenset[bytes]()
+        options = _sparse_options(files)
+        settled = frozenset[bytes]()
         if _is_empty(target, keep_going):  # after a crash, a file may have its size and time, but not its content
             settled = listing.settled(listing.read(files), mapped_inodes(all_processes()), time.time())
     if settled:
@@ -176,7 +180,8 @@ class _Pacer(ExitStack):
         self._await_flush(keep_going)
 
     def _begin_flush(self) -> None:
-        self._flush, self._began = self.enter_context(_running(self._command)), time.monotonic()
+        self._flush = self.enter_context(_running(self._command))
+        self._began = time.monotonic()
 
     def _await_flush(self, keep_going: Callable[[], bool]) -> None:
         if self._flush is not None:

@@ -115,8 +115,10 @@ class VolumeLocator:
                 )
             path = Path(directory).resolve()
             return path.parent, (path.name,)
-        root, inner = self._state_root.resolve(), Path(volume).relative_to(STATE_ROOT)
-        public, private = root / inner, root / _PRIVATE / inner
+        root = self._state_root.resolve()
+        inner = Path(volume).relative_to(STATE_ROOT)
+        public = root / inner
+        private = root / _PRIVATE / inner
         if os.path.lexists(public):
             is_private = os.path.realpath(public) == str(private)
         else:
@@ -158,7 +160,8 @@ def path_of(folder: int) -> str:
 
 def size_of(folder: int) -> int:
     """The bytes that the files in a directory take on the disk; they may be written meanwhile."""
-    size, linked = 0, set[int]()
+    size = 0
+    linked = set[int]()
     for _, _, files, at in os.fwalk(".", dir_fd=folder):
         for file in files:
             try:

@@ -52,7 +52,8 @@ T = TypeVar("T")
 #: Bytes of one piece of a stream.
 PIECE_BYTES = 4 * 1024 * 1024
 #: The most open streams on a machine, and the seconds after which an idle one is closed.
-STREAMS_MAX, ABANDONED_S = 8, 120.0
+STREAMS_MAX = 8
+ABANDONED_S = 120.0
 #: The most live copies whose results are remembered; a canceled operation never collects its own.
 _LIVE_COPIES_MAX = 2
 #: The staging directory of copies that a client drives; each replaces what the previous one left.
@@ -127,7 +128,8 @@ class _Fetch:
         """Whether to continue, after so many bytes."""
         moved = sum(map(sum, traffic.below()))
         self.effort += max(0, moved - self._moved)  # it falls when a program ends
-        self.size, self._moved = max(self.size, size), moved
+        self.size = max(self.size, size)
+        self._moved = moved
         return not self.is_interrupted
 
 
@@ -299,7 +301,8 @@ class MachineVolumes:
             backup = backups.choose(self.snapshots(repository), volume, snapshot)
             part = staging.begin(uuid4().hex)
             with staging.entry(part) as folder:
-                target, saved = f"{path_of(staging.folder)}/{part}", layout.of_snapshot(backup)
+                target = f"{path_of(staging.folder)}/{part}"
+                saved = layout.of_snapshot(backup)
                 restic.restore(repository, backup.id, target, lambda: fetch.keep_going(folder), saved, self._base)
                 _set_root(folder, backup.root, staging)
                 if saved is not None:
@@ -402,7 +405,8 @@ class MachineVolumes:
         if self._base is None:
             raise VolumeError("this host cannot pause units")
         with self._fetching(min(copies)) as fetch, ExitStack() as stack:
-            folders, parts = {}, []
+            folders = {}
+            parts = []
             for volume, original in sorted(copies.items()):
                 self._refuse_missing(original)
                 staging = stack.enter_context(self._staging(volume, operation))
@@ -430,7 +434,8 @@ class MachineVolumes:
                     mirror(path_of(folder), mount, fetch.reached)
                 return
             self._refuse_missing(volume)
-            source, arrived = path_of(directory.folder), self._arrived.pop((volume, mount), frozenset())
+            source = path_of(directory.folder)
+            arrived = self._arrived.pop((volume, mount), frozenset())
             if is_live:
                 self._remember((volume, mount), copy_live(source, mount, fetch.reached))
             else:
@@ -576,9 +581,11 @@ def _set_root(folder: int, root: str, staging: Staging) -> None:
     """
     copy_attributes(staging.directory.folder, folder)
     if found := re.fullmatch(r"(\d+):(\d+):([0-7]+)", root):
-        owner, mode = (int(found[1]), int(found[2])), int(found[3], 8)
+        owner = (int(found[1]), int(found[2]))
+        mode = int(found[3], 8)
     elif staging.has_created_volume and (stats := [os.lstat(name, dir_fd=folder) for name in entries(folder)]):
-        owner, mode = Counter((one.st_uid, one.st_gid) for one in stats).most_common(1)[0][0], 0o750
+        owner = Counter((one.st_uid, one.st_gid) for one in stats).most_common(1)[0][0]
+        mode = 0o750
     else:
         return
     if os.geteuid() == 0:

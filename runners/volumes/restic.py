@@ -112,7 +112,8 @@ def restore(
         if not keep_going():
             raise VolumeError("restic was interrupted")
 
-    restic, layout = driver(repository, base), layout or Layout(0)
+    restic = driver(repository, base)
+    layout = layout or Layout(0)
     restic.remove_dead_locks()
     with suppress(FileExistsError):
         os.mkdir(folder, 0o700)
@@ -190,7 +191,8 @@ def invocation(repository: Repository, arguments: list[str]) -> tuple[list[str],
 
 
 def _snapshot(listed: listing.Entry, cluster: str) -> Snapshot:
-    tags, (volume, *words) = listed.tags or [], listed.hostname.split(" ")
+    tags = listed.tags or []
+    (volume, *words) = listed.hostname.split(" ")
     cause = Unsafe.__members__.get(_value(tags, UNSAFE_TAG))
     return Snapshot(
         listed.id,

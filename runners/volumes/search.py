@@ -167,7 +167,8 @@ def _foreign_mounts(containers: list[dict[str, Any]], clusters: list[str], bound
 def _of_volume(engine: Engine, name: str, mounts: list[_Mount]) -> Finding:
     info = engine.call(QUERY_S_MAX, lambda client: client.inspect_volume(name))
     users = _users(engine, [one for one in mounts if one.volume == name])
-    project, options = (info.get("Labels") or {}).get(_PROJECT, ""), info.get("Options") or {}
+    project = (info.get("Labels") or {}).get(_PROJECT, "")
+    options = info.get("Options") or {}
     if info["Driver"] != "local" or options.get("type") in ("nfs", "nfs4", "cifs"):
         return Finding(f"{info['Driver']}:{options.get('device', name)}", False, users, project)
     folder = info["Mountpoint"]

@@ -29,7 +29,11 @@ from kernel.ports import VolumeError
 from .attributes import attributes_of, set_attributes
 from .paths import VolumeDirectory, open_folder, path_of, remove_entry
 
-_PART, _READY, _OLD, _REPLACED, _DONE = "part-", "ready", "old", "replaced", "done"
+_PART = "part-"
+_READY = "ready"
+_OLD = "old"
+_REPLACED = "replaced"
+_DONE = "done"
 #: Marks a volume that was created for this operation.
 _CREATED = "created"
 _FROM = "from-"
@@ -54,10 +58,8 @@ class Staging:
         """Open the staging directory, or create it; raises :class:`NotStaged`."""
         if not operation.isalnum():
             raise VolumeError(f"{operation!r} is not the id of an operation")
-        parent, name = (
-            (directory.folder if directory.is_fixed else directory.parent),
-            f"{STAGING_PREFIX}{operation}-{directory.name}",
-        )
+        parent = directory.folder if directory.is_fixed else directory.parent
+        name = f"{STAGING_PREFIX}{operation}-{directory.name}"
         if name not in os.listdir(parent):
             if not create:
                 raise NotStaged(f"the staging directory {name} is missing")

@@ -15,7 +15,8 @@ from ..verbs.name import NamesArguments
 #: The most names in an answer.
 NAMES_MAX = 500
 #: Keys of volumes that are read in one turn, and the most turns.  They are sorted by machine, not by name.
-PAGE_KEYS, PAGES_MAX = 5_000, 20
+PAGE_KEYS = 5_000
+PAGES_MAX = 20
 
 
 async def list_names(call: Call, args: NamesArguments) -> list[str]:

@@ -125,10 +125,12 @@ class Examiner:
     def _of_copy(self, machine: str, unit: str, now: float) -> Verdict:
         fleet = self._fleet
         self.starting.pop((machine, unit), None)
-        record, place = fleet.unit(unit), fleet.items(PLACES).get(key_of(PLACES, machine, unit))
+        record = fleet.unit(unit)
+        place = fleet.items(PLACES).get(key_of(PLACES, machine, unit))
         if record is None or place is None or record.desired is not Desired.LAUNCHED or self._is_attended(unit):
             return _FINE
-        record, item = record.on(machine), fleet.items(STATES).get(key_of(STATES, machine, unit))
+        record = record.on(machine)
+        item = fleet.items(STATES).get(key_of(STATES, machine, unit))
         state = StateRecord.load(item.value) if item is not None else None
         if b'"blocked":true' in place.value and (state is None or not state.is_busy):
             return Verdict([units.cannot_start(self.copy(unit, machine), PlaceRecord.load(place.value).hold or "")])
@@ -177,7 +179,8 @@ class Examiner:
         return [cannot_start_again(self.copy(unit, machine), secret) for secret in missing]
 
     def _of_unit(self, unit: str) -> Verdict:
-        fleet, record = self._fleet, self._fleet.unit(unit)
+        fleet = self._fleet
+        record = self._fleet.unit(unit)
         if record is None or record.desired is not Desired.LAUNCHED or is_timer(unit) or names.parse(unit).is_template:
             self._note_routes(unit, [])
             return _FINE
@@ -235,7 +238,8 @@ class Examiner:
 
     def note_timer(self, timer: str) -> set[str]:
         """Note which service a timer starts; returns the services that may be judged differently now."""
-        before, record = self._targets.pop(timer, ""), self._fleet.unit(timer)
+        before = self._targets.pop(timer, "")
+        record = self._fleet.unit(timer)
         spec = _timer_spec(timer, record)
         if (others := self._started_timers.get(before, {})).pop(timer, None) and not others:
             del self._started_timers[before]
@@ -274,10 +278,12 @@ class Examiner:
 
     def _of_rollout(self, key: bytes, now: float) -> tuple[Trouble, float | None] | None:
         unit = name_in(ROLLOUTS, key)
-        item, stored = self._fleet.items(ROLLOUTS).get(key), self._fleet.items(UNITS).get(key_of(UNITS, unit))
+        item = self._fleet.items(ROLLOUTS).get(key)
+        stored = self._fleet.items(UNITS).get(key_of(UNITS, unit))
         if item is None or stored is None or item.mod <= stored.create or self.copy(unit).app:
             return None
-        record, wanted = RolloutRecord.load(item.value), self._fleet.unit(unit)
+        record = RolloutRecord.load(item.value)
+        wanted = self._fleet.unit(unit)
         if record.phase.is_over and wanted is not None and wanted.hash not in (record.old, record.new):
             return None  # another file was submitted since
         return releases.of_rollout(unit, record, now)

@@ -18,7 +18,8 @@ from ..commands.image.registry_answers import ask_registries, login_revision
 from ..verbs import image as image_verbs
 
 #: Seconds for which a verdict waits for the machines' engines, and the most images that it asks them about.
-_ENGINE_S, _IMAGES_MAX = 3.0, 20
+_ENGINE_S = 3.0
+_IMAGES_MAX = 20
 
 
 def of_platforms(specs: Sequence[UnitSpec], state: Placements) -> list[Obstacle]:
@@ -46,7 +47,8 @@ async def of_sources(call: Call, specs: Sequence[UnitSpec], state: Placements) -
     found = [_only_local(image, lacking[image]) for image in sorted(local & lacking.keys())]
     for image, answer in sorted((await ask_registries(call, private & lacking.keys())).items()):
         if answer.error:
-            registry, shown = secrets.registry_of(image), image.partition("@")[0]
+            registry = secrets.registry_of(image)
+            shown = image.partition("@")[0]
             reason = f"{some(lacking[image])} cannot pull {shown} from {registry}: {answer.error}"
             fix = argosy("registry", "login", registry, "--username", "USER")
             found.append(

@@ -43,7 +43,8 @@ from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
 
 #: Records that are examined in one turn, and seconds between two looks at the progress.
-TURN_KEYS, POLL_S = 200, 0.01
+TURN_KEYS = 200
+POLL_S = 0.01
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
 _FOLLOWED = (*EVIDENCE, ALIVE, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, REHEARSALS, TIMERS, SECRETS)
@@ -77,7 +78,8 @@ class TroubleIndex:
 
     def tell(self, told: dict[str, MachineCondition]) -> None:
         """Note the problems that voters have reported directly."""
-        before, self.examiner.told = self.examiner.told, told
+        before = self.examiner.told
+        self.examiner.told = told
         for machine in sorted(before.keys() | told.keys()):
             if before.get(machine) != told.get(machine):
                 self._due.setdefault(key_of(MACHINES, machine), None)
@@ -167,7 +169,8 @@ class TroubleIndex:
 
     def describe(self, entry: Entry) -> Trouble | None:
         """An entry of the ledger in words; None if its trouble has just ended."""
-        now, keys = self._fleet.wall(), list(islice(entry.keys, units.NAMED_MAX))
+        now = self._fleet.wall()
+        keys = list(islice(entry.keys, units.NAMED_MAX))
         for key in keys:
             for trouble in self.examiner.examine(key, now).troubles:
                 if trouble.id == entry.id:

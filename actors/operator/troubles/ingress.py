@@ -39,11 +39,13 @@ from ..verbs import ingress as ingress_verbs
 from .examiner import Examiner
 
 #: Records, and routes, that are read in one turn.
-TURN_KEYS, TURN_ROUTES = 500, 100
+TURN_KEYS = 500
+TURN_ROUTES = 100
 #: Endpoints of one service that are searched for a route; a service with more counts as serving.
 ENDPOINTS_MAX = 50
 #: A result is used for so many times what it took, and at most for so many seconds.
-REST, REST_S_MAX = 20.0, 30.0
+REST = 20.0
+REST_S_MAX = 30.0
 #: Seconds that a machine has to say whether it holds the floating address.
 HOLDING_S = 1.5
 #: The most ingresses that are asked about their connections and responses.
@@ -116,7 +118,8 @@ async def _ask_ingresses(call: Call) -> _Seen:
 
 
 async def _find(call: Call, examiner: Examiner, seen: _Seen) -> list[Trouble]:
-    inventory, by_id = await _inventory(call), dict[str, Trouble]()
+    inventory = await _inventory(call)
+    by_id = dict[str, Trouble]()
     unreadable = await unreadable_secrets(call) if not call.fleet.last_seen_s else {}  # it needs a quorum
     for part in _parts(inventory):
         judged = (ingress.of_certificate(row, part) for row in rows(part, call.wall(), unreadable))
@@ -168,7 +171,8 @@ async def _inventory(call: Call) -> Inventory:
     def page(first: bytes) -> Callable[[Store], list[tuple[bytes, Item]]]:
         return lambda store: store.range(first, prefix_end(INGRESS), limit=TURN_KEYS)
 
-    inventory, key = Inventory(), INGRESS
+    inventory = Inventory()
+    key = INGRESS
     while items := await call.read(page(key), linearizable=False):
         for key, item in items:
             inventory.put(key, item.value)
@@ -181,7 +185,8 @@ def _parts(whole: Inventory) -> Iterator[Inventory]:
     added = {name: record for name, record in whole.certificates.items() if record.source is Source.OPERATOR}
     hosts = iter(whole.hosts().items())
     while some := dict(islice(hosts, TURN_ROUTES)):
-        part, own = copy(whole), (f"{source}/{host}" for host in some for source in (Source.ACME, Source.INTERNAL))
+        part = copy(whole)
+        own = (f"{source}/{host}" for host in some for source in (Source.ACME, Source.INTERNAL))
         part.routes = some
         part.certificates = added | {name: whole.certificates[name] for name in own if name in whole.certificates}
         yield part

@@ -46,7 +46,8 @@ def _page(first: bytes, end: bytes, store: Store) -> _Page:
 
 async def _pages(call: Call, prefix: bytes) -> AsyncIterator[_Page]:
     """The items below a prefix.  The pages do not show a single moment."""
-    first, end = prefix, prefix_end(prefix)
+    first = prefix
+    end = prefix_end(prefix)
     while page := await call.read(partial(_page, first, end), linearizable=False):
         yield page
         first = page[-1][0] + b"\0"

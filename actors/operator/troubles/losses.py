@@ -30,7 +30,8 @@ class _LostVolumes:
         self._apps_with_data: set[str] = set()
 
     async def read(self) -> _LostVolumes:
-        fleet, pace = self._call.fleet, Pace(self._call.actor)
+        fleet = self._call.fleet
+        pace = Pace(self._call.actor)
         for key, item in scan_items(fleet.items(VOLUMES)):
             (machine, volume), copy = names_in(VOLUMES, key), VolumeCopy.load(item.value)
             for unit in copy.units:
@@ -68,7 +69,9 @@ async def with_lost_volumes(call: Call, troubles: list[Trouble]) -> list[Trouble
 
 async def lost_images(call: Call) -> list[Problem]:
     """The pushed images that units name, and that no live machine keeps."""
-    fleet, pace, tags = call.fleet, Pace(call.actor), dict[str, str]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    tags = dict[str, str]()
     for key, item in await call.read(lambda store: store.range(IMAGES, prefix_end(IMAGES)), linearizable=False):
         image = ImageRecord.load(item.value)
         if not any(fleet.is_alive(holder) or reach_of(fleet, holder).heard_by for holder in image.holders):
@@ -76,7 +79,8 @@ async def lost_images(call: Call) -> list[Problem]:
         await pace.count()
     if not tags:
         return []
-    lost, problems = await _LostVolumes(call).read(), []
+    lost = await _LostVolumes(call).read()
+    problems = []
     for key, item in scan_items(fleet.items(UNITS)):
         for digest in image_names.DIGEST.findall(item.value.decode()):
             if tag := tags.pop(digest, ""):

@@ -16,14 +16,16 @@ from ..verbs.cluster_status import ClusterStatus
 from .probes import PROBE_S, Probe, probe_all
 
 #: The most machines that one check probes, and the most members that probe each other.
-PROBED_MAX, MEMBERS_MAX = 100, 20
+PROBED_MAX = 100
+MEMBERS_MAX = 20
 
 
 class Network:
     """Probes the members from each other, and the other machines from this host."""
 
     def __init__(self, call: Call, status: ClusterStatus) -> None:
-        self._call, machines = call, call.fleet.machines()
+        self._call = call
+        machines = call.fleet.machines()
         members = sorted(status.members, key=lambda member: member.role == "learner")
         self._known = {machine: (record.name, record.address) for machine, record in machines.items()}
         self._known |= {member.id: (member.name, member.address) for member in members}
@@ -38,7 +40,8 @@ class Network:
 
     async def probe(self) -> None:
         """Take the measurements."""
-        call, here = self._call, self._call.host.machine
+        call = self._call
+        here = self._call.host.machine
         self._probes = await probe_all(call, self._sample())
         self._unheard = {machine: self._names([here]) for machine in self.silent()}
         answering = tuple(member for member in self._members if self._probes[member].answers)

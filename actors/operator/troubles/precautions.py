@@ -94,7 +94,9 @@ async def survey(call: Call, application: str = "") -> Services:
 
 
 async def _candidates(call: Call) -> tuple[list[str], list[str], list[str]]:
-    timers, services, of_backups = list[str](), dict[tuple[bytes, str], str](), list[str]()
+    timers = list[str]()
+    services = dict[tuple[bytes, str], str]()
+    of_backups = list[str]()
     for number, (key, item) in enumerate(scan_items(call.fleet.items(UNITS)), 1):
         if key.endswith(b".timer"):
             timers.append(name_in(UNITS, key))
@@ -200,7 +202,10 @@ def without_health_check(fleet: FleetMirror, services: Services) -> Iterator[Pro
 
 async def without_backup(call: Call, services: Services) -> tuple[list[Problem], list[str]]:
     """The volumes in use that no scheduled unit backs up; and those of them that several machines have."""
-    fleet, pace, covered, homes = call.fleet, Pace(call.actor), set[str](), dict[str, list[str]]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    covered = set[str]()
+    homes = dict[str, list[str]]()
     for service in services.scheduled:
         if (record := fleet.unit(service) or fleet.unit(family(service))) is not None:
             covered.update(volume for line in _WITH_VOLUMES.findall(record.content) for volume in line.split())
@@ -214,7 +219,8 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
             homes.setdefault(volume, []).append(copy.machine)
             apps[volume] = _app_using(fleet, volume, copy)
         await pace.spend(len(item.value))
-    problems, is_upgraded = [], not fleet.lacking(BACKS_UP_APPLICATIONS)
+    problems = []
+    is_upgraded = not fleet.lacking(BACKS_UP_APPLICATIONS)
     for volume, machines in sorted(homes.items()):
         app = apps[volume] if is_upgraded else ""
         if len(machines) == 1 and tasks.backup_unit(app) not in services.scheduled:
@@ -239,7 +245,8 @@ def _app_using(fleet: FleetMirror, volume: str, copy: VolumeCopy) -> str:
 
 async def left_out(call: Call, services: Services) -> list[str]:
     """The data that the scheduled backups of applications cannot hold."""
-    fleet, found = call.fleet, list[str]()
+    fleet = call.fleet
+    found = list[str]()
     known: Volumes | None = None
     for key in [key_of(APPS, services.application)] if services.application else list(fleet.items(APPS)):
         if tasks.backup_unit(app := name_in(APPS, key)) in services.scheduled and key in fleet.items(APPS):
@@ -252,7 +259,8 @@ async def left_out(call: Call, services: Services) -> list[str]:
 
 async def _known_volumes(call: Call) -> Volumes:
     """Which machines have which volumes."""
-    known, pace = Volumes(), Pace(call.actor)
+    known = Volumes()
+    pace = Pace(call.actor)
     for key, item in list(call.fleet.items(VOLUMES).items()):
         machine, volume = names_in(VOLUMES, key)
         if machine != STORAGE_ID:
@@ -265,7 +273,10 @@ async def _known_volumes(call: Call) -> Volumes:
 
 async def with_unsafe_backup(call: Call, services: Services) -> tuple[list[Problem], list[str]]:
     """The problems of backups that are not of one instant; and the services whose last result is not known."""
-    fleet, pace, problems, unknown = call.fleet, Pace(call.actor), list[Problem](), list[str]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    problems = list[Problem]()
+    unknown = list[str]()
     for service in services.backups:
         if (record := fleet.unit(service)) is not None:
             states = list(fleet.states_of(service).values())

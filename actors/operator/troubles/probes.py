@@ -15,7 +15,8 @@ from ..verbs import trouble as trouble_verbs
 #: Questions to one host; the quickest answer counts.
 ROUNDS = 3
 #: Seconds for one answer, and before a question that had none is repeated once.
-ANSWER_S, AGAIN_S = 2.0, 0.3
+ANSWER_S = 2.0
+AGAIN_S = 0.3
 #: The longest that all this takes.
 PROBE_S = (2 + ROUNDS) * ANSWER_S + AGAIN_S
 
@@ -46,9 +47,11 @@ async def _probe(call: Call, machine: str) -> Probe:
         await call.actor.sleep(AGAIN_S)
         if not await _answers(call, machine):
             return Probe(False)
-    clock, readings = call.host.ports.clock, []
+    clock = call.host.ports.clock
+    readings = []
     for _ in range(ROUNDS):
-        sent, began = clock.wall(), clock.monotonic()
+        sent = clock.wall()
+        began = clock.monotonic()
         (answer,) = await call.on_all([(machine, trouble_verbs.CLOCK_HERE())], ANSWER_S)
         if not isinstance(answer, float) or not 0 < answer < 2**40:  # an error, or nonsense from an agent
             break

@@ -76,7 +76,8 @@ def _live_release(fleet: FleetMirror, application: str) -> bytes:
 
 async def _live_releases(call: Call, applications: Collection[str]) -> dict[str, bytes]:
     """The stored contents of the live release of each of these applications."""
-    pace, found = Pace(call.actor), {}
+    pace = Pace(call.actor)
+    found = {}
     for name in sorted(applications):
         if release := _live_release(call.fleet, name):
             found[name] = release
@@ -96,7 +97,8 @@ class _Members(ReleaseIndex):
 
 async def _claims(call: Call, releases: Mapping[str, bytes], only: Collection[str] | None) -> _Claims:
     """The claims in the networks that several applications have joined; ``only``: the networks of interest."""
-    pace, members = Pace(call.actor), dict[str, list[str]]()
+    pace = Pace(call.actor)
+    members = dict[str, list[str]]()
     for application, release in releases.items():
         for network in _networks_in(release):
             members.setdefault(network, []).append(application)

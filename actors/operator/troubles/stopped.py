@@ -22,7 +22,9 @@ _MANY_INSTANCES = 16
 
 async def stopped_services(call: Call) -> list[Problem]:
     """One problem for each service or timer; an application that is being changed has none."""
-    fleet, pace, problems = call.fleet, Pace(call.actor), []
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    problems = []
     for app in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
         record = fleet.find(AppRecord, APPS, app)
         if record is None or record.deployment is not None or key_of(CLONES, app) in fleet.items(CLONES):

@@ -49,7 +49,8 @@ from .capacity import Capacity, CapacityCheck, unchecked
 #: With more units in the cluster, the machines are not examined: the first command would wait too long for the view.
 _UNITS_MAX = 250_000
 #: The most obstacles and reasons in an answer.
-_OBSTACLES_MAX, _REASONS_MAX = 100, 10
+_OBSTACLES_MAX = 100
+_REASONS_MAX = 10
 #: Stands for the command until :func:`_with_equipment` completes it.
 _ADD_MACHINE = NO_EQUIPMENT.add_machines()
 
@@ -96,7 +97,9 @@ class _Ties:
 
 async def _ties(call: Call, units: Iterable[str]) -> _Ties:
     """Of the instances without volumes, one stands for all that have its file."""
-    ties, pace, seen = _Ties(call.fleet), Pace(call.actor), set[tuple[str, str]]()
+    ties = _Ties(call.fleet)
+    pace = Pace(call.actor)
+    seen = set[tuple[str, str]]()
     for unit in units:
         if not unit.endswith(".service") or unit.endswith("@.service") or (record := call.fleet.unit(unit)) is None:
             continue
@@ -135,7 +138,8 @@ async def of_release(
     call: Call, name: str, release: Contents, replicated: Collection[str], platforms: dict[str, tuple[str, ...]]
 ) -> Survival:
     """The answer for a planned release, without a check of the capacity."""
-    ties, pace = _Ties(call.fleet, replicated), Pace(call.actor)
+    ties = _Ties(call.fleet, replicated)
+    pace = Pace(call.actor)
     for file, part in release.parts.items():
         is_started_later = not part.units and "@" not in file  # as by a timer
         for unit in ([file] if is_started_later else part.units) if file.endswith(".service") else ():
@@ -257,7 +261,8 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
 
 def _first_machines(fleet: FleetMirror) -> tuple[int, list[str]]:
     """Count the live machines that accept units, up to two, and name the drained ones that were passed over."""
-    accepting, drained = 0, list[str]()
+    accepting = 0
+    drained = list[str]()
     for key in fleet.items(MACHINES):
         if not fleet.is_alive(machine := name_in(MACHINES, key)):
             continue
@@ -276,7 +281,9 @@ async def _of_machines(call: Call, ties: _Ties, state: Placements) -> list[Obsta
         for spec in reversed(ties.specs)
         if (container := spec.container) is not None
     }
-    devices, platforms, pace = list[Obstacle](), list[Obstacle](), Pace(call.actor)
+    devices = list[Obstacle]()
+    platforms = list[Obstacle]()
+    pace = Pace(call.actor)
     for spec in reversed(containers.values()):
         devices += of_devices(spec, state.machines.values())
         platforms += image_obstacles.of_platforms([spec], state)
@@ -319,11 +326,13 @@ async def _of_ingress(call: Call) -> list[Obstacle]:
 
 async def unreplicated(call: Call, only: str = "") -> list[Problem]:
     """The applications with local volumes that have not opted out; ``only`` selects one."""
-    fleet, found = call.fleet, []
+    fleet = call.fleet
+    found = []
     for app in [only] if only else sorted(name_in(APPS, key) for key in fleet.items(APPS)):
         if (record := fleet.find(AppRecord, APPS, app)) is None or key_of(CLONES, app) in fleet.items(CLONES):
             continue
-        stored, parts = fleet.stored_units(), contents(fleet, app, record.current).parts
+        stored = fleet.stored_units()
+        parts = contents(fleet, app, record.current).parts
         ties = await _ties(call, [unit for part in parts for unit in stored.all_instances(part) or [part]])
         if volumes := ties.local - ties.chosen:
             found.append(

@@ -340,5 +340,6 @@ STATUS = Verb("app.status", StatusArguments).answering(AppStatus)
 RELEASES = Verb("app.releases", AppArguments).answering(list[ReleaseRow])
 MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(MaintenanceState)
 KEEP = Verb("app.keep", KeepArguments).answering(type(None))
-DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", DeployedArguments).answering(_deployed), "0.5.0"
+DEPLOYED = Verb("app.deployed", DeployedArguments).answering(_deployed)
+DEPLOYED_SINCE = "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments).answering(list[LogStream])

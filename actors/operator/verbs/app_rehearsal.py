@@ -18,7 +18,8 @@ if TYPE_CHECKING:
     from fleet.apps.rehearsals.updates import Tag
 
 #: In the place of a calendar: once, at once; and no longer.
-NOW, NEVER = "now", "never"
+NOW = "now"
+NEVER = "never"
 
 
 class RehearseArguments(DeployArguments, frozen=True):

@@ -9,7 +9,8 @@ from ..arguments import Arguments
 from ..verb import Verb
 
 #: Troubles of one kind in an answer: by default, and at most.
-LIMIT, LIMIT_MAX = 100, 1_000
+LIMIT = 100
+LIMIT_MAX = 1_000
 
 
 class TroublesArguments(Arguments, frozen=True):

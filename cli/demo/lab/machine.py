@@ -123,7 +123,9 @@ class Machine:
             process.send_signal(signal.SIGCONT)  # nsenter stops when its child does
             process.wait(WAIT_S_MAX)
         self._holder.communicate(timeout=WAIT_S_MAX)
-        self._holder, self._init, self._started = None, 0, []
+        self._holder = None
+        self._init = 0
+        self._started = []
 
     def discard(self) -> None:
         """Switch it off, and remove its files and the control groups of its containers."""

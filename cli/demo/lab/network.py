@@ -69,7 +69,9 @@ class Network:
 
     def add(self, name: str) -> None:
         """Create the namespace of a machine, which has the same hardware address each time."""
-        space, far, address = self.space(name), self._port(name), self.addresses[name]
+        space = self.space(name)
+        far = self._port(name)
+        address = self.addresses[name]
         hardware = f"02:77:00:00:00:{list(self.addresses).index(name) + 1:02x}"
         near = ("name", "eth0", "address", hardware, "netns", space)
         _run("ip", "netns", "add", space)

@@ -154,7 +154,8 @@ def _play(stage: Stage, steps: Steps, bases: dict[str, Path]) -> Post:
 
 def _stay(cluster: lab.Cluster, steps: Steps, post: Post, listener: socket.socket) -> NoReturn:
     """Say what to open and to try, and serve the browser until Ctrl-C."""
-    program, authority = cluster.folder / "argosy", cluster.folder / "authority.pem"
+    program = cluster.folder / "argosy"
+    authority = cluster.folder / "authority.pem"
     program.touch(0o700)
     program.write_text(f'#!/bin/sh\nexec {shlex.join(steps.command_line)} "$@"\n')
     authority.write_text(steps.authority)

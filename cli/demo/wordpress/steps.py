@@ -64,7 +64,9 @@ class Steps:
         self.command_line = cluster.command_line(DOMAIN=HOST, DB_PASSWORD=secrets.token_hex(8))
         self.alive = list(NAMES)
         self.authority = ""
-        self._stage, self._session, self._cluster = stage, stage.session, cluster
+        self._stage = stage
+        self._session = stage.session
+        self._cluster = cluster
 
     def found_cluster(self) -> None:
         """Start the hosts and the ingress."""
@@ -162,7 +164,8 @@ class Steps:
 
     def lose_each_machine(self, post: Post) -> None:
         """Each machine loses power once, the database's first.  Meanwhile all posts are read, and one is added."""
-        posts, spared = [post], list(NAMES)
+        posts = [post]
+        spared = list(NAMES)
         while spared:
             database = self._stage.await_("the database", partial(self._machines_of, "db"))
             victim = max(spared, key=database.count)

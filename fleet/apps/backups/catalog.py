@@ -17,8 +17,11 @@ from ...volumes.backup_policy import Candidate, Policy
 from ...volumes.backups import MIGRATION_TAG, origin
 
 #: In the place of a volume's name; no volume can have these.
-MANIFEST, IMAGE = ":manifest", ":image"
-_PART_TAG, _RELEASE_TAG, _OMITS_TAG = "argosy-part=", "argosy-release=", "argosy-omits-data"
+MANIFEST = ":manifest"
+IMAGE = ":image"
+_PART_TAG = "argosy-part="
+_RELEASE_TAG = "argosy-release="
+_OMITS_TAG = "argosy-omits-data"
 _APART_TAG = "argosy-apart"
 #: Seconds after which a snapshot without a manifest cannot belong to a backup that is still being made.
 ORPHAN_S = 2 * 24 * 3600.0
@@ -137,7 +140,8 @@ def choose(snapshots: Sequence[Snapshot], application: str, wanted: str) -> AppB
 
     If this cluster has made backups, another cluster's is never the latest.
     """
-    backups, listing = backups_of(snapshots, application), f"'argosy app backups {application} REPOSITORY' lists them"
+    backups = backups_of(snapshots, application)
+    listing = f"'argosy app backups {application} REPOSITORY' lists them"
     if not backups:
         others = sorted({one.series.removeprefix(series_of("")) for one in snapshots if one.volume == MANIFEST})
         only = f", only of {', '.join(others[:10])}" if others else "; 'argosy volume restore' reads those of volumes"
@@ -147,7 +151,8 @@ def choose(snapshots: Sequence[Snapshot], application: str, wanted: str) -> AppB
     found = backups[-1:] if wanted == "latest" else [one for one in backups if one.id.startswith(wanted)]
     if len(found) != 1:
         raise ValueError(f"{'several backups begin with' if found else 'there is no backup'} {wanted}; {listing}")
-    backup, safe = found[0], [one for one in backups if not one.unsafe]
+    backup = found[0]
+    safe = [one for one in backups if not one.unsafe]
     if not backup.is_complete:
         raise ValueError(f"backup {backup.id[:8]}: {backup.unsafe}; choose another with --snapshot, {listing}")
     if wanted == "latest" and backup.unsafe and safe:
@@ -190,7 +195,8 @@ def expired(
     may_delete: Callable[[Snapshot], bool] = lambda _: True,
 ) -> list[Snapshot]:
     """The snapshots that no backup needs which a policy keeps.  Backups that may not be deleted do not count for it."""
-    policy, backups = keep if isinstance(keep, Policy) else Policy(keep), backups_of(snapshots, application)
+    policy = keep if isinstance(keep, Policy) else Policy(keep)
+    backups = backups_of(snapshots, application)
     if policy.keep == backup_policy.KEEP_ALL:
         return []
     own = {one.id: one for one in snapshots if one.series == series_of(application) and may_delete(one)}
@@ -200,7 +206,8 @@ def expired(
         # The backup from before this migration is marked too if an earlier one had left the same window open.
         kept.update([number for number, one in enumerate(counted) if one.failed_migration != mark][-1:])
     needed = _ids([*(counted[number] for number in kept), *(one for one in backups if one.id not in own)])
-    known, newest = _ids(backups), backups[-1].time if backups else 0.0
+    known = _ids(backups)
+    newest = backups[-1].time if backups else 0.0
     if any(
         newest < one.time > now - ORPHAN_S for one in own.values()
     ):  # a backup that is being made may need any image

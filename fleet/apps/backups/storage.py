@@ -30,7 +30,8 @@ def coverage(specs: Sequence[UnitSpec], known: Volumes, reader: str = "") -> Cov
 
     Shared volumes go with others, or else to the machine ``reader``.
     """
-    omitted, homes = dict[str, str](), dict[str, set[str]]()
+    omitted = dict[str, str]()
+    homes = dict[str, set[str]]()
     for spec in specs:
         for source, why in _data_of(spec):
             if known.kind(source) == "shared":
@@ -107,7 +108,8 @@ def homes(
         found |= {one: home for one in volumes for home in state.volumes.copies(one) if home in state.machines}
         found |= {one: min(state.machines) for one in volumes if state.volumes.kind(one) == "shared"}  # any will do
         volumes = [one for one in volumes if state.volumes.kind(one) != "shared"]
-        absent, siblings = set(volumes) - found.keys(), {found[one] for one in volumes if one in found}
+        absent = set(volumes) - found.keys()
+        siblings = {found[one] for one in volumes if one in found}
         if absent:
             ranks = {
                 key: (key not in siblings, one.name != origin, len(state.on.get(key, ())), one.name)

@@ -11,13 +11,17 @@ from ...sizes import format_size
 CLONES = b"/_argosy/app-clones/"
 
 #: The default, shortest and longest lifetime of a clone, in seconds.
-TTL_S, TTL_S_MIN, TTL_S_MAX = 2 * 3600.0, 2.0, 7 * 24 * 3600.0
+TTL_S = 2 * 3600.0
+TTL_S_MIN = 2.0
+TTL_S_MAX = 7 * 24 * 3600.0
 #: The maximum number of clones in a cluster, and of one application.
-CLONES_MAX, OF_SOURCE_MAX = 50, 5
+CLONES_MAX = 50
+OF_SOURCE_MAX = 5
 #: The maximum number of volumes, of secrets and of image tags in one clone.
 OWNED_MAX = 500
 #: How many records of ended clones are kept, and for how many seconds.
-ENDED_MAX, ENDED_S = 100, 7 * 24 * 3600.0
+ENDED_MAX = 100
+ENDED_S = 7 * 24 * 3600.0
 
 
 class ClonePhase(StrEnum):

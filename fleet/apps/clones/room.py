@@ -14,7 +14,8 @@ from ...storage.ledger import STEP_BYTES, Ledger
 from ...volumes.kept import low_mark
 
 #: Clones are evicted when a machine has less available memory than both this share and these bytes.
-_MEMORY_SHARE, _MEMORY_BYTES_MAX = 0.05, 1 << 30
+_MEMORY_SHARE = 0.05
+_MEMORY_BYTES_MAX = 1 << 30
 
 
 class Demand(NamedTuple):
@@ -61,7 +62,8 @@ def spare_storage(ledger: Ledger) -> int:
 
 
 def _spare_memory(figures: MachineFigures, reserves: int) -> int | None:
-    total, used = figures.memory_total_bytes, figures.memory_bytes
+    total = figures.memory_total_bytes
+    used = figures.memory_bytes
     if total is None or used is None:
         return None
     return total - used - reserves * min(int(total * _MEMORY_SHARE), _MEMORY_BYTES_MAX)

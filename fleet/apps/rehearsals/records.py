@@ -11,11 +11,14 @@ from ..data_search import Search
 from ..records import Checkout, Provenance, Reading
 
 #: :class:`Rehearsals` by application, and the :class:`Candidate` of a rehearsed deployment while that is under way.
-REHEARSALS, CANDIDATES = b"/_argosy/app-rehearsals/", b"/_argosy/app-candidates/"
+REHEARSALS = b"/_argosy/app-rehearsals/"
+CANDIDATES = b"/_argosy/app-candidates/"
 #: How many runs are kept for each purpose, and how many rejected images.
-RUNS_KEPT, REJECTED_KEPT = 5, 200
+RUNS_KEPT = 5
+REJECTED_KEPT = 200
 #: The limits of a report: the entries of each list, and the characters of one entry.
-LINES_MAX, LINE_CHARS_MAX = 20, 300
+LINES_MAX = 20
+LINE_CHARS_MAX = 300
 
 
 class Purpose(StrEnum):

@@ -16,7 +16,8 @@ from .data_formats import REINDEX
 from .records import DataHold, NewImage, Outcome, Purpose, Rehearsals, Run, Schedule
 
 #: The range of seconds between two searches that only note when a digest appears.
-LOOK_S_MIN, LOOK_S_MAX = 60.0, 6 * 3600.0
+LOOK_S_MIN = 60.0
+LOOK_S_MAX = 6 * 3600.0
 #: Seconds before a schedule tries the same images again, after an update was held or was inconclusive.
 RETRY_S = 3000.0
 #: The greatest age, in seconds, of a backup on which an operator's update relies.
@@ -83,7 +84,8 @@ def judged(
     of the new image, the live one and their :func:`relatives`; without it, only their digests are compared.
     """
     known = runnable or {}
-    new, live = known.get(image.new, Runnable()), known.get(image.old, Runnable())
+    new = known.get(image.new, Runnable())
+    live = known.get(image.old, Runnable())
     if image.new == image.old:
         return Tag(image, "current")
     if brings_nothing(new, live):

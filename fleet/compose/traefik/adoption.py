@@ -58,7 +58,8 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
 def _without_conflicts(
     context: Context, found: dict[str, list[Candidate]], labels: Mapping[str, Labels]
 ) -> dict[str, list[Candidate]]:
-    counts, kept = Counter(one.route.name for candidates in found.values() for one in candidates), dict(found)
+    counts = Counter(one.route.name for candidates in found.values() for one in candidates)
+    kept = dict(found)
     for name, candidates in found.items():
         if shared := [one.route.name for one in candidates if counts[one.route.name] > 1]:
             _decline(context.units[name], f"another service has a router for {shared[0]}, too")
@@ -88,7 +89,8 @@ def _decline(unit: Unit, reason: str) -> None:
 
 
 def _adopt(context: Context, unit: Unit, candidate: Candidate) -> None:
-    secret, users = candidate.route.options.password_secret, candidate.passwords.encode()
+    secret = candidate.route.options.password_secret
+    users = candidate.passwords.encode()
     if secret and context.secrets.setdefault(secret, users) != users:
         unit.text.refuse("labels", f"two middlewares would share the secret {secret}; rename one")
     unit.has_adopted_routes = True

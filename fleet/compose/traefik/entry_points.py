@@ -9,7 +9,8 @@ from typing import NamedTuple
 from ..model import Service
 from .labels import Untranslatable, expect_only, is_true, items, named
 
-HTTP, HTTPS = 80, 443
+HTTP = 80
+HTTPS = 443
 _CUSTOMARY = {"web": HTTP, "http": HTTP, "websecure": HTTPS, "web-secure": HTTPS, "https": HTTPS}
 _ANY_ADDRESS = ("", "0.0.0.0", "::")  # noqa: S104
 _UNDERSTOOD = """
@@ -62,7 +63,8 @@ class EntryPoints:
         return EntryPoint(HTTPS if is_redirected else port, tuple(items(keys.get("http.middlewares", ""))))
 
     def _published(self, address: str) -> int:
-        found, proxy = re.fullmatch(r"(?:0\.0\.0\.0|\[::\])?:([0-9]{1,5})(/tcp)?", address), self._proxies[0]
+        found = re.fullmatch(r"(?:0\.0\.0\.0|\[::\])?:([0-9]{1,5})(/tcp)?", address)
+        proxy = self._proxies[0]
         if found is None or proxy.network_mode == "host":
             return int(found[1]) if found else 0
         ports = (one for one in proxy.ports if (one.target, one.protocol) == (int(found[1]), "tcp"))
@@ -76,7 +78,8 @@ def _has_file(proxy: Service) -> bool:
 
 
 def _settings(proxy: Service) -> dict[str, str]:
-    given, key = dict[str, list[str]](), ""
+    given = dict[str, list[str]]()
+    key = ""
     for word in proxy.command or ():
         if word.startswith("--"):
             key, _, value = word[2:].lower().partition("=")

@@ -51,13 +51,16 @@ class Effects:
 
 def effects(names: Iterable[str], defined: Mapping[str, Labels]) -> Effects:
     """Translate a router's middlewares; raises :class:`Untranslatable`."""
-    found, pending, seen = Effects(), list(names), list[str]()
+    found = Effects()
+    pending = list(names)
+    seen = list[str]()
     while pending:
         name = local(pending.pop(0))
         if not defined.get(name):
             raise Untranslatable(f"the middleware {name[:80]} is missing or ambiguous in this project's labels")
         written = " and ".join(sorted({key.partition(".")[0] for key in defined[name]}))
-        kind, keys = written.replace("ipwhitelist", "ipallowlist"), below(defined[name], written)
+        kind = written.replace("ipwhitelist", "ipallowlist")
+        keys = below(defined[name], written)
         if kind not in _KEYS:
             raise Untranslatable(f"the middleware {name} is {written[:80]}, which has no equivalent")
         if (kind in seen and kind not in _REPEATABLE) or len(seen) == MIDDLEWARES_MAX:
@@ -94,7 +97,8 @@ def _apply(found: Effects, name: str, kind: str, keys: Labels) -> None:
 
 def _rate(keys: Labels) -> str:
     """The same average, over a time that is long enough for the burst."""
-    average, period = int(keys["average"]), re.fullmatch(r"([0-9]+)([smh]?)", keys.get("period", "1"))
+    average = int(keys["average"])
+    period = re.fullmatch(r"([0-9]+)([smh]?)", keys.get("period", "1"))
     if period is None or average < 1:
         raise ValueError("only a positive average in whole seconds, minutes or hours is translated")
     times = max(1, (int(keys.get("burst", "1")) + average - 1) // average)

@@ -12,13 +12,15 @@ from .routers import Candidate
 
 def exposed(found: Mapping[str, list[Candidate]], labels: Mapping[str, Labels]) -> dict[str, str]:
     """Those of the services with candidates that would get such requests, each with the service of that router."""
-    by_host, owners = dict[str, list[tuple[str, Candidate]]](), dict[str, list[str]]()
+    by_host = dict[str, list[tuple[str, Candidate]]]()
+    owners = dict[str, list[str]]()
     for name, candidates in found.items():
         for one in candidates:
             by_host.setdefault(one.route.host, []).append((name, one))
         for balancer in named(labels[name], "http.services"):
             owners.setdefault(balancer, []).append(name)
-    causes, pending = dict[str, str](), [name for name in labels if name not in found]
+    causes = dict[str, str]()
+    pending = [name for name in labels if name not in found]
     while pending:
         cause = pending.pop()
         for router in named(labels[cause], "http.routers").values():
@@ -35,9 +37,11 @@ def _heirs(router: Labels, by_host: Mapping[str, list[tuple[str, Candidate]]]) -
         return
     rule = router.get("rule", "")
     try:
-        matches, is_plain = rules.matches(rule), "priority" not in router
+        matches = rules.matches(rule)
+        is_plain = "priority" not in router
     except Untranslatable:
-        matches, is_plain = [rules.Match(word, "") for word in set(re.findall(r"[\w.-]+", rule))], False
+        matches = [rules.Match(word, "") for word in set(re.findall(r"[\w.-]+", rule))]
+        is_plain = False
     for host, prefix in matches:
         beside = by_host.get(host.lower().removesuffix("."), ())
         yield from (name for name, one in beside if not is_plain or prefix.startswith(one.route.path))

@@ -69,7 +69,8 @@ class Routers:
             options += [f"password-secret=traefik.{slug(secret)}"] if secret else []
             for host, prefix in _matches(protocol, keys.get("rule", ""), entry.port):
                 words = [host + prefix.rstrip("/"), *options, *_stripping(prefix.rstrip("/"), effects.stripped)]
-                text, priority = routes.joined(words), int(keys.get("priority", "0")) or len(keys["rule"])
+                text = routes.joined(words)
+                priority = int(keys.get("priority", "0")) or len(keys["rule"])
                 yield Candidate(text, routes.parse(text), prefix, priority, passwords, only_redirects)
 
 
@@ -89,7 +90,8 @@ def _of_service(reference: str, services: Mapping[str, Labels]) -> list[str]:
     labels = services[local(reference)] if reference else next(iter(services.values()), {})
     keys = {key.removeprefix("loadbalancer."): value for key, value in labels.items()}
     expect_only(keys, _OF_SERVICE, "its load balancer")
-    scheme, port = keys.get("server.scheme", "http"), keys.get("server.port", "")
+    scheme = keys.get("server.scheme", "http")
+    port = keys.get("server.port", "")
     if scheme not in ("http", "h2c") or not is_true(keys.get("passhostheader", "true")):
         raise Untranslatable("only http and h2c backends with passhostheader=true are supported")
     is_sticky = any(key.startswith("sticky") and value != "false" for key, value in keys.items())
@@ -123,7 +125,8 @@ def _check_overlap(outer: Candidate, inner: Candidate) -> None:
     """Routes match whole segments and the longest wins, whereas Traefik matches characters and has priorities."""
     if outer is inner or outer.route.host != inner.route.host or not inner.route.path.startswith(outer.route.path):
         return
-    ours, theirs = inner.route.options.protections.items(), outer.route.options.protections.items()
+    ours = inner.route.options.protections.items()
+    theirs = outer.route.options.protections.items()
     if outer.priority >= inner.priority and not theirs <= ours:
         raise Untranslatable(f"the router for {outer.route.name} has priority over that for {inner.route.name}")
     if not ours <= theirs and not inner.prefix.endswith("/"):

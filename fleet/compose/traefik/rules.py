@@ -9,7 +9,8 @@ from typing import NamedTuple
 from ...ingress.routes import UNIT_ROUTES_MAX
 from .labels import Untranslatable
 
-TOKENS_MAX, DEPTH_MAX = 1000, 20
+TOKENS_MAX = 1000
+DEPTH_MAX = 20
 _TOKEN = re.compile(r"""`[^`]*`|"[^"]*"|\w+|&&|\|\||\S""")
 _ARGUMENTS = {"host": re.compile(r"[\w.-]+"), "pathprefix": re.compile(r"/[\w./~@:+=-]*")}
 

@@ -29,7 +29,8 @@ FEATURES = (
 _BLOCK = 4096
 #: From the first block of ext4: the low half of its number of blocks, its state, its features, and the high half.
 _SUPERBLOCK = struct.Struct("<1028xI50xH36xI236xI")
-_HAS_ERRORS, _NEEDS_RECOVERY = 2, 4
+_HAS_ERRORS = 2
+_NEEDS_RECOVERY = 4
 #: How e2fsck and mount say that a file system needs more than the routine repairs.
 _DAMAGED = re.compile("RUN fsck MANUALLY|Structure needs cleaning|bad superblock|Bad magic number")
 _REPORT_LINES = 40
@@ -194,7 +195,8 @@ class FuseBlock(BlockClient):
         self._signal_daemon(signal.SIGKILL)
 
     def _map(self) -> str:
-        settings, before = self.helper.connection, self._local_clients()
+        settings = self.helper.connection
+        before = self._local_clients()
         self.place.source.touch(0o600)
         image = {"driver": "rbd", "pool": settings.pool, "image": self.record.image, "user": settings.user}
         access = {"conf": str(self._write_configuration()), "cache": {"direct": True}, "discard": "unmap"}

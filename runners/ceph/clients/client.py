@@ -23,9 +23,11 @@ from .programs import start_daemon
 
 T = TypeVar("T")
 #: Seconds for a client to connect, and to end after its unmount.
-CONNECT_S, END_S = 25.0, 10.0
+CONNECT_S = 25.0
+END_S = 10.0
 #: Seconds that a kernel client tries this machine's own monitor, and then all of them.
-_LOCAL_MONITOR_S, _ANY_MONITOR_S = 3, 15
+_LOCAL_MONITOR_S = 3
+_ANY_MONITOR_S = 15
 
 
 class Client(ABC):

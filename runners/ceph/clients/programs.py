@@ -19,7 +19,9 @@ from ..helper import SYSTEM_PYTHON
 from . import syscalls
 
 #: Seconds for a program, for one whose work grows with the volume, and for one that must not wait for the storage.
-PROGRAM_S, LONG_S, FORCED_S = 60.0, 6 * 3600.0, 2.0
+PROGRAM_S = 60.0
+LONG_S = 6 * 3600.0
+FORCED_S = 2.0
 SYSCALLS = (SYSTEM_PYTHON, "-I", "-S", syscalls.__file__)
 ENVIRONMENT = {"LC_ALL": "C", "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 _POLL_S = 0.02
@@ -74,7 +76,8 @@ class Programs:
             time.sleep(poll_s)
 
     def _wait_for_exit(self, child: subprocess.Popen[bytes], failure: str, timeout_s: float) -> None:
-        descriptor, exits = linux.pidfd_open(child.pid), select.poll()
+        descriptor = linux.pidfd_open(child.pid)
+        exits = select.poll()
         try:
             exits.register(descriptor, select.POLLIN)
             self.wait(lambda: exits.poll(100), failure, timeout_s, poll_s=0)

@@ -49,7 +49,8 @@ def missing() -> str:
     """What this machine lacks to mount volumes, with the remedy; empty if nothing."""
     if os.geteuid() != 0:
         return "mounting replicated volumes needs root; run the host as root"
-    programs, devices = {"mkfs.ext4": "e2fsprogs", "mount": "mount", "rsync": "rsync"}, []
+    programs = {"mkfs.ext4": "e2fsprogs", "mount": "mount", "rsync": "rsync"}
+    devices = []
     if not has_kernel_client("block"):
         programs["qemu-storage-daemon"] = "qemu-system-common qemu-utils qemu-block-extra"
         devices += ["/dev/fuse", "/dev/loop-control"]

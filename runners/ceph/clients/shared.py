@@ -24,7 +24,8 @@ class SharedClient(Client):
     _REMOUNT_OPTIONS: ClassVar[str] = ""
 
     def mount(self, sync: bool) -> None:
-        source, snapshot = self.place.source, self.record.volume.snapshot
+        source = self.place.source
+        snapshot = self.record.volume.snapshot
         if (mounted := mount_at(source)) is None:
             raise StorageError("its client was unmounted")
         if not snapshot and sync != ("sync" in mounted.options):
@@ -80,7 +81,8 @@ class FuseShared(SharedClient):
     """ceph-fuse."""
 
     def connect(self) -> str:
-        settings, tag = self.helper.connection, secrets.token_hex(16)
+        settings = self.helper.connection
+        tag = secrets.token_hex(16)
         self.place.source.mkdir()
         configuration = self._write_configuration(
             client_fs=settings.file_system,

@@ -7,10 +7,13 @@ import sys
 import time
 from contextlib import suppress
 
-_MS_SYNCHRONOUS, _MS_REMOUNT, _MS_NOATIME = 16, 32, 1024
+_MS_SYNCHRONOUS = 16
+_MS_REMOUNT = 32
+_MS_NOATIME = 1024
 _PR_SET_IO_FLUSHER = 57
 #: Seconds from the beginning of one writeback to the next, and the least pause after one.
-_WRITEBACK_S, _PAUSE_S = 1.5, 0.1
+_WRITEBACK_S = 1.5
+_PAUSE_S = 0.1
 
 
 def mount_ceph(source: str, folder: str) -> None:
@@ -45,7 +48,9 @@ def flusher(*argv: str) -> None:
 
 def write_back(folder: str, device: str) -> None:
     """Keep writing out the dirty data of a file system, for as long as the device ``MAJOR:MINOR`` is mounted there."""
-    libc, mounted, due = ctypes.CDLL(None), os.makedev(*map(int, device.split(":"))), time.monotonic() + 1
+    libc = ctypes.CDLL(None)
+    mounted = os.makedev(*map(int, device.split(":")))
+    due = time.monotonic() + 1
     while True:
         time.sleep(max(_PAUSE_S, due - time.monotonic()))
         due = time.monotonic() + _WRITEBACK_S

@@ -79,7 +79,8 @@ class CephVolumes(Replicated):
         self._helper.configure(connection)
         needs_aes256k = connection is not None and is_aes256k(connection.key)
         if needs_aes256k != self._needs_aes256k:
-            self._needs_aes256k, self._lacks_nothing = needs_aes256k, False
+            self._needs_aes256k = needs_aes256k
+            self._lacks_nothing = False
 
     def path(self, volume: Stored) -> str:
         place = self._place(volume)
@@ -91,7 +92,8 @@ class CephVolumes(Replicated):
     def missing(self) -> str:
         if self._lacks_nothing:
             return ""
-        missing, needs_aes256k = requirements.missing(), self._needs_aes256k
+        missing = requirements.missing()
+        needs_aes256k = self._needs_aes256k
         if not missing and needs_aes256k and not requirements.has_aes256k():
             missing = LACKS_AES256K
         self._lacks_nothing = not missing and needs_aes256k == self._needs_aes256k
@@ -155,7 +157,9 @@ class CephVolumes(Replicated):
         with self._changing(volume, "mounted") as place:
             client = self._working(place)
             client.mount(sync)
-            client.record.was_mounted, client.record.sync, client.record.is_relaxed = True, sync, False
+            client.record.was_mounted = True
+            client.record.sync = sync
+            client.record.is_relaxed = False
             place.save(client.record)
             _pace(client)
             return str(place.data)
@@ -256,7 +260,9 @@ class CephVolumes(Replicated):
     def roll_back(self, volume: Stored, name: str, keep_going: Callable[[int], bool] = lambda _: True) -> None:
         snapshot = volume._replace(snapshot=_checked(name))
         with self._changing(volume, "rolled back") as place, self._reading(snapshot) as source:
-            target, programs, sync = self._mounted(place), place.programs, self._working(place).record.sync
+            target = self._mounted(place)
+            programs = place.programs
+            sync = self._working(place).record.sync
             self.relax(volume)
             try:
                 mirror(source, str(target), lambda size: keep_going(size) and not programs.is_interrupted)

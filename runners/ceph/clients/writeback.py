@@ -20,7 +20,8 @@ DIRTY_BYTES_MAX = 128 << 20
 _DIRTY_PERCENT_MAX = 10
 #: The queue depth of a FUSE client's loop device, and the kernel's default.  The client serves one request at a time,
 #: so a deeper queue only makes each ``fsync`` wait behind more of the writeback.
-_LOOP_REQUESTS, _LOOP_REQUESTS_DEFAULT = 4, 128
+_LOOP_REQUESTS = 4
+_LOOP_REQUESTS_DEFAULT = 128
 _DEVICES = Path("/sys/dev/block")
 
 

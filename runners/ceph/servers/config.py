@@ -14,7 +14,8 @@ from ..client_options import CLIENT_TIMERS
 #: The daemons' sockets; the path of a data directory may be too long for one.
 RUN_DIRECTORY = Path("/run/argosy-storage-servers")
 #: The TCP ports of OSDs and metadata servers.
-FIRST_PORT, LAST_PORT = 6800, 6831
+FIRST_PORT = 6800
+LAST_PORT = 6831
 ADMINISTRATOR = "admin"
 #: Otherwise the monitors commit a line of their log for each question.  It must apply to all of their channels:
 #: Ceph 16 aborts if one is on and another off.
@@ -98,7 +99,8 @@ def monitor_hosts(monitors: Sequence[str]) -> str:
 
 def config_text(setup: Setup, folder: Path) -> str:
     """The configuration of a member whose files are in ``folder``; Ceph's own tools work with it too."""
-    cluster, member = setup.cluster, setup.member
+    cluster = setup.cluster
+    member = setup.member
     timers = "".join(f"{name} = {value}\n" for name, value in CLIENT_TIMERS.items())
     return f"""\
 # Written by Argosy, which undoes any change.

@@ -18,7 +18,8 @@ from ..helper import Helper
 T = TypeVar("T")
 
 #: Seconds that the monitors and an OSD have to answer.
-MONITOR_S, DISK_S = 6.0, 3.0
+MONITOR_S = 6.0
+DISK_S = 3.0
 #: Seconds that the OSD of a stalled machine has for one write.
 _WRITE_S = 1.0
 #: No volume has this name: theirs end in a hash.
@@ -42,7 +43,8 @@ class Ceph:
 
     def run(self, prefix: str, /, *, to: int | str | None = None, stdin: str = "", **arguments: object) -> bytes:
         """Execute a command of the monitors; ``to``: of this OSD or placement group.  Raises :class:`Failed`."""
-        helper, command = self._helper, {"prefix": prefix, **arguments}
+        helper = self._helper
+        command = {"prefix": prefix, **arguments}
         try:
             if to is None:
                 return helper.mon(command, self._monitor_s or MONITOR_S, stdin)

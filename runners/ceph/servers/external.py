@@ -76,11 +76,14 @@ def check(ceph: Ceph, cluster: StorageCluster) -> str:
 
 def survey(ceph: Ceph, cluster: StorageCluster) -> StorageStatus:
     """The state of the whole Ceph; while it is not healthy, the copies are those that a write needs."""
-    status, copies = ceph.read(_Status, "status"), _copies(ceph, cluster)
+    status = ceph.read(_Status, "status")
+    copies = _copies(ceph, cluster)
     if not status.mgrmap.available:
         return StorageStatus(Health.UNKNOWN, "Ceph has no manager that could report its copies; see 'ceph status'")
-    size, step = status.pgmap.bytes_total, max(1, status.pgmap.bytes_total // 100)
-    used, percent = status.pgmap.bytes_used // step * step, int(100 * (1 - status.pgmap.degraded_ratio))
+    size = status.pgmap.bytes_total
+    step = max(1, status.pgmap.bytes_total // 100)
+    used = status.pgmap.bytes_used // step * step
+    percent = int(100 * (1 - status.pgmap.degraded_ratio))
     for health, names in _CHECKS.items():
         if failing := [name for name in names if name in status.health.checks]:
             reason = f"Ceph reports {', '.join(failing)}; see 'ceph health detail'"

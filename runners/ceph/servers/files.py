@@ -71,7 +71,9 @@ class MemberFiles:
 
     def create_monitor(self, setup: Setup) -> None:
         """A later monitor is not in its own first map: it must join the others, and can never outvote them."""
-        cluster, monitor_map, keys = setup.cluster, self._folder / "first-map", self._folder / "first-keys"
+        cluster = setup.cluster
+        monitor_map = self._folder / "first-map"
+        keys = self._folder / "first-keys"
         known = [one for one in cluster.members if one.is_monitor]
         if cluster.is_ready:
             known = [one for one in known if one.phase is Phase.READY and one != self._member]

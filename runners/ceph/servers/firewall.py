@@ -10,7 +10,8 @@ from fleet.storage.cluster import MONITOR_PORT
 from ...network.firewall import Table, delete_chains, set_chains, transactions
 from .config import FIRST_PORT, LAST_PORT
 
-TABLE, CHAIN = "argosy-storage", "ARGOSY-STORAGE"
+TABLE = "argosy-storage"
+CHAIN = "ARGOSY-STORAGE"
 _CALLERS = {CHAIN: "INPUT"}
 _REFUSALS_TABLE = "argosy-storage-monitors"
 #: Seconds after which the kernel ends a refusal that is not renewed.

@@ -31,11 +31,15 @@ from .survey import OsdMap
 logger = logging.getLogger("argosy.storage")
 
 #: A manager runs when the monitors keep more maps than this, or when each map lists more deleted snapshots.
-MAPS_MAX, DELETED_MAX = 1500, 100
+MAPS_MAX = 1500
+DELETED_MAX = 100
 #: More maps than this after a manager's run are reported as a failure.
 _MAPS_REPORTED = 5000
 #: Seconds between two checks, that a manager runs at most, between two of its runs, and between two looks during one.
-CHECK_S, RUN_S, REST_S, STEP_S = 60.0, 180.0, 600.0, 3.0
+CHECK_S = 60.0
+RUN_S = 180.0
+REST_S = 600.0
+STEP_S = 3.0
 
 
 class _Deleted(Struct):
@@ -95,7 +99,9 @@ class Housekeeper:
         self._checked: object = None  # what the storage looked like then
         self._run: threading.Thread | None = None
         self._failure = ""  # of the last manager
-        self._error, self._failing_since = "", math.inf  # of the checks
+        # of the checks
+        self._error = ""
+        self._failing_since = math.inf
 
     def tend(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey) -> Survey:
         """Do what is due.  Returns the survey, with what keeps the housekeeping from working."""
@@ -106,7 +112,8 @@ class Housekeeper:
         damaged = [group.name for group in survey.groups if group.is_damaged]
         looks = [(disk.number, disk.is_up) for disk in survey.disks], damaged, survey.ceph, setup.is_settled
         if looks != self._checked or can_raise_minimum(survey) or time.monotonic() > self._checked_at + CHECK_S:
-            self._checked, self._checked_at = looks, time.monotonic()
+            self._checked = looks
+            self._checked_at = time.monotonic()
             self._error = "; ".join(self._check(setup, ceph, config, survey))
             self._failing_since = min(self._failing_since, self._checked_at) if self._error else math.inf
             if self._error:  # the survey is still valid
@@ -120,7 +127,8 @@ class Housekeeper:
             report = ceph.read(_Report, "report")
         except Failed as error:
             return [str(error)]
-        steps, errors = [partial(_apply_settings, ceph), partial(_even_out, ceph, report.crushmap)], []
+        steps = [partial(_apply_settings, ceph), partial(_even_out, ceph, report.crushmap)]
+        errors = []
         if can_raise_minimum(survey):
             steps.append(partial(set_write_minimum, ceph, COPIES_MIN))
         if setup.is_settled:
@@ -148,7 +156,8 @@ class Housekeeper:
     def _run_manager(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey, damaged: list[Group]) -> None:
         try:
             with manager.running(setup, ceph, config):
-                deadline, waiting = time.monotonic() + RUN_S, [group.name for group in damaged]
+                deadline = time.monotonic() + RUN_S
+                waiting = [group.name for group in damaged]
                 while time.monotonic() < deadline:
                     time.sleep(STEP_S)
                     waiting = [group for group in waiting if not _begin_repair(config, group)]

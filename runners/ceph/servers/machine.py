@@ -45,7 +45,8 @@ logger = logging.getLogger("argosy.storage")
 _PROGRAMS = ("ceph-mon", "ceph-osd", "ceph-mds", "ceph-mgr", "monmaptool", "ceph")
 OLDEST_CEPH = 16
 #: Placement groups of a pool with data, and of one with metadata.  Each costs memory, and time at a failover.
-DATA_GROUPS, METADATA_GROUPS = 8, 4
+DATA_GROUPS = 8
+METADATA_GROUPS = 4
 
 
 class Servers:
@@ -138,7 +139,8 @@ class Servers:
 
     def tend(self, setup: Setup) -> Survey:
         """The next survey shows what this call has changed."""
-        cluster, ceph = setup.cluster, self._own(setup)
+        cluster = setup.cluster
+        ceph = self._own(setup)
         survey = self._surveyor.survey(ceph)
         serving = {disk.number for disk in survey.disks if disk.is_up}
         if cluster.phase is Phase.CREATING and len(serving) == len(cluster.members) and not survey.serves_folders:
@@ -226,7 +228,8 @@ def fail_metadata_server(ceph: Ceph, member: Member) -> None:
 
 
 def _create_pools(ceph: Ceph, cluster: StorageCluster) -> None:
-    data, metadata = f"{cluster.file_system}-data", f"{cluster.file_system}-metadata"
+    data = f"{cluster.file_system}-data"
+    metadata = f"{cluster.file_system}-metadata"
     if ceph.read(list[object], "fs ls"):
         return
     for pool, groups in ((cluster.pool, DATA_GROUPS), (data, DATA_GROUPS), (metadata, METADATA_GROUPS)):

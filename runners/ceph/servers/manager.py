@@ -19,7 +19,8 @@ from .config import keyring_text
 from .connection import Ceph
 
 PROGRAM = "ceph-mgr"
-_START_S, _POLL_S = 60.0, 0.5
+_START_S = 60.0
+_POLL_S = 0.5
 _CONFINED = ("--no-new-privs", "--bounding-set=-all")
 
 
@@ -30,8 +31,11 @@ class _Managers(Struct):
 @contextmanager
 def running(setup: Setup, ceph: Ceph, config: Path) -> Iterator[None]:
     """A manager serves during the block; it also ends with this thread.  Raises :class:`Failed`."""
-    name, folder = setup.member.daemon, config.parent / "mgr"
-    keyring, modules, log = folder / "keyring", folder / "no-modules", folder / "log"
+    name = setup.member.daemon
+    folder = config.parent / "mgr"
+    keyring = folder / "keyring"
+    modules = folder / "no-modules"
+    log = folder / "log"
     for one in (folder, modules):
         one.mkdir(0o700, exist_ok=True)
     key = keyring_text(setup.seed, {f"mgr.{name}": {"mon": "allow profile mgr"}})

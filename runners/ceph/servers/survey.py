@@ -94,7 +94,8 @@ class Surveyor:
 
     def survey(self, ceph: Ceph) -> Survey:
         """Raises :class:`Failed` if the monitors do not answer."""
-        quorum, osd_map = ceph.read(_Quorum, "quorum_status"), ceph.read(OsdMap, "osd dump")
+        quorum = ceph.read(_Quorum, "quorum_status")
+        osd_map = ceph.read(OsdMap, "osd dump")
         folders = ceph.read(MetadataMap, "fs dump")
         disks = tuple(replace(_disk(ceph, osd), is_out=not osd.weight) for osd in osd_map.osds)
         return Survey(
@@ -116,7 +117,8 @@ class Surveyor:
         with suppress(Failed):  # one that does not answer takes no writes; each further one would take as long
             for name in names:
                 found[name] = found.get(name) or _group(name, ceph.read(_GroupQuery, "query", to=name))
-        self._clean, self._clean_in = {name: group for name, group in found.items() if group.is_clean}, period
+        self._clean = {name: group for name, group in found.items() if group.is_clean}
+        self._clean_in = period
         return tuple(found.get(name, Group()) for name in names)
 
 
@@ -124,7 +126,8 @@ def _disk(ceph: Ceph, osd: _Osd) -> Disk:
     if osd.up:
         with suppress(Failed):
             usage = ceph.read(dict[str, _Usage], "perf dump", to=osd.osd, logger="osd", counter="stat_bytes_used")
-            is_full, blocked = "full" in osd.state, ceph.read(_Blocked, "dump_blocked_ops", to=osd.osd)
+            is_full = "full" in osd.state
+            blocked = ceph.read(_Blocked, "dump_blocked_ops", to=osd.osd)
             counters = ceph.read(dict[str, _Errors], "perf dump", to=osd.osd, logger="bluestore")["bluestore"]
             errors = counters.read_eio + counters.bluestore_read_eio
             is_stuck = blocked.num_blocked_ops > 0 and not is_full

@@ -33,7 +33,8 @@ _POLL_S = 0.1
 
 async def set_maintenance(call: Call, args: MaintenanceArguments) -> MaintenanceState:
     """Change the window or the page.  This is allowed during every operation, because it may be the emergency brake."""
-    fleet, name = call.fleet, args.name
+    fleet = call.fleet
+    name = args.name
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
         before = find_app(fleet, name)

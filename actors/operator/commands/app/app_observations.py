@@ -47,8 +47,10 @@ async def list_subjects(call: Call, args: SubjectsArguments) -> list[Subject]:
 
     Only an ``examined`` one gets a request.
     """
-    fleet, app = call.fleet, await live_app(call, args.name)
-    pace, found = Pace(call.actor), []
+    fleet = call.fleet
+    app = await live_app(call, args.name)
+    pace = Pace(call.actor)
+    found = []
     for unit, part in contents(fleet, args.name, app.current).parts.items():
         await pace.spend(len(part.content))
         if is_timer(unit) or args.examined not in ("", service_of(args.name, unit)):
@@ -58,7 +60,8 @@ async def list_subjects(call: Call, args: SubjectsArguments) -> list[Subject]:
             continue
         states = (state for instance in part.units for state in fleet.states_of(instance).values())
         has_check = part.is_job or spec.is_checked or any(state.health != "none" for state in states)
-        name, is_started = service_of(args.name, unit), bool(part.units)
+        name = service_of(args.name, unit)
+        is_started = bool(part.units)
         is_weak = not part.is_job and spec.health is None and only_connects(spec.container)
         is_checked = is_started and has_check and not is_weak
         subject = Subject(name, spec.container.image, is_checked, is_started, part.is_job, only_connects=is_weak)
@@ -100,7 +103,8 @@ async def _observe(
 ) -> Observation:
     call.fleet.require(COMPARES_RELEASES)
     opening = app_service.OPEN_HERE.of(OpenArguments(replica.unit, Observe(tuple(requests), reads_memory)))
-    output, deadline = b"", call.actor.now() + _OBSERVATION_S
+    output = b""
+    deadline = call.actor.now() + _OBSERVATION_S
     try:
         session = str(await call.on(replica.machine, opening))
         exchange = unit_verbs.EXCHANGE_HERE(replica.unit, session, wait=_POLL_S)

@@ -28,7 +28,8 @@ from .app_updates import plan_update
 
 async def list_obstacles(call: Call, args: ObstaclesArguments) -> list[str]:
     """Each lasting obstacle with its remedy.  Settings that are not given are those of the schedule."""
-    name, app = args.name, await live_app(call, args.name)
+    name = args.name
+    app = await live_app(call, args.name)
     live = contents(call.fleet, name, app.current)
     against_clones = dict.fromkeys(_against_clones(call, name, await specs_of(call, live)))
     found = [f"{name} cannot be rehearsed: {why}" for why in against_clones]
@@ -69,7 +70,8 @@ def _against_clones(call: Call, name: str, specs: Sequence[UnitSpec]) -> Iterato
 
 async def _tags(call: Call, live: Contents) -> dict[str, str]:
     """The tag of each image that follows one."""
-    pace, found = Pace(call.actor), {}
+    pace = Pace(call.actor)
+    found = {}
     for unit, part in live.parts.items():
         container = replicas.instance_spec(unit, part.content).container if part.has_image else None
         if container is not None and (tag := updates.tag_of(part.content, container.image)):

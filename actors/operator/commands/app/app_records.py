@@ -108,7 +108,8 @@ def with_extras(fleet: FleetMirror, name: str, parts: Mapping[str, Part]) -> dic
     found = dict(parts)
     for template in replicas.extra_templates(parts):
         if template not in parts and (record := fleet.unit(template)) is not None and owner_of(record) == name:
-            units, first = tuple(fleet.instances(template)), parts[template.replace("@", "")]
+            units = tuple(fleet.instances(template))
+            first = parts[template.replace("@", "")]
             found[template] = replace(first, content=record.content, hash=record.hash, units=units)
     return found
 

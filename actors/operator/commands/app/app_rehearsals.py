@@ -47,7 +47,8 @@ from .app_records import catch_up, contents, find_app, rehearsals_of, unchanged
 from .app_services import parts_of
 
 #: The most tests of a run, and the characters of one.
-TESTS_MAX, TEST_CHARS_MAX = 20, 1000
+TESTS_MAX = 20
+TEST_CHARS_MAX = 1000
 #: Seconds for which a question waits for the next step.
 WAIT_S = 2.0
 #: Seconds for which a service without a health check must keep running.
@@ -126,7 +127,8 @@ async def show(call: Call, args: ShowArguments) -> Rehearsals:
 
 def _with_way_back(call: Call, name: str) -> Rehearsals:
     """The record with advice for the run after whose rollback the old release is still failing."""
-    app, record = find_app(call.fleet, name), rehearsals_of(call.fleet, name)
+    app = find_app(call.fleet, name)
+    record = rehearsals_of(call.fleet, name)
     newest = app.releases[-1]
     if not newest.relapse:
         return record
@@ -137,7 +139,9 @@ def _with_way_back(call: Call, name: str) -> Rehearsals:
 
 async def list_services(call: Call, args: AppArguments) -> list[Service]:
     """The services of the live release, as they have run."""
-    fleet, pace, found = call.fleet, Pace(call.actor), []
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    found = []
     app = find_app(fleet, args.name)
     for unit, part in contents(fleet, args.name, app.current).parts.items():
         if is_timer(unit):
@@ -209,7 +213,8 @@ def checked_tests(name: str, tests: tuple[Probe, ...], parts: Collection[str]) -
 
 
 async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Rehearsals:
-    name, app = args.name, await live_app(call, args.name)
+    name = args.name
+    app = await live_app(call, args.name)
     if args.every == NEVER:
         return await _edit(call, name, lambda record, app: _disabled(call, record, app, purpose))
     before = rehearsals_of(call.fleet, name).schedules.get(purpose) or Schedule("", call.sponsor, 0.0, None)
@@ -291,7 +296,8 @@ async def _edit(
     *more: Operation,
     more_guards: Sequence[Compare] = (),
 ) -> Rehearsals:
-    fleet, key = call.fleet, key_of(REHEARSALS, name)
+    fleet = call.fleet
+    key = key_of(REHEARSALS, name)
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
         record = change(rehearsals_of(fleet, name), find_app(fleet, name))

@@ -38,7 +38,8 @@ AWAIT_S = 3.0
 
 async def run(call: Call, args: RunArguments) -> OneOff:
     """Store a one-off container of a service.  It starts when its client attaches, and so at most once."""
-    fleet, name = call.fleet, args.name
+    fleet = call.fleet
+    name = args.name
     fleet.require(RUNS_ONE_OFFS)
     parts = await settled_parts(call, name)
     if not args.no_deps and (needed := needed_by(parts, parts_of(name, parts, args.service)[:1])):
@@ -66,10 +67,13 @@ async def run(call: Call, args: RunArguments) -> OneOff:
 
 async def _checked(call: Call, args: RunArguments, parts: Mapping[str, Part]) -> tuple[str, str, list[str]]:
     """The name and the file of the unit, and notes for the operator."""
-    fleet, options, part = call.fleet, args.options, parts_of(args.name, parts, args.service)[0]
+    fleet = call.fleet
+    options = args.options
+    part = parts_of(args.name, parts, args.service)[0]
     if is_timer(part) or not parts[part].has_image:
         raise BadRequest(f"{args.service} is not a container; 'argosy app exec' runs a command beside its processes")
-    content, unit = parts[part].content, _free_name(fleet, part)
+    content = parts[part].content
+    unit = _free_name(fleet, part)
     service = replicas.instance_spec(part, content)
     machine = _machine(fleet, service, options)
     try:
@@ -109,7 +113,8 @@ def _second_server(args: RunArguments, unit: str, storage: str) -> str:
 
 def _servers(fleet: FleetMirror, name: str, parts: Mapping[str, Part]) -> dict[str, str]:
     """By storage, the unit of an application that may be writing to a database there."""
-    known, found = fleet.stored_units(), dict[str, str]()
+    known = fleet.stored_units()
+    found = dict[str, str]()
     containers = [key for key, part in parts.items() if part.has_image and writes.written_by(key, part.content)]
     for unit in (*one_offs(fleet, name, containers), *stored_units(fleet, name, containers)):
         if may_run(fleet, unit) and not finished_run(fleet, unit, known[unit].record) and (spec := known.spec(unit)):
@@ -120,7 +125,8 @@ def _servers(fleet: FleetMirror, name: str, parts: Mapping[str, Part]) -> dict[s
 
 
 def _free_name(fleet: FleetMirror, part: str) -> str:
-    known, all_names = fleet.stored_units(), one_off.unit_names(part)
+    known = fleet.stored_units()
+    all_names = one_off.unit_names(part)
     for unit in all_names:
         if not known.source(known.canonical(unit)) and not fleet.placements_of(unit) and not fleet.states_of(unit):
             return unit

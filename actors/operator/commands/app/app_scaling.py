@@ -58,10 +58,12 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
 
 
 def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, count: int) -> _Change:
-    known, part = call.fleet.stored_units(), parts_of(name, parts, service)[0]
+    known = call.fleet.stored_units()
+    part = parts_of(name, parts, service)[0]
     if is_timer(part) or not rights.belongs_to(name, part, known):
         raise Failed(f"{service} cannot be scaled: {part} is not a stored service of {name}")
-    template, text = part, known[part].record.content
+    template = part
+    text = known[part].record.content
     first = replicas.instance_spec(part, text)
     for template in replicas.extra_templates([part]):
         text = replicas.template_text(first, text)
@@ -88,7 +90,8 @@ def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, cou
 
 async def _scale_single(call: Call, args: ScaleArguments, change: _Change) -> list[str]:
     """Store or destroy the extra template, and destroy its surplus; returns the units to start."""
-    known, template = call.fleet.stored_units(), change.template
+    known = call.fleet.stored_units()
+    template = change.template
     gone = scaling.surplus(known, template, change.replicas)
     if change.replicas > 1 and template not in known:
         step = commands.put(key_of(UNITS, template), replace(new_record(change.text), set=set_of(args.name)).dump())

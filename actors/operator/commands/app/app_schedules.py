@@ -18,7 +18,8 @@ def schedules(fleet: FleetMirror, timers: Iterable[str]) -> list[ScheduleRow]:
 
 
 def _row(fleet: FleetMirror, name: str, record: UnitRecord) -> ScheduleRow:
-    spec, started = parser.load_timer(name, record.content), fleet.find(TimerRecord, TIMERS, name)
+    spec = parser.load_timer(name, record.content)
+    started = fleet.find(TimerRecord, TIMERS, name)
     last, result = _last_run(fleet, spec.unit, started.fired if started is not None else 0.0)
     due = None
     if record.desired is Desired.LAUNCHED:
@@ -31,7 +32,8 @@ def _row(fleet: FleetMirror, name: str, record: UnitRecord) -> ScheduleRow:
 
 
 def _last_run(fleet: FleetMirror, unit: str, fired: float) -> tuple[float, str]:
-    record, end = fleet.unit(unit), fleet.find(JobEnd, DONE, unit)
+    record = fleet.unit(unit)
+    end = fleet.find(JobEnd, DONE, unit)
     is_launched = record is not None and record.desired is Desired.LAUNCHED
     for state in fleet.states_of(unit).values():
         if state.active == "failed" or state.sub == "auto-restart":

@@ -53,18 +53,18 @@ async def settled_parts(call: Call, name: str, only_stops: bool = False) -> dict
 
 async def list_replicas(call: Call, args: ServiceArguments) -> list[Replica]:
     """The instances of a service that run, also during a deployment.  Those of a global one are counted by machine."""
-    fleet, name = call.fleet, args.name
+    fleet = call.fleet
+    name = args.name
     record = find_app(fleet, name)
     parts = contents(fleet, name, record.current).parts | contents(fleet, name, record.releases[-1].number).parts
     found = []
     for unit in stored_units(fleet, name, parts_of(name, with_extras(fleet, name, parts), args.service)):
-        states, instance = fleet.states_of(unit), names.parse(unit).instance
+        states = fleet.states_of(unit)
+        instance = names.parse(unit).instance
         for place, machine in enumerate(sorted(states, key=fleet.machine_name), 1):
             if states[machine].is_busy and states[machine].sub not in ("exited", "auto-restart"):
-                index, host = (
-                    int(instance) if instance.isdecimal() else place,
-                    fleet.find(MachineRecord, MACHINES, machine),
-                )
+                index = int(instance) if instance.isdecimal() else place
+                host = fleet.find(MachineRecord, MACHINES, machine)
                 found.append(Replica(index, unit, machine, host.address if host is not None else ""))
     return sorted(found, key=lambda replica: replica.index)
 
@@ -75,8 +75,10 @@ def _chosen(parts: Mapping[str, Part], args: ServicesArguments) -> set[str]:
 
 async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
     """Stop services and schedules, each before those that it depends on.  Jobs that have ended stay as they are."""
-    fleet, parts = call.fleet, await settled_parts(call, args.name, only_stops=True)
-    chosen, deadline = _chosen(parts, args), call.actor.now() + args.within
+    fleet = call.fleet
+    parts = await settled_parts(call, args.name, only_stops=True)
+    chosen = _chosen(parts, args)
+    deadline = call.actor.now() + args.within
     if args.grace is not None:
         for unit in stored_units(fleet, args.name, (part for part in chosen if parts[part].has_image)):
             check_confined(call, unit, "choose the timeout of")
@@ -125,7 +127,8 @@ async def start(call: Call, args: ServicesArguments) -> list[UnitRow]:
 
 def needed_by(parts: Mapping[str, Part], chosen: Collection[str]) -> set[str]:
     """The other parts that these depend on, also indirectly."""
-    found, queue = set(chosen), list(chosen)
+    found = set(chosen)
+    queue = list(chosen)
     while queue:
         part = parts[queue.pop()]
         more = {*part.after, *part.requires}.intersection(parts) - found

@@ -23,7 +23,8 @@ from ..traffic.ingress import items_below
 from ..traffic.ingress_election import Steering
 
 #: The most sites that are listed, and the most ingresses whose addresses a client compares with the DNS.
-SITES_MAX, ADDRESSES_MAX = 100, 100
+SITES_MAX = 100
+ADDRESSES_MAX = 100
 
 
 async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
@@ -52,15 +53,18 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
         url = f"{scheme}://{authority}{route.removeprefix(host) or '/'}"
         state, detail = _certificate(certificates.get(host)) if tls is not Tls.NONE else ("none", "")
         if route in passed:
-            state, detail = "passthrough", ""
+            state = "passthrough"
+            detail = ""
         if not is_enabled:
-            state, detail = "none", "it is not served until you run 'argosy ingress enable'"
+            state = "none"
+            detail = "it is not served until you run 'argosy ingress enable'"
         sites.append(Site(url, host, state, detail, compared))
     return sites
 
 
 def _read(store: Store) -> tuple[bool, bool, tuple[str, ...], list[str]]:
-    front, item = store.live.get(FRONT), store.live.get(FLOATING)
+    front = store.live.get(FRONT)
+    item = store.live.get(FLOATING)
     floating = Floating.load(item.value) if item is not None else Floating("")
     steering = Steering(store)
     if (election := steering.election) is not None:

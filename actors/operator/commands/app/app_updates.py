@@ -37,8 +37,11 @@ from .app_rehearsals import live_app
 
 async def check(call: Call, args: ScheduleArguments) -> list[Tag]:
     """Each image of the live release, and whether an update would replace it."""
-    fleet, name, app = call.fleet, args.name, await live_app(call, args.name)
-    pace, users = Pace(call.actor), dict[tuple[str, str, Pull, str], list[str]]()
+    fleet = call.fleet
+    name = args.name
+    app = await live_app(call, args.name)
+    pace = Pace(call.actor)
+    users = dict[tuple[str, str, Pull, str], list[str]]()
     for unit, part in contents(fleet, name, app.current).parts.items():
         container = replicas.instance_spec(unit, part.content).container if part.has_image else None
         if container is not None and not container.is_pod:
@@ -50,10 +53,12 @@ async def check(call: Call, args: ScheduleArguments) -> list[Tag]:
         await pace.spend(2 * len(part.content))
     wanted = [Wanted(units[0], tag, pull) for (tag, _, pull, _), units in users.items() if tag]
     answers = iter((await resolve_tags(call, ResolveArguments(name, wanted))).images)
-    live, earlier = await _images(call, name, app.current), dict[str, int]()
+    live = await _images(call, name, app.current)
+    earlier = dict[str, int]()
     for number in sorted(one for one in app.kept if one < app.current):
         earlier |= dict.fromkeys(await _images(call, name, number) - live, number)
-    record, found = rehearsals_of(fleet, name), []
+    record = rehearsals_of(fleet, name)
+    found = []
     record = replace(record, rejected=record.rejected + app.failed_images)
     schedule = record.schedules.get(Purpose.UPDATE)
     min_age = args.min_age if args.min_age is not None else schedule.min_age if schedule else 0.0
@@ -87,7 +92,8 @@ async def _runnable(
 
 
 async def _images(call: Call, name: str, release: int) -> set[str]:
-    pace, found = Pace(call.actor), set[str]()
+    pace = Pace(call.actor)
+    found = set[str]()
     for text in contents(call.fleet, name, release).texts():
         found.update(images_in(text))
         await pace.spend(len(text))
@@ -96,7 +102,9 @@ async def _images(call: Call, name: str, release: int) -> set[str]:
 
 async def plan_update(call: Call, args: ImagesArguments) -> UpdatePlan:
     """The live release with new images; raises :class:`Failed` if deploying it would change anything else."""
-    fleet, name, app = call.fleet, args.name, await live_app(call, args.name)
+    fleet = call.fleet
+    name = args.name
+    app = await live_app(call, args.name)
     live = contents(fleet, name, app.current)
     if any(unit not in live.parts for image in args.images for unit in image.units):
         raise Failed(f"{name} was deployed again meanwhile")
@@ -139,7 +147,8 @@ def running_replicas(fleet: FleetMirror, name: str, live: Contents) -> dict[str,
 
 async def lost_images(call: Call, args: AppArguments) -> dict[str, str]:
     """The images of the live release that a new machine could not pull, each with the registry's answer."""
-    fleet, lost = call.fleet, {}
+    fleet = call.fleet
+    lost = {}
     voters = [
         m for m, one in fleet.machines().items() if one.engine_version and one.role != "agent" and fleet.is_alive(m)
     ]

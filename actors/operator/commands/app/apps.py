@@ -103,7 +103,8 @@ async def list_apps(call: Call, _: Arguments) -> list[AppRow]:
 
 async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     """An application; with ``since``, as soon as something has changed."""
-    fleet, name = call.fleet, args.name
+    fleet = call.fleet
+    name = args.name
     if key_of(APPS, name) not in fleet.items(APPS) and key_of(CLONES, name) in fleet.items(CLONES) and not args.since:
         return _of_clone(fleet, AppStatus(name, 0, "", 0, 0, "", [], [], [], ""))
 
@@ -156,7 +157,9 @@ def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:
 
 async def keep_releases(call: Call, args: KeepArguments) -> None:
     """Set how many releases an application keeps, and forget the others."""
-    fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
+    fleet = call.fleet
+    name = args.name
+    key = key_of(APPS, args.name)
     if not KEEP_MIN <= args.releases <= KEEP_MAX:
         raise BadRequest(f"--keep: an application keeps from {KEEP_MIN} to {KEEP_MAX} releases")
     fleet.require(LIMITS_RELEASES)
@@ -177,7 +180,8 @@ async def keep_releases(call: Call, args: KeepArguments) -> None:
 
 async def show_failure_log(call: Call, args: AppArguments) -> list[LogStream]:
     """The last lines of the run that has failed the newest release; its unit may be destroyed."""
-    newest, states = find_app(call.fleet, args.name).releases[-1], unit_states(call.fleet)
+    newest = find_app(call.fleet, args.name).releases[-1]
+    states = unit_states(call.fleet)
     unit = newest.culprit
     if not unit or (unit in states.stored and states.owner(unit) != args.name):
         return []
@@ -226,12 +230,14 @@ def _about_snapshots(release: Release) -> str:
 
 
 def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[ServiceRow]) -> AppRow:
-    units, healthy = sum(row.units for row in services), sum(row.healthy for row in services)
+    units = sum(row.units for row in services)
+    healthy = sum(row.healthy for row in services)
     newest = record.releases[-1]
     deployment = record.deployment
     detail = f"release {newest.number} failed: {newest.failure}" if newest.failure else ""
     if fleet.is_outdated:
-        state, detail = "unknown", "the cluster has no leader"
+        state = "unknown"
+        detail = "the cluster has no leader"
     elif deployment is not None:
         state = {Phase.RETURNING: "rolling-back", Phase.REMOVING: "removing"}.get(deployment.phase, "deploying")
         detail = f"release {newest.number}" if state == "deploying" else detail
@@ -239,7 +245,8 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
         state = "failed"
     elif ailing := [row for row in services if row.healthy < row.units or row.state == "missing"]:
         is_stopped = all(row.state in ("stopped", "completed", "idle") for row in services)
-        state, detail = "stopped" if is_stopped else "degraded", ", ".join(f"{r.unit}: {r.state}" for r in ailing[:3])
+        state = "stopped" if is_stopped else "degraded"
+        detail = ", ".join(f"{r.unit}: {r.state}" for r in ailing[:3])
         if newest.relapse and not is_stopped:
             detail += f"; it has been failing since release {newest.number} was rolled back"
     else:
@@ -269,11 +276,13 @@ async def restart(call: Call, args: WaitArguments) -> list[UnitRow]:
 
 async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]:
     """The same for some services.  It has a verb of its own, since an older host would ignore their names."""
-    fleet, name = call.fleet, args.name
+    fleet = call.fleet
+    name = args.name
     await catch_up(call, name)
     record = find_app(fleet, name)
     admit(call, Request(Kind.RESTART, (name,)))
-    parts, stored = with_extras(fleet, name, contents(fleet, name, record.current).parts), fleet.stored_units()
+    parts = with_extras(fleet, name, contents(fleet, name, record.current).parts)
+    stored = fleet.stored_units()
 
     def started(chosen: Iterable[str]) -> list[str]:
         seen = unit_states(fleet).seen(name, (unit for unit in chosen if not parts[unit].is_job and not is_timer(unit)))
@@ -300,11 +309,14 @@ async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:
     """Destroy an application.  Its volumes and secrets can also be deleted later, by the same command."""
-    fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
+    fleet = call.fleet
+    name = args.name
+    key = key_of(APPS, args.name)
     deletes = args.volumes or args.secrets
     if call.keeps_rights and args.volumes:
         raise Forbidden("only administrators can delete volumes")
-    is_gone, ended = False, dict[str, str]()
+    is_gone = False
+    ended = dict[str, str]()
     chosen: list[str] = []
     leftovers: Leftovers | None = None
     revision = 0
@@ -404,7 +416,8 @@ def _repository(fleet: FleetMirror, unit: str) -> str:
 
 
 async def _delete_volume(call: Call, volume: str, machine: str) -> None:
-    fleet, key = call.fleet, key_of(VOLUMES, machine, volume)
+    fleet = call.fleet
+    key = key_of(VOLUMES, machine, volume)
     copy = volumes.find_copy(fleet, volume, machine)[1]
     admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:

@@ -24,7 +24,8 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
     coming = contents(fleet, name, newest.number) if deployment is not None else Contents()
     parts = coming.parts | live.parts if newest.failure else coming.parts or live.parts
     parts = with_extras(fleet, name, parts)
-    seen, found = unit_states(fleet).seen(name, parts), []
+    seen = unit_states(fleet).seen(name, parts)
+    found = []
     for unit, part in sorted(parts.items()):
         one = seen[unit] if not seen[unit].is_foreign else Seen()
         is_scaled = deployment is None and one.replicas != part.replicas  # by hand

@@ -92,7 +92,8 @@ async def backup_key(call: Call, _: Arguments) -> BackupKey:
 
 def key_problems(store: Store) -> list[Problem]:
     """Return a problem unless the current key was printed as part of a recovery key."""
-    current, saved = store.live.get(CURRENT_KEY), store.live.get(RECOVERY_KEY_SAVED)
+    current = store.live.get(CURRENT_KEY)
+    saved = store.live.get(RECOVERY_KEY_SAVED)
     if current is None or (saved is not None and saved.value.decode() == CurrentKey.load(current.value).key):
         return []
     return [problems.outdated_recovery_key(was_saved=saved is not None, key=CurrentKey.load(current.value).key)]

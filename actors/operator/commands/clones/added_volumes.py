@@ -28,15 +28,18 @@ class AddedVolumes:
 
 async def find_added(call: Call, live: Contents, release: DeployArguments) -> AddedVolumes:
     """The volumes that ``release`` mounts and ``live`` does not, as far as they exist and the caller may read them."""
-    fleet, own = call.fleet, scoped(release.name, "")
+    fleet = call.fleet
+    own = scoped(release.name, "")
     specs = await specs_of(call, (await read_deployed(call, release, is_plan=True))[1])
     present = {volume for spec in await specs_of(call, live) for volume in usage.mounted(spec)}
     ledger, _ = await call.read(storage_ledger.read)
-    known, added = known_volumes(fleet), AddedVolumes()
+    known = known_volumes(fleet)
+    added = AddedVolumes()
     covered = storage.coverage(specs, known, call.host.machine).volumes
     homes = {volume: machine for machine, volumes in covered.items() for volume in volumes}
     for volume in sorted({volume for spec in specs for volume in usage.mounted(spec)} - present):
-        is_foreign, replicated = not volume.startswith(own), ledger.active(volume)
+        is_foreign = not volume.startswith(own)
+        replicated = ledger.active(volume)
         if is_foreign and call.keeps_rights:
             added.notes.append(f"the volume {volume} is empty in the clone, because only administrators may read it")
         elif replicated is not None and replicated.name not in ledger.created:

@@ -61,7 +61,8 @@ async def create(call: Call, args: CloneArguments) -> Clone:
 
 
 async def _create(call: Call, args: CloneArguments) -> Clone:
-    fleet, now = call.fleet, round(call.wall(), 3)
+    fleet = call.fleet
+    now = round(call.wall(), 3)
     for name in (args.name, args.clone):
         await catch_up(call, name)
     fleet.require(CLONES_APPLICATIONS)
@@ -82,9 +83,11 @@ async def _create(call: Call, args: CloneArguments) -> Clone:
 
 
 async def _of_source(call: Call, clone: Clone, args: CloneArguments, guards: list[commands.Compare]) -> Clone:
-    source, host = clone.record.source, as_host(call)
+    source = clone.record.source
+    host = as_host(call)
     admit(call, Request(Kind.CLONE, (source,)))
-    inventory, added = await live_inventory(host, source), AddedVolumes()
+    inventory = await live_inventory(host, source)
+    added = AddedVolumes()
     if args.next_release is not None:
         added = await find_added(call, inventory.contents, replace(args.next_release, name=source))
     plan = await planning.of_release(host, clone, inventory, added.homes)
@@ -101,10 +104,8 @@ async def _of_source(call: Call, clone: Clone, args: CloneArguments, guards: lis
 async def _of_backup(call: Call, clone: Clone, args: CloneArguments, guards: list[commands.Compare]) -> Clone:
     """A job reads the backup's manifest, and continues with :func:`fill`."""
     wanted = RestoreArguments(args.name, args.repository, args.backup)
-    backup, address = (
-        (await app_backups.plan_restore(call, wanted)).backup,
-        await app_backups.repository_of(call, wanted),
-    )
+    backup = (await app_backups.plan_restore(call, wanted)).backup
+    address = await app_backups.repository_of(call, wanted)
     notes = tuple(backup_warnings(backup, backup.volumes)[:5])
     clone = Clone(clone.name, replace(clone.record, backup=backup.id, is_restricted=True, notes=notes))
     unit = tasks.clone_unit(clone.name)
@@ -168,7 +169,8 @@ async def show(call: Call, args: ShowArguments) -> Clone:
 async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     """Deploy onto a clone what was prepared for its source, with copies of the files and secrets that this names."""
     await catch_up(call, args.name)
-    clone, args = find_clone(call.fleet, args.name), replace(args, is_named=True, is_clone=True)
+    clone = find_clone(call.fleet, args.name)
+    args = replace(args, is_named=True, is_clone=True)
     sealing.target_of(call, args)
     if (source := clone.record.source) not in call.applications and call.keeps_rights:
         raise Forbidden(f"{source} is not your application")

@@ -65,7 +65,9 @@ class Copy:
 
     async def run(self) -> None:
         """Make the clone ready, or begin its removal."""
-        call, clone, plan = self._call, self._clone, self._plan
+        call = self._call
+        clone = self._clone
+        plan = self._plan
         try:
             if not self._repository:
                 await patiently(call, lambda: copy_supplies(call, clone, plan.inventory.secrets, plan.inventory.files))
@@ -81,7 +83,8 @@ class Copy:
 
     async def _give_up(self, error: Exception) -> None:
         """Begin the clone's removal.  Only this host knows the cause, so it keeps trying until that is stored."""
-        call, clone = self._call, self._clone
+        call = self._call
+        clone = self._clone
         reason = f"it could not be made: {str(error) or 'there was no answer'}"
         while call.wall() < clone.record.expires:
             try:
@@ -97,7 +100,8 @@ class Copy:
         return stored.ledger
 
     async def _release(self) -> None:
-        call, clone = self._call, self._clone
+        call = self._call
+        clone = self._clone
         await confirm(call, clone)
         if key_of(APPS, clone.name) not in call.fleet.items(APPS):
             await app_releases.begin_cloned(call, clone.name, self._plan.contents, clone.record)
@@ -106,7 +110,9 @@ class Copy:
     # -- from the present data ---------------------------------------------------------------------
 
     async def _from_source(self) -> None:
-        plan, fleet, groups = self._plan, self._call.fleet, dict[str, dict[str, str]]()
+        plan = self._plan
+        fleet = self._call.fleet
+        groups = dict[str, dict[str, str]]()
         for volume in sorted(plan.volumes.keys() - plan.replicated.keys()):
             groups.setdefault(plan.machines[volume], {})[volume] = plan.volumes[volume]
         for group in groups.values():
@@ -133,13 +139,16 @@ class Copy:
             )
 
     async def _from_snapshots(self) -> None:
-        call, plan, workers = self._call, self._plan, workers_of(self._call)
+        call = self._call
+        plan = self._plan
+        workers = workers_of(self._call)
         ledger = await self._ledger()
         originals = {plan.volumes[one]: found for one in plan.replicated if (found := ledger.active(plan.volumes[one]))}
         if len(originals) < len(plan.replicated):
             raise Failed("a volume of the source is no longer replicated")
         name = snapshot_name(self._clone)
-        taker, users = plan.machines[min(plan.replicated)], moments.users_of(call.fleet.items, originals.values())
+        taker = plan.machines[min(plan.replicated)]
+        users = moments.users_of(call.fleet.items, originals.values())
         if problem := await moments.take(workers, taker, name, originals, users):
             raise Failed(f"the snapshots are inconsistent: {problem}")
         for volume, record in plan.replicated.items():
@@ -163,7 +172,8 @@ class Copy:
     # -- from a backup -----------------------------------------------------------------------------
 
     async def _from_backup(self) -> None:
-        call, plan = self._call, self._plan
+        call = self._call
+        plan = self._plan
         repository = await patiently(call, lambda: open_repository(call.actor, self._repository))
         for volume, origin in sorted(plan.volumes.items()):
             find = replace(self._step(volume, "find"), repository=repository, snapshot=self._backups[origin])
@@ -220,7 +230,8 @@ class Copy:
 
     async def _copy(self, step: Step) -> None:
         """Run a step that copies data, and keep its progress in the clone's record."""
-        call, volumes = self._call, list(step.copies) or [step.volume]
+        call = self._call
+        volumes = list(step.copies) or [step.volume]
         originals = some([self._plan.volumes[volume] for volume in volumes])
         total = sum(self._sizes.get(volume, 0) for volume in volumes)
 

@@ -125,7 +125,9 @@ def _grants(store: Store) -> list[tuple[str, Access]]:
 
 async def _using_unit(call: Call, name: str) -> str:
     """A network exists only in unit files, among them those of the releases that a rollback may bring back."""
-    pace, files, wanted = Pace(call.actor), dict[tuple[str, str], None](), name.encode()
+    pace = Pace(call.actor)
+    files = dict[tuple[str, str], None]()
+    wanted = name.encode()
     for key, item in scan_items(call.fleet.items(UNITS)):
         if wanted in item.value or wanted in key:
             files[name_in(UNITS, key), unit_record(item.value).content] = None

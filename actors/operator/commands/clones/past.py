@@ -40,7 +40,8 @@ async def change_past(call: Call, change: Callable[[PastClones], PastClones]) ->
 
 async def read_horizon(call: Call) -> Horizon:
     """A clone's units begin with its creation, and any unit after the last clone that may have had its name."""
-    fleet, past = call.fleet, await read_past(call)
+    fleet = call.fleet
+    past = await read_past(call)
 
     def horizon(unit: str) -> float:
         if (clone := fleet.find(CloneRecord, CLONES, owner_of_unit(fleet, unit))) is not None:

@@ -65,7 +65,8 @@ async def of_release(call: Call, clone: Clone, inventory: Inventory, added: Mapp
 
     ``added``: volumes to copy that the release does not mount, each with the name of its machine.
     """
-    source, parts = clone.record.source, inventory.contents.parts
+    source = clone.record.source
+    parts = inventory.contents.parts
     files = [UnitFile(name, part.content, name) for name, part in parts.items()]
     replicas = {name: part.replicas for name, part in parts.items() if part.replicas is not None}
     args, notes = await sealing.sealed(call, DeployArguments(files, clone.name, replicas), source, source)
@@ -79,7 +80,8 @@ async def of_release(call: Call, clone: Clone, inventory: Inventory, added: Mapp
             raise Failed(f"{unit} cannot be sealed: {problem}")
         name, part = (source + one.removeprefix(clone.name) for one in (unit, spec.name.template))
         original = parser.load_shared(name, parts[name if name in parts else part].content)
-        plan.specs[unit], plan.originals[unit] = spec, original
+        plan.specs[unit] = spec
+        plan.originals[unit] = original
         for new, old in zip(usage.mounted(spec), usage.mounted(original), strict=False):
             if old in saved and plan.volumes.setdefault(new, old) != old:
                 raise Failed(f"the volumes {plan.volumes[new]} and {old} would have the same name in the clone")
@@ -105,7 +107,8 @@ def _add_volumes(plan: Plan, clone: Clone, added: Mapping[str, str]) -> None:
 
 async def beside_source(call: Call, clone: Clone, plan: Plan) -> None:
     """Put each copy where its original is; raises :class:`Failed` if there is no room."""
-    fleet, (ledger, _) = call.fleet, await call.read(storage_ledger.read)
+    fleet = call.fleet
+    (ledger, _) = await call.read(storage_ledger.read)
     homes = {one: fleet.find_machine(machine) for machine, group in plan.inventory.volumes.items() for one in group}
     used = dict(ledger.usage)
     admit(call, Request(Kind.CLONE, volumes=tuple(plan.volumes.values())))
@@ -126,7 +129,8 @@ async def beside_source(call: Call, clone: Clone, plan: Plan) -> None:
 
 async def for_backup(call: Call, clone: Clone, plan: Plan) -> None:
     """Choose machines for the volumes of a backup.  Only shared ones take room in the replicated storage."""
-    specs, (ledger, _) = list(plan.specs.values()), await call.read(storage_ledger.read)
+    specs = list(plan.specs.values())
+    (ledger, _) = await call.read(storage_ledger.read)
     users = choices.users_of(specs) if ledger.cluster is not None else {}
     for volume in plan.volumes:
         if (choice := choices.for_new(volume, users, ledger.cluster)) is not None and choice.kind == "shared":
@@ -146,7 +150,8 @@ def require_storage(fleet: FleetMirror, ledger: Ledger, new: Mapping[str, Replic
         return
     before = room.spare_storage(ledger)
     if (after := room.spare_storage(dataclasses.replace(ledger, volumes={**ledger.volumes, **new}))) < 0:
-        needed, spare = format_size(before - after), format_size(max(0, before))
+        needed = format_size(before - after)
+        spare = format_size(max(0, before))
         raise Failed(
             f"the clone may need {needed} of replicated storage, and {spare} are available; "
             "remove another clone, or use --from-backup"
@@ -163,7 +168,8 @@ def disk_shortage(fleet: FleetMirror) -> str:
 
 async def _require_capacity(call: Call, plan: Plan) -> None:
     """Place the units on trial, and expect each to use as much memory as its original does now."""
-    fleet, demands = call.fleet, []
+    fleet = call.fleet
+    demands = []
     started = [plan.specs[unit] for part in plan.contents.parts.values() for unit in part.units if not part.is_job]
     async with view_of(call) as view:
         state = view.state

@@ -68,7 +68,8 @@ async def _reason_to_go(call: Call, clone: Clone) -> str:
 
 
 async def _interruption(call: Call, clone: Clone) -> str:
-    fleet, copier = call.fleet, clone.record.copier
+    fleet = call.fleet
+    copier = clone.record.copier
     if not copier:
         job = task_of(fleet, tasks.clone_unit(clone.name))
         return f"{job.unit} has ended: {job.reason}" if job.is_over else ""
@@ -80,7 +81,8 @@ async def _interruption(call: Call, clone: Clone) -> str:
 
 async def _shortage(call: Call, clone: Clone) -> str:
     """Why production needs what a clone has; empty if it does not."""
-    fleet, record = call.fleet, clone.record
+    fleet = call.fleet
+    record = clone.record
     machines = {machine for unit in await _units(call, clone.name) for machine in fleet.machines_of(unit)}
     machines |= {machine for volume, machine in all_copies(fleet) if volume in record.volumes}
     for machine in sorted(machines.union(record.machines.values() if record.phase is ClonePhase.COPYING else ())):
@@ -134,7 +136,9 @@ def _applications(call: Call) -> set[str]:
 
 async def _remove_units(call: Call, clone: Clone) -> bool:
     """Returns whether all units have ended."""
-    fleet, key, job = call.fleet, key_of(APPS, clone.name), tasks.clone_unit(clone.name)
+    fleet = call.fleet
+    key = key_of(APPS, clone.name)
+    job = tasks.clone_unit(clone.name)
     if (app := fleet.find(AppRecord, APPS, clone.name)) is not None:
         if app.deployment is None or app.deployment.phase is not Phase.REMOVING:
             step = commands.put(key, replace(app, deployment=Deployment(Phase.REMOVING)).dump())
@@ -183,7 +187,8 @@ def _volumes(call: Call, clone: Clone) -> list[str]:
 
 
 async def _remove_volume(call: Call, clone: Clone, volume: str) -> None:
-    fleet, copier = call.fleet, clone.record.machines.get(volume, "")
+    fleet = call.fleet
+    copier = clone.record.machines.get(volume, "")
     if running_on(fleet, volume):
         await volume_operations.cancel(call, VolumeArguments(volume))
         raise Failed(f"the volume {volume} is being moved or restored")

@@ -37,10 +37,13 @@ async def sealed(call: Call, args: DeployArguments, source: str, origin: str) ->
     """A deployment with the names of the clone ``args.name`` instead of those of ``origin``, and what it has lost."""
     if excess := limits.of_command(len(args.files), args.size):
         raise BadRequest(excess)
-    pace, texts, refusals = Pace(call.actor), dict[str, str](), dict[str, None]()
+    pace = Pace(call.actor)
+    texts = dict[str, str]()
+    refusals = dict[str, None]()
     paths = path_volumes.converted_paths(call.fleet, source) | path_volumes.converted_paths(call.fleet, args.name)
     for file in await path_volumes.with_volumes(call, origin, args.files, paths):
-        unit, (text, _) = names.parse(file.name), file.merged()
+        unit = names.parse(file.name)
+        (text, _) = file.merged()
         texts[unit.full] = text
         for spec in isolation.runnable(unit.full, marked(text)):
             if why := isolation.obstacle(spec):
@@ -48,7 +51,8 @@ async def sealed(call: Call, args: DeployArguments, source: str, origin: str) ->
             await pace.spend(len(text))
     if refusals:
         raise Failed("\n".join(limits.shortened(list(refusals), MESSAGES_MAX)))
-    renaming, files = Renaming(source, args.name, origin, texts), []
+    renaming = Renaming(source, args.name, origin, texts)
+    files = []
     for name, text in texts.items():
         files.append(UnitFile(renamed := renaming.file_name(name), renaming.rewrite(text), renamed))
         await pace.spend(len(text))

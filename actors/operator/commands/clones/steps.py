@@ -23,7 +23,8 @@ from .records import confirm
 
 T = TypeVar("T")
 #: The attempts at work whose machine or quorum does not answer, and the seconds between two.
-_ATTEMPTS, _RETRY_S = 5, 2.0
+_ATTEMPTS = 5
+_RETRY_S = 2.0
 #: Seconds for which work is repeated in any case while the store is too slow, or has no leader.
 _STORE_PATIENCE_S = 120.0
 #: Seconds after which the deletion of a snapshot is requested again.
@@ -65,7 +66,8 @@ async def run_step(
     """
 
     async def attempt() -> Progress:
-        workers, progress = workers_of(call), Progress(is_done=False)
+        workers = workers_of(call)
+        progress = Progress(is_done=False)
         await patiently(call, lambda: confirm(call, clone))  # or it would take the ticket away from the removal
         request = replace(step, ticket=await workers.ask(machine, TakeTicket(step.volume), str, ANSWER_S))
         while not progress.is_done:

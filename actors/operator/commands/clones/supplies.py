@@ -45,7 +45,8 @@ async def _copy_file(call: Call, clone: str, version: str, record: ArchiveRecord
     for number in await shipped.offer(call, OfferArguments(clone, record.size, list(record.hashes))):
         if (stored := await _value(call, key := piece_key(version, number))) is None:
             raise Failed(f"the shipped file {version} is incomplete")
-        data, digest = await readable_piece(call.actor, key, stored), version.partition("/")[2]
+        data = await readable_piece(call.actor, key, stored)
+        digest = version.partition("/")[2]
         await shipped.put(call, PutArguments(clone, digest, number, data, is_private=bool(key_of_piece(stored))))
 
 

@@ -116,7 +116,8 @@ async def read_earlier(call: Call, name: str, number: int, old_routes: bool) -> 
 
 async def read_stored(call: Call, name: str, old: Contents) -> tuple[CheckedFiles, Contents]:
     """Return an earlier release with the volumes that have replaced its host paths since."""
-    files, paths = await files_of(call, old), path_volumes.converted_paths(call.fleet, name)
+    files = await files_of(call, old)
+    paths = path_volumes.converted_paths(call.fleet, name)
     if any(paths.intersection(host_paths.mounted_by(spec)) for spec in files.services.values() if paths):
         return await reread(call, name, old, paths)
     return files, old
@@ -133,7 +134,8 @@ async def reread(call: Call, name: str, old: Contents, paths: Collection[str]) -
 
 async def files_of(call: Call, old: Contents) -> CheckedFiles:
     """Parse the files of a stored release, and raise an error if a machine is too old for one of them."""
-    files, pace = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, []), Pace(call.actor)
+    files = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, [])
+    pace = Pace(call.actor)
     outdated = call.fleet.outdated_machines()
     for unit, text in files.texts.items():
         first_versions.require(unit, text, outdated)
@@ -190,7 +192,9 @@ def _refuse_other_project(
     args: DeployArguments, record: AppRecord, files: CheckedFiles, live: Mapping[str, Part]
 ) -> None:
     """Raise :class:`BadRequest` if the files seem to belong to another project with the same name."""
-    ours, theirs, texts = args.checkout, record.checkout, {unit: part.content for unit, part in live.items()}
+    ours = args.checkout
+    theirs = record.checkout
+    texts = {unit: part.content for unit, part in live.items()}
     gone = sorted(live.keys() - files.texts.keys())
     if 2 * len(gone) > len(live) and not (ours and theirs and identity.only_renames(ours, theirs, files.texts, texts)):
         raise BadRequest(

@@ -112,7 +112,8 @@ async def draft_release(
     """
     fleet = call.fleet
     await parse_related(call, fleet.stored_units(), [])
-    record, known = fleet.find(AppRecord, APPS, name), fleet.stored_units()
+    record = fleet.find(AppRecord, APPS, name)
+    known = fleet.stored_units()
     old = contents(fleet, name, record.current if record is not None else 0)
     left = record.releases[-1].changes if record is not None and record.releases[-1].failure else {}
     seen = unit_states(fleet).seen(name, {*new.parts, *with_extras(fleet, name, old.parts), *left})

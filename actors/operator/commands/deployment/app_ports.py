@@ -33,7 +33,8 @@ async def refuse_collisions(call: Call, draft: Draft) -> None:
     if not draft.is_new:
         return
     live = contents(call.fleet, draft.name, draft.record.current if draft.record is not None else 0)
-    specs, before = await _specs(call, draft.new), await _specs(call, live)
+    specs = await _specs(call, draft.new)
+    before = await _specs(call, live)
     added = _new_stored_routes(specs.values(), draft.new, live)
     config, forwarded = await call.read(_read, linearizable=False)
     if config is None:
@@ -72,7 +73,8 @@ def _read(store: Store) -> tuple[IngressConfig | None, set[int]]:
 
 async def _specs(call: Call, release: Contents) -> dict[str, UnitSpec]:
     """By part, the spec of its first unit, if it starts one that may have ports or routes."""
-    found, pace = {}, Pace(call.actor)
+    found = {}
+    pace = Pace(call.actor)
     for name, part in release.parts.items():
         if part.units and name.endswith(".service") and part.has_image:
             found[name] = parser.load_shared(part.units[0], part.content)

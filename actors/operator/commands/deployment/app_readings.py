@@ -25,7 +25,8 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     if record is None or not record.current:
         return None
     texts = {unit: part.content for unit, part in contents(call.fleet, args.name, record.current).parts.items()}
-    pace, is_restricted = Pace(call.actor), False
+    pace = Pace(call.actor)
+    is_restricted = False
     for unit in texts if call.keeps_rights else ():
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))

@@ -29,7 +29,8 @@ from ..security.secrets import KEYS_S, census_of, check_value, encrypted_put, ke
 from .shipped import ATTEMPTS_MAX, refuse_older_machines
 
 #: The most versions of one secret, and the most bytes of all versions in a cluster.
-VERSIONS_MAX, VERSIONS_BYTES_MAX = 100, 256 * 1024 * 1024
+VERSIONS_MAX = 100
+VERSIONS_BYTES_MAX = 256 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,8 @@ from .image_pins import find_pushed, stored_images
 from .image_platforms import runnable_images
 
 #: The most machines whose engines are asked for an image, and the number of images that are looked up at once.
-ENGINES_MAX, AT_ONCE = 16, 6
+ENGINES_MAX = 16
+AT_ONCE = 6
 _NO_DIGEST = "the machines' engines know no single digest for it"
 _NO_ANSWER = "its registry did not give one"
 

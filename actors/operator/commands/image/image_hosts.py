@@ -19,7 +19,8 @@ from ...verbs.image import ClaimArguments, CleanArguments, FindArguments, Stock,
 
 T = TypeVar("T")
 #: Seconds that a machine has for a step of a push, and to remove images.
-STEP_S, CLEAN_S = 15.0, 120.0
+STEP_S = 15.0
+CLEAN_S = 120.0
 
 
 def _images(call: Call) -> Images:

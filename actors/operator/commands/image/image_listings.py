@@ -46,7 +46,8 @@ async def _usage(call: Call) -> Usage:
 
 
 def _rows(call: Call, known: StoredImages, usage: Usage, able: list[str], application: str = "") -> list[ImageRow]:
-    rows, unused = [], known.unused(usage)
+    rows = []
+    unused = known.unused(usage)
     for digest, image in known.images.items():
         if application and application not in image.applications:
             continue
@@ -81,7 +82,8 @@ async def list_unused(call: Call, args: NamesArguments) -> list[str]:
 async def prune(call: Call, args: PruneArguments) -> Pruned:
     """Remove all unused images from the cluster, and from the engines of all live machines."""
     removed: list[ImageRow] = []
-    able, conflicts = await keepers(call), 0
+    able = await keepers(call)
+    conflicts = 0
     while conflicts < EDIT_TRIES:
         known = await call.read(StoredImages.read)
         rows = [row for row in _rows(call, known, await _usage(call), able) if not row.used]

@@ -44,9 +44,11 @@ async def pin_pushed(call: Call, files: list[UnitFile], warnings: list[str]) -> 
     has_images = await call.read(lambda store: any(store.range(IMAGES, prefix_end(IMAGES), 0, 1)))
     if not has_images and not any(_mentions(file, names.CLUSTER) for file in files):
         return files
-    pace, pinned = Pace(call.actor), []
+    pace = Pace(call.actor)
+    pinned = []
     for file in files:
-        named, pins = named_images(file), {}
+        named = named_images(file)
+        pins = {}
         for one in named.values():
             pins[one.unit] = await _pin(call, one, warnings)
         pinned.append(with_pins(file, named, partial(_pin_of, pins)))

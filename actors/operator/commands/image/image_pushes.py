@@ -144,13 +144,17 @@ def _no_space(call: Call, name: str, blobs: dict[str, int], surveys: dict[str, S
 
 async def begin(call: Call, args: BeginArguments) -> Begun:
     """Choose the machines for an image, reserve room on them, and find the blobs that no machine has."""
-    name, blobs, warnings = _tag(args.name), _blobs(args), _check_machines(call, args)
+    name = _tag(args.name)
+    blobs = _blobs(args)
+    warnings = _check_machines(call, args)
     if call.keeps_rights:
         await check_tag(call, name)
     limit = IMAGES_LIMIT.current(call.fleet.lacking)
     await call.read(lambda store: _check_count(store, name, manifest.digest_of(args.manifest), limit))
-    able, voters = await keepers(call), (await call.status()).voters
-    surveys, count = await _survey(call, able, blobs), min(copies.COPIES, len(able))
+    able = await keepers(call)
+    voters = (await call.status()).voters
+    surveys = await _survey(call, able, blobs)
+    count = min(copies.COPIES, len(able))
     if len(copies.choose(blobs, surveys, voters)) < count:
         needs = {machine: copies.missing_bytes(blobs, survey) for machine, survey in surveys.items()}
         if not call.keeps_rights:  # an operator must not displace the images of others by announcing a huge one
@@ -188,7 +192,8 @@ async def copy(call: Call, args: PushArguments) -> bool:
 
 async def push(call: Call, args: PushArguments) -> Pushed:
     """Record an image whose machines have all blobs, and give it its tag."""
-    name, blobs = _tag(args.name), _blobs(args)
+    name = _tag(args.name)
+    blobs = _blobs(args)
     tag = TagRecord(manifest.digest_of(args.manifest), args.source, by_operator=call.keeps_rights)
     _check_machines(call, args)
     if call.keeps_rights:
@@ -206,7 +211,8 @@ async def push(call: Call, args: PushArguments) -> Pushed:
     for _ in range(EDIT_TRIES):
         item = await call.read(read)
         owners = {names.application_of(name), *(ImageRecord.load(item.value).applications if item else ())}
-        holders, now = tuple(sorted(set(args.machines))), round(call.wall(), 3)
+        holders = tuple(sorted(set(args.machines)))
+        now = round(call.wall(), 3)
         image = ImageRecord(name, blobs, args.platform, now, holders, tuple(sorted(owners)))
         steps = [commands.put(key, image.dump()), commands.put(key_of(TAGS, name), tag.dump())]
         if await call.transaction([commands.modified_at(key, item.mod if item else 0)], steps):

@@ -33,7 +33,8 @@ PULL_S = 10.0
 async def declared(call: Call, args: VolumesArguments) -> Declared:
     """The volumes of an image, which is pulled if no machine has it."""
     engines = _engines(call, args.units)
-    found, reason = await _ask(call, engines, args.image), "no machine has it"
+    found = await _ask(call, engines, args.image)
+    reason = "no machine has it"
     records = call.fleet.machines()
     voters = [machine for machine in engines if records[machine].role != "agent"]
     if found is None and args.may_pull and engines:
@@ -45,7 +46,8 @@ async def declared(call: Call, args: VolumesArguments) -> Declared:
         is_advancing = isinstance(answer, BaseException) and code_of(answer) == StillPulling.code
         if is_advancing or isinstance(answer, AskTimeout):
             return Declared(pulled_by=call.fleet.machine_name(machine), is_advancing=is_advancing)
-        found, reason = await _ask(call, [machine], args.image), str(answer) or reason
+        found = await _ask(call, [machine], args.image)
+        reason = str(answer) or reason
     return found or Declared(reason=reason, deployed=_deployed(call, args))
 
 
@@ -58,7 +60,8 @@ def _unit(args: VolumesArguments) -> str:
 
 def _engines(call: Call, units: list[str]) -> list[str]:
     """Live machines with engines: some of those that run the units and will need the image anyway, then voters."""
-    fleet, machines = call.fleet, call.fleet.machines()
+    fleet = call.fleet
+    machines = call.fleet.machines()
     placed = (machine for unit in units for machine in fleet.machines_of(unit.replace("@.", "@1.")))
     homes = set(islice(placed, ENGINES_MAX // 2))
     alive = (machine for machine, record in machines.items() if record.engine_version and fleet.is_alive(machine))

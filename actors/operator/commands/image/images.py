@@ -15,21 +15,26 @@ from ...verbs.deploy import FetchArguments
 
 async def fetch_image(call: Call, args: FetchArguments) -> str:
     """Fetch the image of a unit's new file to this machine; returns why it cannot be had, or nothing."""
-    ports, machine = call.host.ports, call.actor.system.find("machine")
+    ports = call.host.ports
+    machine = call.actor.system.find("machine")
     here = await call.ask(machine, ReadSpecifiers())
     spec = parser.load_shared(args.unit, args.content, here)
-    container, engine = spec.container, ports.containers
+    container = spec.container
+    engine = ports.containers
     if container is None or engine is None or "Image" in container.late_keys:
         return ""
     login = secrets.login_of(secrets.registry_of(container.image))
     # an agent may read only the logins that it needs
     needed = (login,) if args.has_login and container.pull != "never" else ()
     try:
-        kept, refusal = await call.ask(machine, ReadSecrets(needed)), None
+        kept = await call.ask(machine, ReadSecrets(needed))
+        refusal = None
     except Exception as error:
         if code_of(error) != NotAllowed.code:
             raise
-        kept, refusal = {}, error  # the unit is not placed here yet; its image may be public
+        # the unit is not placed here yet; its image may be public
+        kept = {}
+        refusal = error
     source = image_source(container, kept)
     outcome = Promise()
 

@@ -24,9 +24,13 @@ from ...fleet_mirror import FleetMirror
 from ...verbs import image as image_verbs
 
 #: Seconds to wait for registries, and for which an answer with and without the image is remembered.
-_ANSWER_S, _FOUND_S, _FAILED_S = 5.0, 1800.0, 60.0
+_ANSWER_S = 5.0
+_FOUND_S = 1800.0
+_FAILED_S = 60.0
 #: The most images that one command asks about, the most answers that a host remembers, and platforms of one image.
-_ASKED_MAX, _REMEMBERED_MAX, _PLATFORMS_MAX = 20, 1000, 20
+_ASKED_MAX = 20
+_REMEMBERED_MAX = 1000
+_PLATFORMS_MAX = 20
 
 
 class RegistryAnswer(NamedTuple):
@@ -59,7 +63,8 @@ async def login_revision(call: Call, image: str) -> int:
 
 async def ask_registries(call: Call, images: Collection[str]) -> dict[str, RegistryAnswer]:
     """The answers, as a voter's engine gets them with the cluster's logins; none if no voter has an engine."""
-    fleet, kept = call.fleet, call.fleet.index(_Answers).kept
+    fleet = call.fleet
+    kept = call.fleet.index(_Answers).kept
     engines = (
         machine for machine, record in fleet.machines().items() if record.engine_version and record.role != "agent"
     )
@@ -88,7 +93,8 @@ def _answer_in(reply: object) -> RegistryAnswer:
 
 async def _images_of(call: Call, release: Contents) -> set[str]:
     """The images that a release has fixed by digest."""
-    found, pace = set[str](), Pace(call.actor)
+    found = set[str]()
+    pace = Pace(call.actor)
     for part in release.parts.values():
         if part.has_image and part.units and (container := parser.load_shared(part.units[0], part.content).container):
             found.add(container.image)

@@ -18,7 +18,8 @@ from ...verbs.cluster import Format, FormatArguments
 
 CHOICES = ("auto", "plain")
 #: The most obstacles that are shown, and seconds that a member has to answer.
-OBSTACLES_MAX, ANSWER_S = 10, 2.0
+OBSTACLES_MAX = 10
+ANSWER_S = 2.0
 
 
 def _replica(call: Call) -> Replica:
@@ -34,7 +35,8 @@ async def choose(call: Call, args: FormatArguments) -> Format:
         raise BadRequest(f"format: one of {', '.join(CHOICES)}, not {args.to!r}")
     since = await call.read(formats.plain_since)
     if args.to == "plain" and not since:
-        size, quota = await call.read(lambda store: store.bytes_plain), _replica(call).settings.quota_bytes
+        size = await call.read(lambda store: store.bytes_plain)
+        quota = _replica(call).settings.quota_bytes
         if size > quota:
             raise Failed(
                 f"quota_bytes: in the plain format the keys take {format_size(size)}, and the store refuses writes "

@@ -19,7 +19,8 @@ from ...verbs.kv import BrowseArguments, DeleteArguments, GetArguments, ListKeys
 VALUE_BYTES_MAX = 1536 * 1024
 KEY_BYTES_MAX = 4096
 #: The longest wait of a watch for an event, and the time between two reads, in seconds.
-WATCH_S_MAX, WATCH_AGAIN_S = 60.0, 0.05
+WATCH_S_MAX = 60.0
+WATCH_AGAIN_S = 0.05
 #: The most revisions that one read of a watch scans.
 WATCH_REVISIONS_MAX = 2_000
 
@@ -89,7 +90,8 @@ async def list_keys(call: Call, args: ListKeysArguments) -> KeyList:
     prefix = (args.key or "/").encode()
 
     def read(store: Store) -> KeyList:
-        end, after_own = prefix_end(prefix), prefix_end(OWN_PREFIX)
+        end = prefix_end(prefix)
+        after_own = prefix_end(OWN_PREFIX)
         if _is_hidden(OWN_PREFIX, prefix) and OWN_PREFIX.startswith(prefix):  # there may be millions of them
             found = [*store.range(prefix, OWN_PREFIX, 0, args.limit), *store.range(after_own, end, 0, args.limit)]
             found = found[: args.limit] if args.limit > 0 else found
@@ -128,7 +130,8 @@ async def browse(call: Call, args: BrowseArguments) -> Folder:
         raise BadRequest("after: expected the value of 'next' from the previous page") from None
 
     def read(store: Store) -> Folder:
-        at, end = start, prefix_end(prefix) if prefix else b""
+        at = start
+        end = prefix_end(prefix) if prefix else b""
         entries: list[FolderEntry] = []
         while found := store.range(at, end, 0, 1):
             key, item = found[0]
@@ -166,7 +169,8 @@ async def watch(call: Call, args: WatchArguments) -> KeyEvents:
     """Wait for events; the answer is empty if there are none in time."""
     key = args.key.encode()
     end = prefix_end(key) if args.prefix else None
-    first, deadline = args.revision, call.actor.now() + min(args.wait, WATCH_S_MAX)
+    first = args.revision
+    deadline = call.actor.now() + min(args.wait, WATCH_S_MAX)
 
     def is_watched(changed: bytes) -> bool:
         inside = changed == key if end is None else key <= changed and (not end or changed < end)
@@ -182,7 +186,8 @@ async def watch(call: Call, args: WatchArguments) -> KeyEvents:
                     continue
                 shown = KeyEvent(**asdict(_shown(change.key, item)), type="put" if change.item else "delete")
                 if change.item is None:
-                    shown.value, shown.mod_revision = None, event.revision
+                    shown.value = None
+                    shown.mod_revision = event.revision
                 found.events.append(shown)
         return found
 

@@ -52,7 +52,8 @@ class CallerStatus(ReplicaStatus, frozen=True):
 
 async def show_raft(call: Call, _: Arguments) -> CallerStatus:
     """The cluster as this host's Raft peer sees it, and the problems of this machine."""
-    status, problems = await call.status(), call.actor.system.problems
+    status = await call.status()
+    problems = call.actor.system.problems
     return replace(
         CallerStatus(**{name: getattr(status, name) for name in ReplicaStatus.__struct_fields__}),
         problems=list(problems.texts),
@@ -63,10 +64,13 @@ async def show_raft(call: Call, _: Arguments) -> CallerStatus:
 
 
 def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition]) -> ClusterStatus:
-    voters, leader, authority = status.voters, status.leader, call.host.authority
+    voters = status.voters
+    leader = status.leader
+    authority = call.host.authority
     active = {*status.active, status.id} if leader == status.id else {status.id}
     cannot_write = {machine for machine, condition in found.items() if condition.cannot_write}
-    members, machines = [], call.fleet.machines()
+    members = []
+    machines = call.fleet.machines()
     for member in sorted({*voters, *status.learners}):
         info = status.info.get(member, MemberInfo("", "", ""))
         members.append(

@@ -35,9 +35,11 @@ from .quorum import stop_warnings
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400
 #: The most units, and refusals for each, that a message about a drain names.
-UNITS_SHOWN, REFUSALS_SHOWN = 10, 3
+UNITS_SHOWN = 10
+REFUSALS_SHOWN = 3
 #: Seconds between checks whether the remaining units can leave a machine; and so many times what one took.
-STUCK_CHECK_S, STUCK_CHECK_REST = 2.0, 4.0
+STUCK_CHECK_S = 2.0
+STUCK_CHECK_REST = 4.0
 _LEAVES_LAST = "leaves after the others"
 
 
@@ -59,7 +61,8 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
 
     revision = await change_orders(call, machine, with_drain, Request(Kind.DRAIN))
     if not args.no_block:
-        deadline, own = call.actor.now() + args.within, key_of(VOLUMES, machine, "")
+        deadline = call.actor.now() + args.within
+        own = key_of(VOLUMES, machine, "")
         await _wait_until_empty(call, machine, revision, deadline)
         while any(key.startswith(own) for key in fleet.items(VOLUMES)) and await call.until(
             lambda: is_occupied(fleet, machine) or None, movable.SETTLE_S
@@ -75,7 +78,8 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
 
 
 async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: float) -> None:
-    fleet, pause = call.fleet, STUCK_CHECK_S
+    fleet = call.fleet
+    pause = STUCK_CHECK_S
 
     def is_empty() -> bool | None:
         return (not is_occupied(fleet, machine) and fleet.revision(ORDERS) >= revision) or None
@@ -139,7 +143,9 @@ async def stranded(call: Call, machine: str) -> list[str]:
 async def _staying(call: Call, machine: str) -> dict[str, str]:
     """Why units cannot leave a machine; global units leave last, so they stay with the others."""
     images = _images(call.fleet, machine)
-    stuck, last, pace = _held(images, _left(call.fleet, machine).intersection(images.failed)), {}, Pace(call.actor)
+    stuck = _held(images, _left(call.fleet, machine).intersection(images.failed))
+    last = {}
+    pace = Pace(call.actor)
     async with view_of(call) as view:
         for unit in sorted(_left(call.fleet, machine)):
             spec = view.state.units.get(unit)
@@ -159,7 +165,8 @@ async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placemen
     for volume in movable.by_machine(spec, snapshot).get(machine, ()):
         if why := movable.failure(volume, snapshot):
             return f"stays with its volume {volume}, whose move has failed and will be repeated ({why})"
-    refusals, following = [], movable.by_machine(spec, snapshot)
+    refusals = []
+    following = movable.by_machine(spec, snapshot)
     for volume in set(homes.block_volumes(spec, snapshot)):
         for home in snapshot.volumes.copies(volume):
             following.setdefault(home, []).append(volume)

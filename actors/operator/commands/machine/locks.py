@@ -39,7 +39,9 @@ async def acquire(call: Call, args: AcquireArguments) -> Any:
     if not 0 <= args.wait <= WAIT_S_MAX:  # also refuses NaN
         raise BadRequest(f"--wait {args.wait}: seconds from 0 to {WAIT_S_MAX:g}")
     _check_client(call.fleet, args)
-    group, by, deadline = args.group or "default", args.by or "operator", call.actor.now() + args.wait
+    group = args.group or "default"
+    by = args.by or "operator"
+    deadline = call.actor.now() + args.wait
     is_unknown = args.by == locks.FLEET_LOCK and args.machine not in _machine_names(call.fleet)
     if blocker := await await_copies(call, args.machine, deadline, is_unknown):
         raise Reserved(f"{args.machine} must not reboot: {blocker}")
@@ -107,7 +109,8 @@ def _check_client(fleet: FleetMirror, args: HolderArguments) -> None:
     """Keep FleetLock's clients, which do not authenticate, away from the locks of machines that update themselves."""
     if args.by != locks.FLEET_LOCK:
         return
-    group, known = args.group or "default", fleet.items(LOCKS)
+    group = args.group or "default"
+    known = fleet.items(LOCKS)
     if len(known) >= CLIENT_GROUPS_MAX and key_of(LOCKS, group) not in known:
         raise Reserved(f"client_groups_max: there are {len(known)} groups already; an operator can add another one")
     if not fleet.is_ready(UPDATES):

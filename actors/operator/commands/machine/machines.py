@@ -36,7 +36,8 @@ from ..volume.storage import check_removal
 from . import quorum
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
-METADATA_MAX, METADATA_VALUE_MAX = 100, 256
+METADATA_MAX = 100
+METADATA_VALUE_MAX = 256
 #: Seconds for which a removal is recorded; the machine's certificate expires within that time.
 REMOVED_S = (CERTIFICATE_DAYS + 1) * 86400
 #: Seconds that another voter has to remove this one.
@@ -56,7 +57,8 @@ async def rows(call: Call, records: dict[str, MachineRecord]) -> list[MachineRow
     except Exception:  # the rest of the list is known without a quorum, too
         voters = set()
     found = await conditions(call, records, _members(fleet, records))
-    made, pace = list[MachineRow](), Pace(call.actor)
+    made = list[MachineRow]()
+    pace = Pace(call.actor)
     for machine, record in records.items():
         made.append(_row(fleet, machine, record, machine in voters, fleet.count_placed(machine), found[machine]))
         await pace.rows()
@@ -151,14 +153,16 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     if fleet.is_alive(machine):
         details.cannot = fleet.verdict(machine, record).inabilities()
     if drain is not None:
-        details.drain_reason, details.drain_deadline = drain.reason, drain.deadline
+        details.drain_reason = drain.reason
+        details.drain_deadline = drain.deadline
         details.leaving = units
     return details
 
 
 async def _other_voter(call: Call) -> str:
     """Another voter that works, preferably the leader; empty if there is none."""
-    fleet, status = call.fleet, await call.status()
+    fleet = call.fleet
+    status = await call.status()
     others = [voter for voter in sorted(status.voters) if voter != fleet.here and fleet.is_alive(voter)]
     return min(others, key=lambda voter: (voter != status.leader, fleet.is_stalled(voter)), default="")
 

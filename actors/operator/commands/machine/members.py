@@ -19,7 +19,8 @@ from ...call import Call
 from ...verbs.cluster import StoreArguments, TransferArguments, VoterList, VotersArguments
 
 #: The stores that can keep the log, and the seconds in which the new one must catch up.
-STORES, MOVE_S = (EXTERNAL, "built-in"), 30.0
+STORES = (EXTERNAL, "built-in")
+MOVE_S = 30.0
 
 
 async def promote(call: Call, args: MachineArguments) -> Any:

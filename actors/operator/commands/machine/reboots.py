@@ -57,7 +57,9 @@ def _claim(current: RebootRound, cluster: Cluster) -> Claim:
 
 async def outages(call: Call, args: RebootArguments) -> list[str]:
     """What is down while these machines reboot, and the work that is interrupted."""
-    chosen, status, found = _chosen(call, args), await call.status(), []
+    chosen = _chosen(call, args)
+    status = await call.status()
+    found = []
     if len(status.voters) < GUARDED_VOTERS_MIN and set(chosen) & set(status.voters):
         found.append("with fewer than three voters, the cluster has no quorum while one reboots")
     for machine in chosen[:EXAMINED_MAX]:

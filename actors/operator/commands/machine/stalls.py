@@ -33,11 +33,14 @@ async def stall_grace(call: Call, args: StallGraceArguments) -> StallGrace:
 async def end_grace(call: Call, args: EndGraceArguments) -> EndedGrace:
     """Ask the leader to spare a stalled machine no longer, and wait until its lease has run out."""
     machine = call.fleet.find_machine(args.machine)
-    name, key, deadline = call.fleet.machine_name(machine), key_of(STALLS, machine), call.actor.now() + args.within
+    name = call.fleet.machine_name(machine)
+    key = key_of(STALLS, machine)
+    deadline = call.actor.now() + args.within
     call.fleet.require(JUDGES_STALLS)
     lease = 0
     while (item := await call.read(lambda store: store.live.get(key))) is not None and lease in (0, item.lease):
-        lease, record = item.lease, StallRecord.load(item.value)
+        lease = item.lease
+        record = StallRecord.load(item.value)
         if not record.is_canceled:
             cancel = commands.put_leased(key, replace(record, is_canceled=True).dump(), lease)
             await call.transaction([commands.modified_at(key, item.mod)], [cancel])

@@ -41,7 +41,8 @@ class ActorRow(Struct):
 
 async def list_actors(call: Call, args: ListActorsArguments) -> list[Any]:
     """Actors of all machines that answer, or of this host only."""
-    fleet, here = call.fleet, call.host.machine
+    fleet = call.fleet
+    here = call.host.machine
     found: list[Any] = [
         ActorRow(
             path=box.path,

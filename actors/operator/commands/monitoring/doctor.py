@@ -69,7 +69,8 @@ from . import notify
 from .troubles import list_troubles, low_disks
 
 #: Seconds to wait for the first figures of hosts that have just started, and between two looks.
-FIGURES_S, AGAIN_S = SAMPLE_S + 1.0, 0.5
+FIGURES_S = SAMPLE_S + 1.0
+AGAIN_S = 0.5
 #: The versions whose hosts do not check themselves.
 _RETICENT = ("0.1.0", "0.2.0")
 #: The checks that rest on the stored records.
@@ -79,7 +80,8 @@ _OF_RECORDS = (Check.VERSIONS, Check.CERTIFICATES, Check.BACKUPS, Check.HEALTH_C
 async def check(call: Call, _: Arguments) -> Report:
     """Make all checks that a host can make."""
     findings = Findings()
-    troubles, status = await list_troubles(call, TroublesArguments()), await show_status(call, Arguments())
+    troubles = await list_troubles(call, TroublesArguments())
+    status = await show_status(call, Arguments())
     await call.actor.sleep(0)  # this and the following steps each look at all machines
     network = Network(call, status)
     await call.actor.sleep(0)
@@ -291,7 +293,8 @@ async def _check_units(call: Call, findings: Findings) -> None:
         return
     if services.unread:
         findings.skip(Check.HEALTH_CHECKS, f"the check timed out with {services.unread} unit files unread")
-    unchecked, pace = list[Problem](), Pace(call.actor)
+    unchecked = list[Problem]()
+    pace = Pace(call.actor)
     for problem in precautions.without_health_check(call.fleet, services):
         unchecked.append(problem)
         await pace.rows()
@@ -319,7 +322,8 @@ async def _check_units(call: Call, findings: Findings) -> None:
 async def _check_rehearsals(call: Call, findings: Findings) -> None:
     fleet = call.fleet
     for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
-        record, app = rehearsals_of(fleet, name), fleet.find(AppRecord, APPS, name)
+        record = rehearsals_of(fleet, name)
+        app = fleet.find(AppRecord, APPS, name)
         if fleet.unit(backup_unit(name)) is not None:
             findings.note(Check.BACKUPS, rehearsals.about_proof(name, record))
         if app is not None:

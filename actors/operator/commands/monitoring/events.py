@@ -26,7 +26,9 @@ from ...fleet_mirror import FleetMirror
 from ...verbs.cluster import CopyEventsArguments, EventsArguments
 
 #: The most revisions of the store that one answer scans, the most changes in them, and the most rows that it has.
-REVISIONS_MAX, CHANGES_MAX, ROWS_MAX = 2_000, 1_000, 1_000
+REVISIONS_MAX = 2_000
+CHANGES_MAX = 1_000
+ROWS_MAX = 1_000
 #: The most notices of missing events in one answer.
 NOTICES_MAX = 20
 OWN = b"/_argosy/"
@@ -58,7 +60,8 @@ async def show(call: Call, args: EventsArguments) -> Events:
     """The newest events, or those after a revision."""
     selection = _selection(call, args)
     recorder = call.actor.system.find(RECORDER)
-    found, troubles = None, list[str]()
+    found = None
+    troubles = list[str]()
     if recorder is None or (selection.after is not None and not selection.since):
         found = await _from_store(call, selection, has_archive=recorder is not None)
     if found is None:
@@ -108,7 +111,9 @@ def _selection(call: Call, args: EventsArguments) -> Selection:
 
 def _unknown_names(fleet: FleetMirror, selection: Selection) -> Iterator[str]:
     """Notices for an empty answer, which must not pass for good news if a name is mistyped."""
-    unit, app, machine = selection.unit, selection.app, selection.machine
+    unit = selection.unit
+    app = selection.app
+    machine = selection.machine
     text = "no event matches, and there is no {} {} now".format
     if unit and fleet.is_ready(UNITS) and not (fleet.unit(unit) or fleet.unit(template_of(unit))):
         yield text("unit", unit)
@@ -175,7 +180,10 @@ def _newest(store: Store, selection: Selection, offset: float) -> Found:
 
 def _scan(store: Store, events: Iterable[Event], selection: Selection, offset: float) -> tuple[list[EventRow], int]:
     """The selected events of as many revisions as one turn allows, and the last of these revisions."""
-    known, rows, changes, last = history.Names(store), list[EventRow](), 0, 0
+    known = history.Names(store)
+    rows = list[EventRow]()
+    changes = 0
+    last = 0
     for event in islice(events, REVISIONS_MAX):
         if len(rows) > selection.limit or changes >= CHANGES_MAX:
             break

@@ -32,7 +32,8 @@ PERIOD_S = 3600
 #: In a fleet of up to this many machines, all are asked; otherwise those that have the units, or that they have left.
 ASK_ALL_MAX = 32
 #: The most machines that are asked for one series, and the most instances whose machines are looked up.
-MACHINES_MAX, INSTANCES_MAX = 200, 2000
+MACHINES_MAX = 200
+INSTANCES_MAX = 2000
 #: Seconds that a machine has to answer.
 ANSWER_S = 3.0
 #: Machines that a notice names.
@@ -67,7 +68,8 @@ async def show_series(call: Call, args: SeriesArguments) -> Series:
     """The series of a unit, an application or a machine."""
     if sum(map(bool, (args.unit, args.app, args.machine))) != 1:
         raise BadRequest("usage is shown for a unit, an application or a machine: name exactly one")
-    fleet, now = call.fleet, call.wall()
+    fleet = call.fleet
+    now = call.wall()
     until = args.until or now
     since = args.since or until - PERIOD_S
     if args.until and since >= until:
@@ -134,7 +136,8 @@ async def _ask(
     call: Call, machines: list[str], units: list[str], grid: Grid, notices: list[str]
 ) -> list[tuple[str, Part]]:
     """The parts of the machines that answer; a notice names the others."""
-    fleet, parts = call.fleet, []
+    fleet = call.fleet
+    parts = []
     asked = [machine for machine in machines if fleet.is_alive(machine) or machine == fleet.here]
     command = figure_verbs.SERIES_HERE(grid.start, grid.step_s, grid.points, units)
     for machine, answer in zip(asked, await call.on_all([(m, command) for m in asked], ANSWER_S), strict=True):

@@ -32,7 +32,8 @@ LOG_SOURCES_MAX = 200
 ALL_SOURCES_MAX = 1000
 _SELECT_FEWER = "name fewer services, or some instances, as in: argosy unit logs 'NAME@1?'"
 #: Seconds that a machine has to answer, and one that has lost its lease.
-ANSWER_S, LOST_ANSWER_S = 15.0, 1.0
+ANSWER_S = 15.0
+LOST_ANSWER_S = 1.0
 #: Machines that a notice names.
 NAMES_MAX = 10
 
@@ -103,7 +104,9 @@ async def find_sources(call: Call, args: LogsArguments) -> Sources:
 
 async def _known(call: Call, pattern: str) -> list[str]:
     """The units that match, and are stored or still have a state."""
-    fleet, pace, found = call.fleet, Pace(call.actor), set[str]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    found = set[str]()
     if not _is_pattern(pattern):
         return [pattern] if fleet.unit(pattern) is not None or fleet.has_state(pattern) else []
     begins = re.split(r"[*?\[]", pattern, maxsplit=1)[0].encode()

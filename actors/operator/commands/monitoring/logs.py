@@ -79,7 +79,8 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
     else:
         _cut_excess(streams)
     for stream in streams if not args.notices else ():
-        stream.error, stream.notices = "; ".join(filter(None, [stream.error, *stream.notices])), []
+        stream.error = "; ".join(filter(None, [stream.error, *stream.notices]))
+        stream.notices = []
     return Logs(streams, found.notices, began)
 
 
@@ -95,7 +96,8 @@ def _fill(stream: LogStream, page: LogReply, args: LogsArguments) -> None:
         stream.position = stream.position or page.position
         stream.notices = ["not searched: the machine has version 0.2.0; read its log without --grep"]
     else:
-        stream.position, stream.notices = page.position, page.notices
+        stream.position = page.position
+        stream.notices = page.notices
         stream.lines = [line for line in page.lines if not 0 < args.until < line.time]
         if len(stream.lines) < len(page.lines) and not args.after:  # it has sent its last lines, whatever their time
             stream.notices = ["lines may be missing: the machine has version 0.2.0; use --until with --since or --all"]
@@ -123,7 +125,9 @@ def _defer_excess(streams: list[LogStream], after: dict[str, str]) -> None:
     for number, stream in enumerate(sorted(filter(lambda s: s.lines, streams), key=lambda s: s.lines[0].time)):
         budget -= sum(map(_size, stream.lines))
         if budget < 0 and number:
-            stream.position, stream.lines, stream.notices = after[stream.source], [], []
+            stream.position = after[stream.source]
+            stream.lines = []
+            stream.notices = []
 
 
 def _cut_excess(streams: list[LogStream]) -> None:
@@ -147,8 +151,10 @@ async def read_log(call: Call, args: LogArguments) -> LogReply:
         raise BadRequest(f"--lines: 0 to {LINES_MAX}, not {args.lines}")
     unit = names.parse(args.unit).full  # a name, and no path to another directory
     _check_filter(args)
-    processes, wanted = call.host.ports.processes, LogFilter(args.until, args.grep, args.ignore_case)
-    part, is_filtered = (unit, args.lines, args.after, args.since), bool(args.until or args.grep)
+    processes = call.host.ports.processes
+    wanted = LogFilter(args.until, args.grep, args.ignore_case)
+    part = (unit, args.lines, args.after, args.since)
+    is_filtered = bool(args.until or args.grep)
     if is_filtered:
         page = await call.actor.outcome(lambda done: processes.search_log(*part, wanted, done))
     else:
@@ -158,7 +164,8 @@ async def read_log(call: Call, args: LogArguments) -> LogReply:
 
 async def find_logs(call: Call, args: UnitsArguments) -> list[str]:
     """The units that have a log on this machine, of these full names and patterns."""
-    units, find = args.units, call.host.ports.processes.find_logs
+    units = args.units
+    find = call.host.ports.processes.find_logs
     found: list[str] = await call.actor.outcome(lambda done: find(units, lambda logged: done(logged, None)))
     return found
 

@@ -189,7 +189,8 @@ async def list_targets(call: Call, _: Arguments) -> list[TargetRow]:
 
 
 def _row(stored: _Stored, name: str, now: float) -> TargetRow:
-    target, test = stored.targets[name], stored.test(name)
+    target = stored.targets[name]
+    test = stored.test(name)
     last = delivery.last_result(target, test)
     at, error = (last.at, last.error) if last is not None else (None, "")
     state = "untried" if last is None else "failing" if error else "ok"

@@ -27,7 +27,8 @@ LISTED_MAX = 1_000
 
 async def list_operations(call: Call, _: Arguments) -> Operations:
     """List the operations that are not over."""
-    found, pace = [], Pace(call.actor)
+    found = []
+    pace = Pace(call.actor)
     for prefix, key, value in await call.read(_records):
         if (operation := _in_progress(call.fleet, prefix, name_in(prefix, key), value)) is not None:
             found.append(operation)

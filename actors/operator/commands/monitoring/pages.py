@@ -28,7 +28,8 @@ from ..unit import listings
 #: The most rows of one unit on a page: a global unit has one for each machine.
 COPIES_MAX = 10
 #: The rows that are made in one turn, and the names that are searched.
-TURN_ROWS, TURN_NAMES = 250, 50_000
+TURN_ROWS = 250
+TURN_NAMES = 50_000
 #: Seconds for which one command brings the index up to date; the next one continues.
 INDEXING_S = 1.0
 #: The states of machines, the most urgent first.
@@ -38,7 +39,8 @@ MACHINE_STATES = ("lost", "unknown", "quarantined", "rebooting", "draining", "dr
 async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:
     """A page of the units."""
     args.check(PAGE_STATES)
-    fleet, pending = call.fleet, 0
+    fleet = call.fleet
+    pending = 0
     machine = fleet.find_machine(args.machine) if args.machine else ""
     groups: Mapping[str, Sequence[str]]
     units: Sequence[str]
@@ -50,14 +52,16 @@ async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:
         groups = await _read_groups(_Reader(call, machine), sorted(call.fleet.units_on(machine)), args.app)
     else:
         index = await _updated_index(call)
-        groups, pending = _groups_of(index, args.app) if args.app else index.by_state, index.pending
+        groups = _groups_of(index, args.app) if args.app else index.by_state
+        pending = index.pending
     if args.search:
         groups = {state: await _search(call, units, args.search.lower()) for state, units in groups.items()}
     counts: Counter[str] = Counter()
     chosen: list[str] = []
     total = 0
     for state in PAGE_STATES:
-        units, shown_as = groups.get(state, ()), "unknown" if fleet.is_outdated else state
+        units = groups.get(state, ())
+        shown_as = "unknown" if fleet.is_outdated else state
         counts[shown_as] += len(units)
         if args.state in ("", shown_as):
             first = max(0, args.offset - total)
@@ -100,7 +104,8 @@ class _Reader:
     def page_rows(self, unit: str) -> list[PageRow]:
         """The worst rows of a unit."""
         fleet = self._call.fleet
-        rows, app = self._rows_of(unit), _app_of(fleet, unit)
+        rows = self._rows_of(unit)
+        app = _app_of(fleet, unit)
         return [
             PageRow(**asdict(row), app=app, state="unknown" if fleet.is_outdated else _state(row), copies=len(rows))
             for row in listings.as_seen(fleet, rows[:COPIES_MAX])
@@ -154,7 +159,9 @@ async def _read_groups(reader: _Reader, units: Iterable[str], app: str) -> dict[
 
 
 async def _search(call: Call, units: Sequence[str], text: str) -> list[str]:
-    everything, found = units[:], []  # the index changes between turns
+    # the index changes between turns
+    everything = units[:]
+    found = []
     for at in range(0, len(everything), TURN_NAMES):
         found += [unit for unit in everything[at : at + TURN_NAMES] if text in unit.lower()]
         await call.actor.sleep(0)
@@ -172,7 +179,8 @@ class MachinePage(Struct):
 async def list_machines(call: Call, args: PageArguments) -> MachinePage:
     """A page of the machines; ``search`` is a part of a name, an address, an id or a ``key=value`` of metadata."""
     args.check(MACHINE_STATES)
-    fleet, matches = call.fleet, _matcher(call.fleet, args.search.lower())
+    fleet = call.fleet
+    matches = _matcher(call.fleet, args.search.lower())
     counts: Counter[str] = Counter()
     found = []
     for number, key in enumerate(list(fleet.items(MACHINES)), 1):

@@ -47,9 +47,12 @@ from ...verbs.trouble import LIMIT_MAX, TroublesArguments
 from . import heartbeat
 
 #: Seconds to wait for the leader's answer, for the index, and for another actor of this host.
-LEADER_S, INDEX_S, ACTOR_S = 4.0, 1.5, 1.0
+LEADER_S = 4.0
+INDEX_S = 1.5
+ACTOR_S = 1.0
 #: Troubles that are put into words in one turn, and machines whose disks are looked at.
-TURN_TROUBLES, TURN_MACHINES = 100, 500
+TURN_TROUBLES = 100
+TURN_MACHINES = 500
 _OF_INGRESS = (Kind.ROUTE_DOWN, Kind.CERTIFICATE)
 _OF_PACKAGES = (Kind.UPDATES_FAILING, Kind.UPDATES_OVERDUE)
 _OF_UPDATES = (*_OF_PACKAGES, Kind.ROLLOUT_HALTED)
@@ -77,8 +80,11 @@ async def list_here(call: Call, args: TroublesArguments) -> Troubles:
 
 async def low_disks(call: Call, known: Iterable[Trouble]) -> tuple[list[Trouble], list[str]]:
     """The disks that are nearly full, unless they are ``known`` to be full; and the machines without figures."""
-    fleet, found, unseen = call.fleet, [], []
-    board, full = fleet.figures, {one.name for one in known if one.kind is Kind.DISK_FULL}
+    fleet = call.fleet
+    found = []
+    unseen = []
+    board = fleet.figures
+    full = {one.name for one in known if one.kind is Kind.DISK_FULL}
     for number, key in enumerate(list(fleet.items(MACHINES)), 1):
         figures = board.machine(machine := name_in(MACHINES, key))
         disk = max(figures.disks, key=lambda one: one.used, default=None) if figures is not None else None
@@ -103,14 +109,17 @@ class _Survey:
     """Collects the troubles of some kinds, and notes what could not be checked."""
 
     def __init__(self, call: Call, kinds: Collection[Kind], limit: int) -> None:
-        self._call, self._kinds, self._limit = call, kinds, limit
+        self._call = call
+        self._kinds = kinds
+        self._limit = limit
         self._index = call.fleet.index(TroubleIndex)
         self._found: list[Trouble] = []
         self._omitted = Counter[Kind]()
         self._unchecked: dict[Kind, str] = {}
 
     async def run(self, status: ReplicaStatus) -> None:
-        call, fleet = self._call, self._call.fleet
+        call = self._call
+        fleet = self._call.fleet
         here = status.name_of(call.host.machine)
         if not status.leader and fleet.is_outdated:
             self._found.append(machines.no_quorum(call.host.cluster, here, call.wall() - fleet.last_seen_s))
@@ -129,7 +138,8 @@ class _Survey:
         self._found = with_relapses(fleet, await with_lost_volumes(call, self._found), call.wall())
         if Kind.VOLUME_FULL in self._kinds:
             await self._check_reclaimed()
-        ledger, seen = storage_ledger.of_items(fleet.items).ledger, status_of(fleet.items(STATUS).get(STATUS))
+        ledger = storage_ledger.of_items(fleet.items).ledger
+        seen = status_of(fleet.items(STATUS).get(STATUS))
         self._found += storage.of_storage(
             call.host.cluster,
             ledger,
@@ -162,7 +172,8 @@ class _Survey:
         self._found = await with_circumstances(call, self._index.examiner, self._found)
 
     async def _read_index(self, status: ReplicaStatus) -> None:
-        call, index = self._call, self._index
+        call = self._call
+        index = self._index
         members = filter(call.fleet.is_alive, {*status.voters, *status.learners})
         index.tell(await conditions(call, {}, members))
         if not await index.catch_up(call.actor, INDEX_S):
@@ -193,7 +204,8 @@ class _Survey:
                 obstacles |= await self._call.ask(scheduler, Obstacles(refused[first : first + TURN_TROUBLES]), ACTOR_S)
         except Exception:  # it is being restarted; the units have no machine all the same
             return
-        pace, untried = Pace(self._call.actor), set[str]()
+        pace = Pace(self._call.actor)
+        untried = set[str]()
         for unit, at in waiting.items():
             if unit in reasons:
                 self._found[at] = units.refused(self._found[at], reasons[unit], obstacles.get(unit))
@@ -249,7 +261,9 @@ class _Survey:
         self._unchecked = {kind: why for kind in self._kinds if kind in kinds} | self._unchecked
 
     def answer(self, with_held: bool) -> Troubles:
-        listed, counts, omitted = [], Counter[Kind](), self._omitted.copy()
+        listed = []
+        counts = Counter[Kind]()
+        omitted = self._omitted.copy()
         for trouble in sorted((one for one in self._found if one.kind in self._kinds), key=urgency):
             if is_held(trouble) and trouble.is_planned and not with_held:
                 continue
@@ -257,6 +271,7 @@ class _Survey:
             if counts[trouble.kind] > self._limit:
                 omitted[trouble.kind] += 1
             else:
-                summary, reason = trouble.summary[:TEXT_CHARS_MAX], trouble.reason[:TEXT_CHARS_MAX]
+                summary = trouble.summary[:TEXT_CHARS_MAX]
+                reason = trouble.reason[:TEXT_CHARS_MAX]
                 listed.append(replace(trouble, summary=summary, reason=reason))
         return Troubles(listed, dict(+omitted), self._unchecked)

@@ -23,11 +23,13 @@ from ...refusals import REFUSALS_MAX
 from ...verbs.access import ACCESS_S, AuditLogArguments, GrantArguments, NameArguments
 
 #: The most names with access, and the most unit patterns of one name.
-GRANTS_MAX, PATTERNS_MAX = 1_000, 100
+GRANTS_MAX = 1_000
+PATTERNS_MAX = 100
 #: The longest unit pattern, in characters.
 PATTERN_CHARS_MAX = 256
 #: The shortest and the longest grant, in seconds.
-ACCESS_S_MIN, ACCESS_S_MAX = 60, 3650 * 86400
+ACCESS_S_MIN = 60
+ACCESS_S_MAX = 3650 * 86400
 
 
 class GrantedCertificate(Struct):
@@ -42,7 +44,9 @@ class GrantedCertificate(Struct):
 async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[str, str | float]:
     """Give a name a role; its certificate and its token of earlier grants have the new role, too."""
     args.check()
-    name, request, authority = args.name, args.request, call.host.authority
+    name = args.name
+    request = args.request
+    authority = call.host.authority
     if name == FOUNDER:
         raise BadRequest(f"{FOUNDER} is the name in the cluster's first certificate; choose another")
     asked = _asked(args, call.wall())
@@ -53,7 +57,8 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
         raise BadRequest("this cluster runs without TLS and has no certificates; --token gives access to its HTTP API")
     if request is not None and authority is not None and not authority.can_sign:
         raise CannotSignError
-    random, key = call.host.ports.rng.token(), key_of(ACCESS, name)
+    random = call.host.ports.rng.token()
+    key = key_of(ACCESS, name)
 
     def read(store: Store) -> tuple[Access | None, int, int]:
         item = store.live.get(key)
@@ -85,7 +90,9 @@ def _asked(args: GrantArguments, now: float) -> Access:
     """The access that is to be granted; raises :class:`BadRequest`."""
     if args.role not in list(Role):
         raise BadRequest(f"--role: expected one of {', '.join(Role)}, not {args.role!r}")
-    role, ttl_s, units = Role(args.role), args.ttl_s or ACCESS_S, tuple(args.units)
+    role = Role(args.role)
+    ttl_s = args.ttl_s or ACCESS_S
+    units = tuple(args.units)
     if not ACCESS_S_MIN <= ttl_s <= ACCESS_S_MAX:
         raise BadRequest(f"--ttl: {ACCESS_S_MIN} to {ACCESS_S_MAX} seconds, not {ttl_s}")
     if (role is Role.OPERATOR) != bool(units or args.applications):
@@ -133,7 +140,9 @@ async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
     def read(store: Store) -> dict[str, Access]:
         return {name_in(ACCESS, k): Access.load(i.value) for k, i in store.range(ACCESS, prefix_end(ACCESS))}
 
-    found, authority, now = await call.read(read), call.host.authority, call.wall()
+    found = await call.read(read)
+    authority = call.host.authority
+    now = call.wall()
     if authority is not None and FOUNDER not in found:
         found = {FOUNDER: Access(Role.ADMINISTRATOR, authority.ends()["authority"]), **found}
     return [
@@ -160,7 +169,8 @@ class AuditLines(Struct):
 
 async def show_log(call: Call, args: AuditLogArguments) -> AuditLines:
     """The audit log."""
-    lines, since = args.lines or 50, args.since
+    lines = args.lines or 50
+    since = args.since
     if not 0 < lines <= ENTRIES_MAX + REFUSALS_MAX:
         raise BadRequest(f"--lines: 1 to {ENTRIES_MAX + REFUSALS_MAX}, not {lines}")
 

@@ -28,7 +28,8 @@ from ...call import Authority, Call
 from ...verbs.identity import CertificateArguments, JoinArguments, ServerArguments, TokenArguments
 
 #: Shortest and longest time that a join token is valid, in seconds.
-TOKEN_S_MIN, TOKEN_S_MAX = 60, 7 * 86400
+TOKEN_S_MIN = 60
+TOKEN_S_MAX = 7 * 86400
 #: Seconds during which adding a member is retried: the cluster changes one member at a time.
 ADD_S = 12.0
 #: Seconds between two attempts.
@@ -58,13 +59,16 @@ def show_authority(call: Call, _: Arguments) -> dict[str, bytes | str]:
 
 async def make_token(call: Call, args: TokenArguments) -> dict[str, str | int]:
     """Create a join token for one host: an id, a secret, and the digest of the authorities."""
-    pin, ttl_s = fingerprint(_authority(call).certificates), args.ttl_s
+    pin = fingerprint(_authority(call).certificates)
+    ttl_s = args.ttl_s
     if not TOKEN_S_MIN <= ttl_s <= TOKEN_S_MAX:
         raise BadRequest(f"--ttl: {TOKEN_S_MIN} to {TOKEN_S_MAX} seconds, not {ttl_s}")
     if args.role not in ("voter", "agent"):
         raise BadRequest(f"--role: voter or agent, not {args.role!r}")
     draw = call.host.ports.rng.token
-    ident, secret, lease = draw()[:12], draw(), int(draw()[:15], 16) + 1
+    ident = draw()[:12]
+    secret = draw()
+    lease = int(draw()[:15], 16) + 1
     record = JoinToken(_digest(secret.encode()), args.role)
     await call.change(commands.lease_grant(lease, ttl_s * 1000))
     await call.change(commands.put_leased(key_of(TOKENS, ident), record.dump(), lease))
@@ -96,7 +100,8 @@ async def join(call: Call, args: JoinArguments) -> Joined:
     ident, _, secret = args.token.partition(".")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", args.name):
         raise BadRequest(f"--name {args.name!r}: use only letters, digits, '.' and '-'")
-    key, new_id = key_of(TOKENS, ident), call.host.ports.rng.token()
+    key = key_of(TOKENS, ident)
+    new_id = call.host.ports.rng.token()
 
     def read(store: Store) -> tuple[JoinToken | None, int, bool]:
         item = store.live.get(key)

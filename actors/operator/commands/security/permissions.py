@@ -51,7 +51,8 @@ def _refusal(definition: Definition[Any] | None, call: Call, command: Command) -
     if issubclass(definition.arguments, FilesArguments):
         return f"{command.verb} takes files, which are checked only when it is executed"
     try:
-        arguments, fleet = definition.read(command), call.fleet
+        arguments = definition.read(command)
+        fleet = call.fleet
         right = definition.required(arguments)
         rights.check(call.access, command.verb, right, arguments, fleet.stored_units, fleet.states_of)
     except (ArgosyError, names.NameError_) as error:

@@ -50,7 +50,8 @@ async def put(call: Call, args: SetArguments) -> bool:
 
     With ``confirms``, the answer is False if those units may have been deployed with another value.
     """
-    name, value = args.stored_name(), args.value
+    name = args.stored_name()
+    value = args.value
     if args.registry:
         await _change_login(call, args, {"username": args.username, "password": args.password})
         return True
@@ -94,7 +95,8 @@ async def _replaces_value(call: Call, name: str, value: bytes) -> bool:
 
 async def _change_login(call: Call, args: SecretArguments, login: Login | None) -> None:
     """Store or delete one of a registry's logins."""
-    name, path = args.stored_name(), logins.split(args.registry)[1]
+    name = args.stored_name()
+    path = logins.split(args.registry)[1]
     if path and login is not None:
         call.fleet.require(LOGS_IN_BY_PATH)
     item = await call.read(lambda store: store.live.get(key_of(SECRETS, name)))

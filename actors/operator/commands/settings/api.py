@@ -29,7 +29,9 @@ _APPLICATION_CHARS = 20_000
 
 async def export(call: Call, _: Arguments) -> model.Settings:
     """Return the settings, without any secret."""
-    stored, pace, applications = await call.read(StoredSettings), Pace(call.actor), {}
+    stored = await call.read(StoredSettings)
+    pace = Pace(call.actor)
+    applications = {}
     for name in stored.application_names():
         if (app := stored.application(name)) is not None:
             applications[name] = replace(app, backup=_without_password(app.backup))
@@ -46,7 +48,8 @@ async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
     """Return the commands that give the cluster these settings, after the checks that need no change."""
     await call.fleet.wait_until_ready()
     call.fleet.require(APPLIES_SETTINGS)
-    wanted, planner = args.settings, Planner(call)
+    wanted = args.settings
+    planner = Planner(call)
     if len(wanted.applications) > APPS_MAX:
         raise BadRequest(f"apps_max: a cluster has at most {APPS_MAX} applications")
     stored = await call.read(StoredSettings)

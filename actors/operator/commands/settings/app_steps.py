@@ -46,7 +46,8 @@ class AppPlanner:
 
         Routes come before a conversion makes another release.  Conversions come before they could disturb a backup.
         """
-        section, subject = self._planner.section, f"applications.{self._name}"
+        section = self._planner.section
+        subject = f"applications.{self._name}"
         await section(subject, self._plan_own(wanted))
         if not self._is_live:
             return
@@ -94,7 +95,8 @@ class AppPlanner:
             planner.step(changes.values(), command)
 
     async def _plan_routes(self, wanted: model.AppSettings, enables_ingress: bool) -> None:
-        current, new = routes_of(self._current.routes or ()), routes_of(wanted.routes or ())
+        current = routes_of(self._current.routes or ())
+        new = routes_of(wanted.routes or ())
         # A route often replaces a proxy that is omitted, so the deployment for the omissions also gets the routes.
         if wanted.routes is None or new == current or self._changes_omissions(wanted):
             return
@@ -110,7 +112,8 @@ class AppPlanner:
         """Return the command that would store the wanted choices."""
         options = []
         if wanted.routes is not None:
-            old, new = routes_of(self._current.routes or ()), routes_of(wanted.routes)
+            old = routes_of(self._current.routes or ())
+            new = routes_of(wanted.routes)
             added = (choice for subject, choice in new.items() if old.get(subject) != choice)
             options += [("--route", f"{choice.service}={choice.value}") for choice in added]
             options += [("--no-route", subject) for subject in sorted(old.keys() - new.keys())]
@@ -126,7 +129,8 @@ class AppPlanner:
         return argosy("app", "deploy", "PATH", "--name", self._name, *(word for option in options for word in option))
 
     async def _plan_volume(self, name: str, wanted: model.VolumeSettings, has_storage: bool, local: set[str]) -> None:
-        planner, path = self._planner, host_paths.normalized(name) if name.startswith("/") else ""
+        planner = self._planner
+        path = host_paths.normalized(name) if name.startswith("/") else ""
         volume = host_paths.volume_of(self._name, path) if path else name
         if not volume.startswith(scoped(self._name, "")):
             raise BadRequest(f"expected a host path, or a name from 'argosy volume list' like {self._name}.data")
@@ -187,7 +191,8 @@ class AppPlanner:
         args = rehearsal_verbs.ScheduleArguments(self._name, every)
         if wanted.tests is not None:
             probes = app_rehearsals.checked_tests(self._name, tuple(map(_probe, wanted.tests)), self._parts())
-            args, wanted = replace(args, tests=probes), replace(wanted, tests=tests_of(probes))
+            args = replace(args, tests=probes)
+            wanted = replace(wanted, tests=tests_of(probes))
         if isinstance(wanted, model.UpdateSettings):
             args = replace(args, min_age=wanted.min_age, compares=wanted.compare, maintenance=wanted.maintenance)
         if changes := differences(current, wanted):

@@ -45,7 +45,8 @@ async def plan_backup(planner: Planner, name: str, current: BackupSettings | Non
     repository = _checked_repository(name, new)
     check_calendar(wanted.every, planner.call.wall())
     await planner.require_secrets(*backups.secrets_of(repository))
-    changes, timer = differences(current, wanted), tasks.backup_timer(name)
+    changes = differences(current, wanted)
+    timer = tasks.backup_timer(name)
     if new.every == NEVER and changes.keys() & {"every", "repository"} and planner.call.fleet.unit(timer) is not None:
         planner.step([changes.pop("every", "remove the stopped timer")], unit_verbs.DESTROY([timer]))
     if not changes:
@@ -61,11 +62,14 @@ async def plan_backup(planner: Planner, name: str, current: BackupSettings | Non
     Policy(new.keep or KEEP_ALL).changed(policy, 0.0)  # it refuses rules that contradict each other
     every = "" if new.every == NEVER else new.every or ""
     args = app_verbs.BackupArguments(name, repository, every, None, wanted.max_pause, policy)
-    risk, warning = None, _STARTS
+    risk = None
+    warning = _STARTS
     if current is not None and _keeps_less(current, new):
-        risk, warning = Risk.RETENTION, f"{_STARTS}, and deletes those that the new rules do not keep"
+        risk = Risk.RETENTION
+        warning = f"{_STARTS}, and deletes those that the new rules do not keep"
     elif current is not None and (loss := _lost_history(current, new, planner.call.wall())):
-        risk, warning = Risk.RETENTION, f"{_STARTS}, and {loss}"
+        risk = Risk.RETENTION
+        warning = f"{_STARTS}, and {loss}"
     elif "repository" in changes and (deleted := await _deleted_by(planner.call, args)):
         risk = Risk.RETENTION
         warning = f"{_STARTS}, and deletes {deleted} of those that this cluster has made there before"
@@ -100,7 +104,8 @@ def _lost_history(old: BackupSettings, new: BackupSettings, now: float) -> str:
     """Say so if a denser schedule displaces older backups sooner, and no rule by age keeps them instead."""
     if not old.keep or not new.keep or old.every == new.every:
         return ""
-    before, after = _interval(old.every, now), _interval(new.every, now)
+    before = _interval(old.every, now)
+    after = _interval(new.every, now)
     if not before or not after:
         return ""
     by_age = ((getattr(new, rule) or 0) * period for rule, period in _PERIODS.items() if period * _TOLERANCE <= before)
@@ -115,7 +120,8 @@ def _interval(every: str | None, now: float) -> float:
     """Return the mean seconds between the next backups of a schedule; 0 if it does not repeat."""
     if not every or every == NEVER:
         return 0.0
-    schedule, times = calendar.parse(every), [now]
+    schedule = calendar.parse(every)
+    times = [now]
     while len(times) <= _SAMPLES and (due := schedule.next_after(times[-1], UTC)) is not None:
         times.append(due)
     return (times[-1] - times[1]) / (len(times) - 2) if len(times) > 2 else 0.0

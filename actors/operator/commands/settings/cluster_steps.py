@@ -43,7 +43,8 @@ async def plan_cluster(planner: Planner, current: model.ClusterSettings, wanted:
     if changes := differences(current, wanted, "stall_grace"):
         planner.step(changes.values(), cluster_verbs.STALL_GRACE(wanted.stall_grace))
     initial = retention.INITIAL
-    revisions, age = current.history_revisions or initial.revisions, current.history_age or initial.age_ms // 1000
+    revisions = current.history_revisions or initial.revisions
+    age = current.history_age or initial.age_ms // 1000
     current = replace(current, history_revisions=revisions, history_age=age)
     if changes := differences(current, wanted, "history_revisions", "history_age"):
         command = cluster_verbs.HISTORY(wanted.history_revisions or 0, wanted.history_age or 0)
@@ -166,7 +167,8 @@ async def plan_system_updates(
 
 async def plan_target(planner: Planner, name: str, current: model.Settings, wanted: model.Settings) -> None:
     """Plan one target of notifications."""
-    secret, exists = wanted.notifications[name].url_secret, name in current.notifications
+    secret = wanted.notifications[name].url_secret
+    exists = name in current.notifications
     if len({*current.notifications, *wanted.notifications}) > TARGETS_MAX and not exists:
         raise Failed(f"targets_max: a cluster has at most {TARGETS_MAX} targets")
     if not (url := await planner.new_credential(SECRETS_PREFIX + name, secret, can_keep=exists)):

@@ -32,7 +32,8 @@ async def plan_ingress(planner: Planner, current: model.IngressSettings | None, 
     changes = [*own.values()] if current is not None else ["enable the ingress", *own.values()]
     options: dict[str, object] = {name: getattr(wanted, name) for name in own}
     current = current or model.IngressSettings()
-    risk, warnings = None, []
+    risk = None
+    warnings = []
 
     acme = wanted.acme or model.AcmeSettings()
     shared = wanted.floating or model.FloatingSettings()
@@ -112,7 +113,8 @@ async def _floating(
         wanted = replace(wanted, addresses=floating.parse_addresses(wanted.addresses))
     if wanted.endpoint:
         wanted = replace(wanted, endpoint=wanted.endpoint.rstrip("/"))
-    changed, after = differences(before, wanted), merged(before, wanted)
+    changed = differences(before, wanted)
+    after = merged(before, wanted)
     if after.provider not in (*Provider, "vrrp"):
         raise BadRequest(f"floating.provider: expected {', '.join(Provider)} or vrrp")
     if after.provider == Provider.COMMAND and wanted.provider and not after.command:

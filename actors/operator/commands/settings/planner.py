@@ -114,13 +114,15 @@ def differences(current: _S | None, wanted: _S, *names: str) -> dict[str, str]:
     """Describe each mentioned value that differs, by its field.  Only ``names`` are compared, if any are given."""
     found = {}
     for field in fields_of(type(wanted)):
-        old, new = getattr(current, field.name, None), getattr(wanted, field.name)
+        old = getattr(current, field.name, None)
+        new = getattr(wanted, field.name)
         if field.name in _SUPPLIED or (names and field.name not in names):
             continue
         if new is None or new == old or (old is None and new in ("", ())):
             continue
         if field.name == "repository":
-            old, new = old and masked(old), masked(new)
+            old = old and masked(old)
+            new = masked(new)
         shape = shape_of(field.type)
         before = "" if old in (None, "", ()) else f"{_shown(old, shape)} -> "
         found[field.name] = f"{field.encode_name}: {before}{_shown(new, shape)}"

@@ -58,7 +58,8 @@ async def plan_routes(planner: Planner, name: str, current: Routes, wanted: Rout
 
     ``enables_ingress``: an earlier step of the plan does that.
     """
-    call, record = planner.call, find_app(planner.call.fleet, name)
+    call = planner.call
+    record = find_app(planner.call.fleet, name)
     live = contents(call.fleet, name, record.current)
     if not _is_from_compose(record, live):
         raise ComposeFileNeeded("if its project is a folder of unit files, write Route= there; otherwise deploy it")
@@ -105,7 +106,8 @@ def _is_from_compose(record: AppRecord, live: Contents) -> bool:
 
 def _changes(current: Routes, wanted: Routes) -> Iterator[str]:
     for subject in sorted({*current, *wanted}):
-        old, new = current.get(subject), wanted.get(subject)
+        old = current.get(subject)
+        new = wanted.get(subject)
         if old is not None and new is None:
             yield f"remove {_spelled(old)}; the next deployment publishes the ports that it has replaced"
         elif old is None and new is not None:

@@ -111,7 +111,8 @@ class StoredSettings:
         """Return all other settings."""
         network = self._find(network_records.NetworkConfig, network_records.CONFIG)
         metrics = self._find(MetricsConfig, METRICS)
-        policy, backup = self._find(Policy, UPDATE_POLICY), self._backup(tasks.WHOLE_CLUSTER)
+        policy = self._find(Policy, UPDATE_POLICY)
+        backup = self._backup(tasks.WHOLE_CLUSTER)
         return model.Settings(
             cluster=self._cluster(),
             machines=self._machines(),
@@ -128,7 +129,8 @@ class StoredSettings:
         )
 
     def _cluster(self) -> model.ClusterSettings:
-        voters, grace = self._find(VoterCount, ELECTORATE), self._find(GracePeriod, GRACE)
+        voters = self._find(VoterCount, ELECTORATE)
+        grace = self._find(GracePeriod, GRACE)
         prefix = locks.LOCKS_PREFIX
         groups = (locks.load(self._values[key_of(prefix, name)], name) for name in self._names[prefix])
         return model.ClusterSettings(
@@ -240,7 +242,8 @@ class StoredSettings:
     def _volumes_of(self, application: str) -> dict[str, model.VolumeSettings]:
         found = {}
         for volume in self._volumes.get(application, ()):
-            record, path = self._find(ReplicatedVolume, key_of(REPLICATED, volume)), host_paths.path_of(volume)
+            record = self._find(ReplicatedVolume, key_of(REPLICATED, volume))
+            path = host_paths.path_of(volume)
             if record is not None and record.is_active and volume.startswith(scoped(application, "")):
                 found[path or volume] = model.VolumeSettings(record.kind, None if record.grows else record.size)
             elif path:

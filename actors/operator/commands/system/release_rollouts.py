@@ -148,7 +148,8 @@ async def status(call: Call, args: ChannelArguments) -> ChannelStatus:
         try:
             target = release.statement(channel.releases[rollout.sequence].signed)
         except ReleaseError as error:  # another program stored it
-            answer.verdict, answer.halted = f"no machine installs it: {error}", True
+            answer.verdict = f"no machine installs it: {error}"
+            answer.halted = True
         else:
             verdict = waves.verdict_of(rollout, target, updates, alive, call.wall())
             answer.verdict = verdict.halted or verdict.reason

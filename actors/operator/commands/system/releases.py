@@ -71,7 +71,8 @@ async def read_channel(call: Call, args: ChannelArguments) -> Channel:
     name = args.channel or CHANNEL
     if not release.is_channel(name):
         raise BadRequest(f"--channel {name!r}: {release.CHANNEL_FORM}")
-    prefix, key = key_of(RELEASES, name, ""), key_of(ROLLOUTS_OF_RELEASES, name)
+    prefix = key_of(RELEASES, name, "")
+    key = key_of(ROLLOUTS_OF_RELEASES, name)
 
     def read(store: Store) -> tuple[list[tuple[bytes, Item]], Item | None]:
         return list(store.range(prefix, prefix_end(prefix))), store.live.get(key)
@@ -104,7 +105,8 @@ async def publish(call: Call, args: PublishArguments) -> PublishedRelease:
         raise BadRequest(
             f"{len(missing)} pieces of version {statement.version} are missing on this machine: send them first"
         )
-    same, newest = channel.releases.get(statement.sequence), max(channel.releases, default=0)
+    same = channel.releases.get(statement.sequence)
+    newest = max(channel.releases, default=0)
     if same is not None and same.signed["manifest"] != statement.manifest:
         raise BadRequest(f"sequence {statement.sequence} is taken in channel {channel.name}")
     if newest > statement.sequence:
@@ -137,7 +139,8 @@ class ReleaseRow(Struct):
 
 async def list_releases(call: Call, args: ChannelArguments) -> list[ReleaseRow]:
     """The releases of a channel, the newest first."""
-    channel, now = await read_channel(call, args), call.wall()
+    channel = await read_channel(call, args)
+    now = call.wall()
     wanted = channel.rollout.sequence if channel.rollout is not None else 0
     statements = {sequence: envelope.signed for sequence, envelope in channel.releases.items()}
     return [

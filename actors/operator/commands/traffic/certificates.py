@@ -46,7 +46,8 @@ from ...verbs.certificate import AddArguments, AuthorityArguments, CertificateAr
 from ..security.secrets import KEYS_S
 
 #: Seconds to wait for the leader to create the authority, and between two reads.
-AUTHORITY_S, AGAIN_S = 20.0, 0.1
+AUTHORITY_S = 20.0
+AGAIN_S = 0.1
 _NAME = re.compile(r"[a-z0-9*_-][a-z0-9._-]{0,252}\Z")
 
 
@@ -150,7 +151,8 @@ async def add(call: Call, args: AddArguments) -> Added:
     encrypted = await call.ask(_keys(call), Encrypt(record.secret, issued.pem), KEYS_S)
     stored = await call.read(_Stored)
     known = stored.inventory.certificates
-    old, serves = known.get(record.id), stored.served_by(record, record)
+    old = known.get(record.id)
+    serves = stored.served_by(record, record)
     if old is None and sum(other.source is Source.OPERATOR for other in known.values()) >= ADDED_MAX:
         raise Failed(f"certificates_max: {ADDED_MAX} certificates have been added already; remove one first")
     if old is not None and not args.force:
@@ -164,7 +166,8 @@ async def add(call: Call, args: AddArguments) -> Added:
 
 
 async def _checked(call: Call, pem: bytes) -> Issued:
-    issuer, now = call.host.ports.issuer, call.wall()
+    issuer = call.host.ports.issuer
+    now = call.wall()
     if issuer is None or _keys(call) is None:
         raise BadRequest("this host runs only the store, and has no certificates")
     if len(pem) > BUNDLE_BYTES_MAX:
@@ -208,7 +211,8 @@ class Renewal(Struct):
 
 async def renew(call: Call, args: CertificateArguments) -> Renewal:
     """Make the renewal of a certificate due, and end the back-off of its host name."""
-    stored, now = await call.read(_Stored), call.wall()
+    stored = await call.read(_Stored)
+    now = call.wall()
     inventory = stored.inventory
     record = _find(inventory, args.name, [Source.ACME, Source.INTERNAL, Source.OPERATOR])
     if record.source is Source.OPERATOR:
@@ -216,7 +220,8 @@ async def renew(call: Call, args: CertificateArguments) -> Renewal:
     host = record.name
     if host not in stored.served_by(record):
         raise Failed(f"no route uses {record.id}, so it is not renewed")
-    order_key, due = key_of(ORDERS, host), commands.put(record.key, replace(record, renew_at=now).dump())
+    order_key = key_of(ORDERS, host)
+    due = commands.put(record.key, replace(record, renew_at=now).dump())
     guards = [stored.unchanged(record.key), stored.unchanged(order_key)]
     if not inventory.needs_acme(inventory.hosts()[host], record):
         if record.source is Source.ACME:
@@ -233,7 +238,8 @@ async def renew(call: Call, args: CertificateArguments) -> Renewal:
 
 async def authority(call: Call, args: AuthorityArguments) -> AuthorityRecord:
     """The authority of internal certificates, which the leader creates once the ingress is enabled."""
-    stored, deadline = await call.read(_Stored), call.actor.now() + AUTHORITY_S
+    stored = await call.read(_Stored)
+    deadline = call.actor.now() + AUTHORITY_S
     if stored.inventory.config is None and (args.replace or stored.inventory.authority is None):
         raise Failed("the ingress is not enabled, so it has no certificate authority yet; run: argosy ingress enable")
     if args.replace:

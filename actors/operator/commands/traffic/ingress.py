@@ -35,7 +35,8 @@ from .ingress_election import Steering, change_election, refuse_unsuitable_optio
 from .ingress_front import changed_floating, floating_of, front_of, holdings
 
 #: Seconds between two looks at the machines, and that one must have had a problem before ``enable`` stops waiting.
-POLL_S, PATIENCE_S = 0.1, 3.0
+POLL_S = 0.1
+PATIENCE_S = 3.0
 #: Seconds for which the machines must agree on the holder: longer than one that hears nothing waits to take over.
 AGREED_S = 5.0
 _KEYS = CONFIG, key_of(UNITS, UNIT), FRONT, FLOATING, key_of(UNITS, FLOATING_UNIT)
@@ -56,9 +57,11 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
     await call.fleet.wait_until_ready()
     call.fleet.require(HAS_INGRESS)
     args = await _with_token(call, args)
-    config, deadline = await _store(call, args), call.actor.now() + args.within
+    config = await _store(call, args)
+    deadline = call.actor.now() + args.within
     call.repeat_reads_until(deadline)
-    last, since = list[ProxyRow](), call.actor.now()
+    last = list[ProxyRow]()
+    since = call.actor.now()
     while True:
         rows, now = (
             proxy_rows(call.fleet, config, await call.read(lambda store: items_below(store, SERVING))),
@@ -66,7 +69,8 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
         )
         await note_holdings(call, rows)
         if rows != last:
-            last, since = rows, now
+            last = rows
+            since = now
         if now - since >= _settled_after_s(rows):
             return rows
         if now >= deadline:
@@ -139,10 +143,12 @@ async def _store(call: Call, args: EnableArguments) -> IngressConfig:
             wanted = f" has the metadata {' and '.join(config.machine_metadata)}" if config.machine_metadata else ""
             raise BadRequest(f"no machine that takes units{wanted}; 'argosy machine list' shows them")
         _, proxy_item, front_item, floating_item, announcer_item = items
-        front, steering = front_of(call, front_item, args), await call.read(Steering)
+        front = front_of(call, front_item, args)
+        steering = await call.read(Steering)
         election = await change_election(call, steering, floating_item, config, args)
         floating = await floating_of(call, floating_item, config, election.vrrp)
-        proxy, announcer = _launched(UNIT, unit_file(config.machine_metadata), proxy_item), None
+        proxy = _launched(UNIT, unit_file(config.machine_metadata), proxy_item)
+        announcer = None
         if floating is not None:
             text = keepalived.unit_file(config.machine_metadata, floating.secret)
             announcer = _launched(FLOATING_UNIT, text, announcer_item)
@@ -192,9 +198,12 @@ def _machines(fleet: FleetMirror, config: IngressConfig) -> list[str]:
 
 def proxy_rows(fleet: FleetMirror, config: IngressConfig, serving: dict[bytes, Item]) -> list[ProxyRow]:
     """The machines that run HAProxy or should; ``serving``: the items below ``SERVING``."""
-    states, record, rows = fleet.states_of(UNIT), fleet.unit(UNIT), []
+    states = fleet.states_of(UNIT)
+    record = fleet.unit(UNIT)
+    rows = []
     for machine in {*_machines(fleet, config), *states}:
-        name, state = fleet.machine_name(machine), states.get(machine)
+        name = fleet.machine_name(machine)
+        state = states.get(machine)
         if record is None or record.desired is not Desired.LAUNCHED:
             rows.append(ProxyRow(name, "failing", f"{UNIT} is stopped; 'argosy ingress enable' starts it"))
         elif state is None or state.run_id != record.on(machine).run_id:
@@ -220,7 +229,8 @@ def _running_proxy(fleet: FleetMirror, machine: str) -> ProxyRow:
 
 async def disable(call: Call, args: DisableArguments) -> bool:
     """Remove the settings and HAProxy's unit, and wait until it has stopped; returns whether it was enabled."""
-    fleet, units = call.fleet, (UNIT, FLOATING_UNIT)
+    fleet = call.fleet
+    units = (UNIT, FLOATING_UNIT)
     await fleet.wait_until_ready()
     if not await call.read(lambda store: CONFIG in store.live):
         return False

@@ -58,7 +58,8 @@ async def enable(call: Call, args: DnsArguments) -> DnsChange:
     """Show how the records change, and unless it is a dry run, hand them to the leader and wait for its update."""
     await call.fleet.wait_until_ready()
     call.fleet.require(STEERS_VISITORS)
-    settings, stored = checked_settings(call, args), await call.read(Steering)
+    settings = checked_settings(call, args)
+    stored = await call.read(Steering)
     healthy = {machine: stored.candidates[machine] for machine in staying(stored.candidates)}
     if not healthy:
         raise Failed("no machine serves the ingress; run 'argosy ingress enable' first")

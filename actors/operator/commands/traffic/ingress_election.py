@@ -95,7 +95,8 @@ class Steering:
         """The part of each serving machine in the elected address, by name."""
         if self.election is None:
             return {}
-        holder, found = self.holder, {}
+        holder = self.holder
+        found = {}
         for machine, candidate in self.candidates.items():
             if self.election.cluster != cluster:
                 state = "unknown"
@@ -239,7 +240,8 @@ async def _steps(
 
 async def _inspect_machines(call: Call, election: Election, config: IngressConfig) -> Mapping[str, Inspection]:
     """The addresses of the ingress machines that are up; fails unless each of them could serve the address."""
-    fleet, selected = call.fleet, []
+    fleet = call.fleet
+    selected = []
     for machine, record in fleet.machines().items():
         if (host := floats.peer_host(record)) in election.addresses:
             raise BadRequest(f"--floating-address: {host} is the address of {record.name}; choose an unused one")
@@ -289,7 +291,8 @@ async def _check_write_access(call: Call, account: Account, assignment: Assignme
 async def confirm(call: Call, _: Arguments) -> list[str]:
     """Let a restored cluster use the settings of the one that it replaces; returns the addresses and names."""
     await call.fleet.wait_until_ready()
-    stored, cluster = await call.read(Steering), call.host.cluster
+    stored = await call.read(Steering)
+    cluster = call.host.cluster
     steps: list[Operation] = []
     taken: list[str] = []
     if stored.election is not None and stored.election.cluster != cluster and stored.config is not None:
@@ -340,8 +343,10 @@ async def inspect_here(call: Call, args: InspectArguments) -> Inspection:
 
 async def run_command_here(call: Call, args: RunCommandArguments) -> CommandFailure | None:
     """Run ``--floating-command``, provided that a quorum confirms this machine as the chosen one."""
-    election, holder = await _stored_here(call, ELECTION), await _stored_here(call, HOLDER)
-    port, machine = call.host.ports.local_addresses, call.host.machine
+    election = await _stored_here(call, ELECTION)
+    holder = await _stored_here(call, HOLDER)
+    port = call.host.ports.local_addresses
+    machine = call.host.machine
     if port is None or election is None or holder is None or Holder.load(holder).chosen != machine:
         return CommandFailure(Obstacle.UNAVAILABLE, "the command was not run, because another holder has been chosen")
     run = partial(port.run_command, Election.load(election), call.fleet.machine_name(machine), args.secret)

@@ -120,7 +120,8 @@ async def holdings(call: Call, within: float = ANSWER_S, linearizable: bool = Tr
         return {}
     asked = list(filter(call.fleet.is_alive, Floating.load(item.value).peers))
     command = ingress_verbs.HOLDING_HERE(revision=item.mod)
-    answers, found = await call.on_all([(machine, command) for machine in asked], within), {}
+    answers = await call.on_all([(machine, command) for machine in asked], within)
+    found = {}
     for machine, answer in zip(asked, answers, strict=True):
         try:
             holding = msgspec.convert(answer, Holding)

@@ -49,7 +49,9 @@ async def find_here(call: Call, args: LogsArguments) -> list[Request]:
 
 async def show(call: Call, args: LogsArguments) -> Logs:
     """Merge the logs of the machines that serve."""
-    fleet, search, logs = call.fleet, _search(args), Logs([], [])
+    fleet = call.fleet
+    search = _search(args)
+    logs = Logs([], [])
     await fleet.wait_until_ready()
     serving = await call.read(lambda store: items_below(store, SERVING), linearizable=False)
     asked = [fleet.find_machine(args.machine)] if args.machine else [name_in(SERVING, key) for key in serving]

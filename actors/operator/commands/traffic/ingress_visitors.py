@@ -60,7 +60,8 @@ async def approaches(call: Call, _: Arguments) -> Approaches:
 
 
 def _plan(call: Call, stored: Steering) -> TourPlan:
-    election, holder = stored.election, stored.holder
+    election = stored.election
+    holder = stored.holder
     if election is None or not election.addresses:
         raise Failed("the test needs a floating address that the cluster moves; see --floating-provider")
     if TOUR in stored.items:

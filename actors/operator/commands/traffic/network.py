@@ -34,11 +34,13 @@ from ...verbs.network import EnableArguments, NetworkRow, SurveyArguments, Tunne
 from ..volume.storage_guards import own_storage
 
 #: Machines that are asked at the same time, and the seconds that they have to answer.
-ASKED_AT_ONCE, SURVEY_S = 250, 20.0
+ASKED_AT_ONCE = 250
+SURVEY_S = 20.0
 #: Machines that an error names.
 NAMED_MAX = 10
 #: Seconds between two looks at the machines' progress, and the further seconds for each machine.
-POLL_S, POLL_S_PER_MACHINE = 0.1, 0.0005
+POLL_S = 0.1
+POLL_S_PER_MACHINE = 0.0005
 #: Seconds for which a machine's problem may still be that of the previous configuration.
 SETTLE_S = 10.0
 LEFT_ALONE = "its host is not root, has a loopback address for --transport, or has private-network = false"
@@ -66,20 +68,26 @@ async def status(call: Call, _: Arguments) -> list[NetworkRow]:
 def _row(
     call: Call, config: NetworkConfig, items: Mapping[bytes, Item], machine: str, record: MachineRecord
 ) -> NetworkRow:
-    asked, given = items.get(key_of(PEERS, machine)), items.get(key_of(SUBNETS, machine))
+    asked = items.get(key_of(PEERS, machine))
+    given = items.get(key_of(SUBNETS, machine))
     peer = load_peer(asked.value) if asked is not None else PeerRecord("", "")
     own = SubnetRecord.load(given.value) if given is not None else SubnetRecord("")
     problem = next((text.removeprefix(PROBLEM) for text in record.problems if text.startswith(PROBLEM)), "")
     if call.fleet.is_outdated:
-        state, detail = "unknown", "the cluster has no leader"
+        state = "unknown"
+        detail = "the cluster has no leader"
     elif not call.fleet.is_alive(machine):
-        state, detail = "lost", ""
+        state = "lost"
+        detail = ""
     elif is_older(record.argosy, HAS_NETWORK):
-        state, detail = "off", f"it has Argosy {record.argosy}"
+        state = "off"
+        detail = f"it has Argosy {record.argosy}"
     elif problem:
-        state, detail = "failed", problem
+        state = "failed"
+        detail = problem
     elif not record.manages_network:
-        state, detail = "off", LEFT_ALONE
+        state = "off"
+        detail = LEFT_ALONE
     else:
         is_accepted = (own.address, own.public_key) == (peer.address, peer.public_key)
         state = "ready" if is_accepted and peer.applied == config else "pending"
@@ -174,7 +182,8 @@ def _participants(call: Call, config: NetworkConfig) -> list[str]:
 
 async def _survey(call: Call, config: NetworkConfig, machines: list[str]) -> dict[str, Survey]:
     """What these machines say about a configuration, by name."""
-    surveys, command = {}, network_verbs.SURVEY_HERE(config=config)
+    surveys = {}
+    command = network_verbs.SURVEY_HERE(config=config)
     for start in range(0, len(machines), ASKED_AT_ONCE):
         asked = machines[start : start + ASKED_AT_ONCE]
         for machine, answer in zip(asked, await call.on_all([(m, command) for m in asked], SURVEY_S), strict=True):

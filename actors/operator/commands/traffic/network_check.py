@@ -21,7 +21,8 @@ from ...verbs.network import CheckArguments, NetworkRow, TargetsArguments
 from .network import overlay_of, status
 
 #: Seconds that a machine has to open its probe, and to test its paths.
-PREPARE_S, CHECK_S = 15.0, 35.0
+PREPARE_S = 15.0
+CHECK_S = 35.0
 _LOST = "the machine is lost; start it, or run 'argosy machine remove'"
 
 

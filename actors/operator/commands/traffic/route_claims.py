@@ -149,7 +149,8 @@ async def reserve(
 
     ``gone``: units whose stored files the same command deletes or replaces.  ``updated``: those that it rolls out.
     """
-    pace, new = Pace(call.actor), list[Claim]()
+    pace = Pace(call.actor)
+    new = list[Claim]()
     for unit, content in files.items():
         if MARK in content:
             new += claims_of(unit, content)
@@ -210,7 +211,8 @@ async def routed_units(call: Call) -> tuple[Reservation, dict[str, UnitRecord]]:
 
 async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Operation]) -> Reservation | None:
     """Check the edits that create units or replace their files, as :func:`reserve` does."""
-    files, gone = dict[str, str](), set[str]()
+    files = dict[str, str]()
+    gone = set[str]()
     pace = Pace(call.actor)
     for unit, step in edits.items():
         await pace.count()
@@ -236,7 +238,8 @@ async def _about_passwords(call: Call, specs: Mapping[str, UnitSpec]) -> list[st
     routes = {
         stored_options(spec, route).password_secret: route.name for spec in specs.values() for route in spec.routes
     }
-    names, machine = tuple(filter(None, routes))[:SECRETS_CHECKED_MAX], call.actor.system.find("machine")
+    names = tuple(filter(None, routes))[:SECRETS_CHECKED_MAX]
+    machine = call.actor.system.find("machine")
     if not names or machine is None:
         return []
     values: dict[str, bytes] = await call.ask(machine, ReadSecrets(names))

@@ -33,7 +33,8 @@ from ...verbs.ingress import InstanceRow, Listing, ProxyRow, RouteRow
 from .ingress import config_of, items_below, note_holdings, proxy_rows
 
 #: The most machines that are asked what their HAProxy serves, and the seconds that they have to answer.
-ASKED_MAX, ANSWER_S = 32, 3.0
+ASKED_MAX = 32
+ANSWER_S = 3.0
 
 
 async def check_ports_here(call: Call, args: ingress_verbs.CheckPortsArguments) -> ingress_verbs.RoutedUnits:
@@ -142,7 +143,8 @@ async def _offered(call: Call, pace: Pace, service: str) -> dict[str, list[Endpo
 async def _covered_by_operator(call: Call) -> set[str]:
     """The host names and wildcards of the operators' valid certificates, which are preferred to all others."""
     items = await call.read(lambda store: items_below(store, key_of(CERTIFICATES, f"{Source.OPERATOR}/")))
-    pace, covered = Pace(call.actor), set[str]()
+    pace = Pace(call.actor)
+    covered = set[str]()
     for item in items.values():
         record = CertificateRecord.load(item.value)
         covered.update(() if record.expired else record.hosts)
@@ -161,7 +163,8 @@ async def _ask_proxies(call: Call, serving: dict[bytes, Item], proxies: list[Pro
         try:
             reached[name] = msgspec.convert(answer, dict[str, int])
         except msgspec.ValidationError:  # an error, or nonsense from an agent
-            rows[name].state, rows[name].problem = "unknown", "it has not said what its HAProxy serves"
+            rows[name].state = "unknown"
+            rows[name].problem = "it has not said what its HAProxy serves"
     return reached
 
 
@@ -200,13 +203,15 @@ async def _routes_of(fleet: FleetMirror, pace: Pace, application: str) -> set[st
 def _row(
     fleet: FleetMirror, route: str, record: RouteRecord, endpoints: list[EndpointRecord], config: IngressConfig | None
 ) -> RouteRow:
-    instances, problems = [], []
+    instances = []
+    problems = []
     if any(record.admits(one.service) and not (one.fallback_for or one.withdrawal) for one in endpoints):
         endpoints = [one for one in endpoints if not one.fallback_for]
     for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.unit):
         if record.admits(endpoint.service):
             found = target(endpoint, endpoint.routes[route])
-            machine, address = fleet.machine_name(endpoint.machine), join_host_port(*found) if found else ""
+            machine = fleet.machine_name(endpoint.machine)
+            address = join_host_port(*found) if found else ""
             instances.append(InstanceRow(endpoint.unit, machine, address, bool(endpoint.withdrawal)))
             if endpoint.fallback_for:
                 problems.append(f"{endpoint.unit} fails its health check, and serves only because of fail-open")
@@ -217,7 +222,8 @@ def _row(
     tls: str = record.tls or (Tls.ACME if config is not None and config.acme else Tls.INTERNAL)
     if route.startswith(TLS):
         tls = "passthrough"
-    host, used = host_of(route), sum(bool(one.address) and not one.withdrawn for one in instances)
+    host = host_of(route)
+    used = sum(bool(one.address) and not one.withdrawn for one in instances)
     return RouteRow(
         route, host, route.removeprefix(host) or "/", record.service, tls, "disabled", used, instances, [], problems
     )

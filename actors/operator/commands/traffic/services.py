@@ -46,7 +46,8 @@ class ServiceRow(Struct):
 async def list_services(call: Call, args: ListArguments) -> list[ServiceRow]:
     """All services, as this host knows them: the listing needs no quorum."""
     containers, addresses = await call.read(_network, linearizable=False)
-    fleet, pace = call.fleet, Pace(call.actor)
+    fleet = call.fleet
+    pace = Pace(call.actor)
     while not fleet.is_indexed:
         await call.actor.sleep(CHECK_S)
     index = fleet.index(ServiceCounts)

@@ -32,7 +32,8 @@ from ..traffic.route_claims import CLAIM_TRIES, Reservation, about_ingress, rese
 from ..volume.storage_guards import refuse_storage_units
 
 #: The most units in one command, and in one transaction (other commands run between batches).
-UNITS_MAX, EDIT_BATCH = 10_000, 100
+UNITS_MAX = 10_000
+EDIT_BATCH = 100
 #: The instances of a template that is updated or restarted as a whole; an entry of the log holds fewer names.
 INSTANCES_MAX = 600_000
 #: The records that resolving a name counts for.
@@ -63,12 +64,15 @@ async def unit_names(call: Call, texts: list[str], verb: str = "", *, paths: boo
     clients before 0.3.0 expect; not for commands that destroy, because a host cannot see whether the file exists.
     """
     parse = names.parse_name_or_path if paths else names.parse_name
-    fleet, pace, out = call.fleet, Pace(call.actor), list[str]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    out = list[str]()
     named = 0  # also templates without instances
     for text in texts:
         for name in names.expand(text):
             await pace.count(NAME_RECORDS)
-            known, named = fleet.stored_units(), named + 1
+            known = fleet.stored_units()
+            named = named + 1
             unit = known.canonical(parse(name).full)
             count = replicas(known, unit) if verb else None
             if count is None:
@@ -153,14 +157,18 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
     if any(len(path) > limits.PATH_CHARS_MAX for file in args.files for path in file.paths):
         raise BadRequest(f"path_chars_max: the path of a file has at most {limits.PATH_CHARS_MAX} characters")
     await refuse_storage_units(call, [file.name for file in args.files])
-    fleet, pace = call.fleet, Pace(call.actor)
-    has_systemd, older = fleet.has_systemd(), fleet.lacking(KNOWS_DIALECTS)
-    outdated, may_outlast = fleet.outdated_machines(), not fleet.lacking(OUTLASTS_STALLS)
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    has_systemd = fleet.has_systemd()
+    older = fleet.lacking(KNOWS_DIALECTS)
+    outdated = fleet.outdated_machines()
+    may_outlast = not fleet.lacking(OUTLASTS_STALLS)
     replicated = {name_in(REPLICATED, key) for key in fleet.items(REPLICATED)}
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
     for file in await pin_pushed(call, args.files, checked.warnings):
-        unit, content = names.parse(file.name).full, file.content
+        unit = names.parse(file.name).full
+        content = file.content
         try:
             content, origins = file.merged()
             checked.warnings.extend(parser.check(unit, content, file.path, origins, has_systemd))
@@ -195,7 +203,8 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
 
 async def new_meanings(call: Call, files: CheckedFiles) -> list[str]:
     """Warnings about units that an earlier version stored, and that these files make the cluster read differently."""
-    pace, warnings = Pace(call.actor), []
+    pace = Pace(call.actor)
+    warnings = []
     for unit, text in files.texts.items():
         stored = call.fleet.unit(unit)
         if stored is not None:
@@ -265,7 +274,9 @@ async def change_units(
     time, so that this host serves others meanwhile; nothing is written before it has accepted all of them.
     The routes of new files are claimed in the same transactions.
     """
-    left, newest, tries = list(units), 0, 0
+    left = list(units)
+    newest = 0
+    tries = 0
     reservation: Reservation | None = None
     while tries < (EDIT_TRIES if reservation is None else CLAIM_TRIES):
         tries += 1
@@ -284,15 +295,18 @@ async def change_units(
         await refuse_storage_units(call, [unit for unit, _, _ in edits])
         reservation = await reserve_edits(call, known, {unit: step for unit, _, step in edits})
         for batch in batches(edits, lambda edit: _written_bytes(edit[2]), EDIT_BATCH, EDIT_BATCH_BYTES):
-            guards, steps = [guard for _, guard, _ in batch], [step for _, _, step in batch]
+            guards = [guard for _, guard, _ in batch]
+            steps = [step for _, _, step in batch]
             if reservation is not None:
-                guards, steps = [*guards, reservation.guard], [*steps, reservation.step]
+                guards = [*guards, reservation.guard]
+                steps = [*steps, reservation.step]
             revision = await call.transaction(guards, steps)
             if not revision:
                 break
             reservation = reservation and Reservation(revision)
             changed = {unit for unit, _, _ in batch}
-            newest, left = revision, [unit for unit in left if unit not in changed]
+            newest = revision
+            left = [unit for unit in left if unit not in changed]
         else:
             return newest
     raise Failed("too many concurrent changes to the same units; nothing more was changed")
@@ -305,7 +319,10 @@ def _refuse_full_cluster(known: StoredUnits, created: int) -> None:
 
 async def parse_related(call: Call, known: StoredUnits, units: list[str]) -> None:
     """Parse, in short turns, the files that a change of these units consults; ``known`` keeps the results."""
-    pace, created, relating, size = Pace(call.actor), list[str](), list[str](), 0
+    pace = Pace(call.actor)
+    created = list[str]()
+    relating = list[str]()
+    size = 0
     for unit in units:
         if unit not in known:
             created.append(unit)

@@ -62,7 +62,9 @@ def _is_plain(fleet: FleetMirror, unit: str, is_brief: bool) -> bool:
 
 async def _verdicts(call: Call, unit: str, snapshot: Placements) -> dict[str, str]:
     """By the id of each live machine: why it refuses the unit; empty if it does not."""
-    spec, pace, machines = snapshot.units.get(unit), Pace(call.actor), dict[str, str]()
+    spec = snapshot.units.get(unit)
+    pace = Pace(call.actor)
+    machines = dict[str, str]()
     if spec is not None:
         for machine, candidate in sorted(snapshot.machines.items()):
             machines[machine] = placement.refusal(spec, candidate, snapshot)
@@ -78,7 +80,8 @@ def _acceptance(unit: str, machine: str, snapshot: Placements) -> str:
 def explain(fleet: FleetMirror, unit: str, snapshot: Placements | None = None) -> Explanation:
     """Why a unit is where it is, in one turn.  Without a ``snapshot``, all units are parsed."""
     known = snapshot or fleet.placements()
-    spec, machines = known.units.get(unit), sorted(known.machines.items())
+    spec = known.units.get(unit)
+    machines = sorted(known.machines.items())
     verdicts = {machine: placement.refusal(spec, about, known) for machine, about in machines} if spec else {}
     return _explained(fleet, unit, known, verdicts)
 
@@ -95,7 +98,8 @@ def _explained(fleet: FleetMirror, unit: str, snapshot: Placements, refusals: di
     reason = _why_not_wanted(fleet, unit, record)
     if reason:
         return Explanation(unit, reason)
-    spec, placed_on = snapshot.units.get(unit), fleet.machines_of(unit)
+    spec = snapshot.units.get(unit)
+    placed_on = fleet.machines_of(unit)
     alive = [machine for machine in placed_on if machine in snapshot.machines]
     operation, is_running = _volume_operation(spec, snapshot) if spec is not None else ("", False)
     if alive:

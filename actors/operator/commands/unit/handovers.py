@@ -38,7 +38,9 @@ class StorageChange:
         cls, call: Call, stored: StoredVersions, files: Mapping[str, str], absent: Iterable[str] = ()
     ) -> StorageChange:
         """Compare files with the stored ones.  ``absent``: stored units that have no file any more."""
-        change, pace, known = cls(), Pace(call.actor), stored.units
+        change = cls()
+        pace = Pace(call.actor)
+        known = stored.units
         for name, content in files.items():
             units = _some_units(known, name)
             texts = {known[unit].record.content for unit in (name, *units) if unit in known}
@@ -133,9 +135,11 @@ async def replace_at_once(call: Call, files: Mapping[str, str]) -> None:
 
 async def refuse_taken(call: Call, stored: StoredVersions, name: str, content: str) -> None:
     """Refuse the return to an earlier file whose storage a started unit has now."""
-    gained, pace = (await StorageChange.of(call, stored, {name: content})).gained(name), Pace(call.actor)
+    gained = (await StorageChange.of(call, stored, {name: content})).gained(name)
+    pace = Pace(call.actor)
     for key, item in scan_items(call.fleet.items(UNITS)) if gained else ():
-        unit, record = name_in(UNITS, key), unit_record(item.value)
+        unit = name_in(UNITS, key)
+        record = unit_record(item.value)
         is_other = record.desired is Desired.LAUNCHED and name not in (unit, template_of(unit))
         if is_other and (both := common(gained, written_by(unit, record.content))):
             raise Failed(

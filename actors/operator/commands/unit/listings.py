@@ -45,7 +45,8 @@ T = TypeVar("T")
 
 async def list_units(call: Call, _: Arguments) -> list[UnitRow]:
     """All units but templates."""
-    fleet, completion = call.fleet, Completion(call.fleet)
+    fleet = call.fleet
+    completion = Completion(call.fleet)
 
     def of_unit(unit: str, _: UnitRecord) -> list[UnitRow]:
         is_listed = not names.parse(unit).is_template or bool(fleet.machines_of(unit))
@@ -65,7 +66,8 @@ def _all_units(fleet: FleetMirror, limit: int | None = None) -> Iterable[str]:
 
 async def _of_all_units(call: Call, rows_of_unit: Callable[[str, UnitRecord], list[T]]) -> list[T]:
     """The rows of all units, by name.  A long listing takes many turns, and does not show a single moment."""
-    fleet, pace = call.fleet, Pace(call.actor)
+    fleet = call.fleet
+    pace = Pace(call.actor)
     found: list[T] = []
     for unit in _all_units(fleet):
         record = fleet.unit(unit)
@@ -77,7 +79,9 @@ async def _of_all_units(call: Call, rows_of_unit: Callable[[str, UnitRecord], li
 
 async def rows_in_turns(call: Call, units: Iterable[str]) -> list[UnitRow]:
     """As :func:`rows`, for many units."""
-    fleet, pace, found = call.fleet, Pace(call.actor), list[UnitRow]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    found = list[UnitRow]()
     completion = Completion(fleet)
     for unit in units:
         fresh = as_seen(fleet, rows_of(fleet, unit, completion))
@@ -115,7 +119,8 @@ def rows_of(fleet: FleetMirror, unit: str, completion: Completion, on: str = "")
         found = [UnitRow(unit, "", record.desired, hash=record.hash)]
     if is_timer(unit):
         if key_of(TIMERS, unit) in fleet.items(TIMERS):
-            found[-1].active, found[-1].sub = "active", "waiting"
+            found[-1].active = "active"
+            found[-1].sub = "waiting"
     elif record.desired is Desired.LAUNCHED and not states:
         found[-1].completed = completion.is_completed(unit, record, None)
         found[-1].waits = not found[-1].completed
@@ -179,7 +184,10 @@ async def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
     """Units by name, for the HTTP APIs that present them in their own formats."""
     if args.skip < 0 or (args.limit or 0) < 0:
         raise BadRequest("skip and limit must not be negative")
-    fleet, pace, skip, found = call.fleet, Pace(call.actor), args.skip, list[UnitDetails]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    skip = args.skip
+    found = list[UnitDetails]()
     for unit in _all_units(fleet, args.limit) if args.units is None else sorted(set(args.units)):
         if skip and args.units is None and args.states_on is None:  # one row each, so it need not be read
             skip -= 1
@@ -206,7 +214,8 @@ def _records_of(fleet: FleetMirror, unit: str, states_on: str | None) -> list[Un
 
 def _details(fleet: FleetMirror, unit: str, record: UnitRecord) -> UnitDetails:
     machines = sorted(fleet.machines_of(unit))
-    content, states = unmarked(record.content), _states_of(fleet, unit, record)
+    content = unmarked(record.content)
+    states = _states_of(fleet, unit, record)
     if content != record.content:  # fleet's clients expect the hash of the file that they are shown
         shown = parser.content_hash(content)
         states = [replace(state, hash=shown) if state.hash == record.hash else state for state in states]
@@ -286,7 +295,8 @@ async def show_status(call: Call, args: ExplainArguments) -> UnitStatus:
     found = await _status_rows(call, unit)
     status = UnitStatus(unit, found, await why(call, args), _history(fleet, unit), [], [])
     horizon = await log_horizon(call)
-    log, processes = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES, since=horizon(unit)), unit_verbs.PROCESSES_HERE(unit)
+    log = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES, since=horizon(unit))
+    processes = unit_verbs.PROCESSES_HERE(unit)
     asked = [(m, command) for m in fleet.states_of(unit) for command in (log, processes)][:STATUS_SOURCES_MAX]
     answers = await call.on_all(asked)
     for (machine, command), answer in zip(asked, answers, strict=True):

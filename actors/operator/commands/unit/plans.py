@@ -123,8 +123,12 @@ class ApplyPlan:
 async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     checked = await check_files(call, args, is_plan=not isinstance(args, ApplyArguments))
     await parse_related(call, call.fleet.stored_units(), [])
-    stored, pace = await read_stored(call), Pace(call.actor)
-    units, group, files, specs = stored.units, _group(args), checked.texts, checked.services
+    stored = await read_stored(call)
+    pace = Pace(call.actor)
+    units = stored.units
+    group = _group(args)
+    files = checked.texts
+    specs = checked.services
     refuse_other_names(units, checked)
     refuse_cycles(units, checked)
     timed = {timer.unit for timer in checked.timers.values()}
@@ -189,9 +193,12 @@ async def _with_handovers(
     call: Call, stored: StoredVersions, made: ApplyPlan, verdict: pruning.Verdict, origin: Origin
 ) -> ApplyPlan:
     """Add the storage that changes hands to a plan; raises :class:`Failed` if its old writer would run on."""
-    known, destroyed, gone = stored.units, set(made.names("destroy")), set(verdict.gone)
+    known = stored.units
+    destroyed = set(made.names("destroy"))
+    gone = set(verdict.gone)
     change = await handovers.StorageChange.of(call, stored, made.files, [*destroyed, *gone, *verdict.kept])
-    changing, warnings = [], dict[str, str]()
+    changing = []
+    warnings = dict[str, str]()
     for one in change.handovers():
         if one.giver in made.files or one.giver in destroyed:
             changing.append(one)
@@ -244,7 +251,9 @@ def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
     """What becomes of a unit whose file is given."""
     if unit not in stored.units:
         return PlanRow(unit, "create")
-    old, active, digest = stored.units[unit].record, stored.active(unit), parser.content_hash(content)
+    old = stored.units[unit].record
+    active = stored.active(unit)
+    digest = parser.content_hash(content)
     if active is not None and active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
         return PlanRow(unit, "none", reason=f"its rollout is {active.phase}: {active.reason}")
     instances = stored.units.instances(unit) if names.parse(unit).is_template else []
@@ -296,7 +305,9 @@ def _origin(args: PlanArguments) -> Origin:
 
 async def _of_set(call: Call, files: dict[str, str], group: str, origin: Origin, prunes: bool) -> list[str]:
     """The units of the set; ``prunes``: also the instances of its templates that have no file any more."""
-    fleet, pace, found = call.fleet, Pace(call.actor), list[str]()
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    found = list[str]()
     for key, item in scan_items(fleet.items(UNITS)):
         if pruning.is_member(unit_record(item.value), group, origin):
             found.append(name_in(UNITS, key))
@@ -390,7 +401,8 @@ async def _predict(fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles,
             await pace.spend(len(content))
     by_unit = {row.unit: row for row in rows}
     for unit in sorted(specs, key=lambda unit: (bool(specs[unit].machine_of), -specs[unit].priority, unit)):
-        spec, row = specs[unit], by_unit[unit]
+        spec = specs[unit]
+        row = by_unit[unit]
         await pace.spend(len(snapshot.machines))  # some rules look at every machine
         snapshot.set_spec(unit, spec)
         if spec.is_global:
@@ -399,7 +411,8 @@ async def _predict(fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles,
         target = min(snapshot.where.get(unit, ()), default="")
         if target and (why := placement.refusal(spec, snapshot.machines[target], snapshot)):
             snapshot.remove(unit, target)
-            row.reason, target = f"leaves {fleet.machine_name(target)}: {why}", ""
+            row.reason = f"leaves {fleet.machine_name(target)}: {why}"
+            target = ""
         if not target:
             target, refusals = placement.choose(spec, snapshot)
             if not target and placement.preempt(spec, snapshot).machine:
@@ -476,7 +489,8 @@ def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str],
     Without ``starts``, the units that are to be started are only loaded.
     """
     edits: Edits = {}
-    destroyed, held = set(made.names("destroy")), _held(made)
+    destroyed = set(made.names("destroy"))
+    held = _held(made)
     for unit in left:
         key = key_of(UNITS, unit)
         if unit in destroyed:

@@ -91,9 +91,11 @@ def _begin(
 ) -> tuple[list[Compare], list[Operation]]:
     """The transaction that begins the restarts; one that is under way gets the further units."""
     known = fleet.stored_units()
-    guards, steps = [], []
+    guards = []
+    steps = []
     for name, units in groups.items():
-        key, active = key_of(RESTARTS, name), fleet.find(RestartRecord, RESTARTS, name)
+        key = key_of(RESTARTS, name)
+        active = fleet.find(RestartRecord, RESTARTS, name)
         record = RestartRecord({unit: known[unit].record.run_id for unit in units}, (), round(now, 3))
         if active is not None and not active.failure:
             restarted = tuple(unit for unit in active.restarted if unit not in record.waiting)

@@ -52,7 +52,8 @@ class VersionRow(Struct, frozen=True):
 async def update(call: Call, args: UpdateArguments) -> Updated:
     """Give known units new files, each by a rollout; answers when these have begun."""
     checked = await check_files(call, args)
-    files, warnings = checked.texts, checked.warnings + await new_meanings(call, checked)
+    files = checked.texts
+    warnings = checked.warnings + await new_meanings(call, checked)
     try:
         how = rollout.policy(args.policy) if args.policy else None
     except ValueError as error:
@@ -110,7 +111,8 @@ def _give_up(stored: StoredVersions, planned: PlannedChange[Begun]) -> PlannedCh
 
 async def roll_back(call: Call, args: RollbackArguments) -> Begun:
     """Return to the version before: during a rollout the one that it began from, else the last good one."""
-    unit, to = _rollout_name(call.fleet, args.unit), args.to
+    unit = _rollout_name(call.fleet, args.unit)
+    to = args.to
     refuse_many_instances(call.fleet, [unit])
 
     def change(stored: StoredVersions) -> PlannedChange[Begun]:
@@ -159,7 +161,8 @@ _WHEN = {
 
 async def steer(call: Call, args: RolloutArguments) -> RolloutRow:
     """Show, pause, resume or promote a rollout."""
-    unit, action = _rollout_name(call.fleet, args.unit), args.action or "status"
+    unit = _rollout_name(call.fleet, args.unit)
+    action = args.action or "status"
     if action == "status":
         record = call.fleet.find(RolloutRecord, ROLLOUTS, unit)
         if record is None:
@@ -220,7 +223,8 @@ async def list_versions(call: Call, args: UnitArguments) -> list[VersionRow]:
     stored = await read_stored(call)
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}")
-    now, active = stored.units[unit].record, stored.active(unit)
+    now = stored.units[unit].record
+    active = stored.active(unit)
     rows = []
     for version in stored.versions_of(unit) or [UnitVersion(now.hash, now.content, 0.0, "")]:
         state = "current" if version.hash == now.hash else version.verdict or "unknown"

@@ -27,7 +27,8 @@ class Scaled(Struct, frozen=True):
 async def scale(call: Call, args: ScaleArguments) -> Scaled:
     """Scale a template to N instances: 1 to N are started, those with higher numbers destroyed."""
     stored = call.fleet.stored_units()
-    template, count = call.fleet.unit_name(args.unit), args.count
+    template = call.fleet.unit_name(args.unit)
+    count = args.count
     if not names.parse(template).is_template:
         raise BadRequest(f"{template} is not a template: only NAME@ can be scaled")
     if not 0 <= count <= UNITS_MAX - 1:

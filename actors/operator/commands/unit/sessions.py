@@ -18,7 +18,8 @@ from ...verbs import unit as unit_verbs
 from ...verbs.unit import EnterArguments, ExchangeArguments
 
 #: The most arguments of one command, and the longest argument in characters.
-WORDS_MAX, WORD_CHARS_MAX = 1000, 131_072
+WORDS_MAX = 1000
+WORD_CHARS_MAX = 131_072
 #: Rows and columns of a terminal, at most.
 SIZE_MAX = 65_535
 #: Input for a full buffer is offered again after these seconds, before its client has to send it once more.

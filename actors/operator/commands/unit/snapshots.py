@@ -15,7 +15,8 @@ from ...call import Call
 
 async def take_part(call: Call, machines: Iterable[str], units: Iterable[str]) -> Placements:
     """A snapshot of only these machines and units; its cost does not depend on the others."""
-    fleet, pace = call.fleet, Pace(call.actor)
+    fleet = call.fleet
+    pace = Pace(call.actor)
     specs = {}
     for unit in units:
         stored = fleet.stored_units()

@@ -50,7 +50,8 @@ from .listings import rows_in_turns
 #: Units that are explained when a change takes too long.
 EXPLAINED_MAX = 10
 #: Between two passes over many units that it waits for, a command rests so many times as long as one took.
-PASS_REST, PASS_REST_S_MAX = 4.0, 1.0
+PASS_REST = 4.0
+PASS_REST_S_MAX = 1.0
 
 
 # -- files -------------------------------------------------------------------------------------------
@@ -66,7 +67,8 @@ class Destroyed(Struct):
 async def submit(call: Call, args: SubmitArguments) -> Submitted:
     """Check and store unit files."""
     checked = await check_files(call, args, is_whole=False)
-    files, warnings = checked.texts, checked.warnings + (await new_meanings(call, checked) if args.replace else [])
+    files = checked.texts
+    warnings = checked.warnings + (await new_meanings(call, checked) if args.replace else [])
     changes: dict[str, str] = {}
     kept: dict[str, str] = {}  # warnings, by unit
     notes: list[str] = []
@@ -77,7 +79,8 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
         notes[:] = refuse_cycles(known, checked)
         for unit in left:
             kept.pop(unit, None)
-            old, digest = known[unit].record if unit in known else None, parser.content_hash(files[unit])
+            old = known[unit].record if unit in known else None
+            digest = parser.content_hash(files[unit])
             if old is None:
                 changes[unit], record = "created", new_record(files[unit])
             elif old.hash == digest:
@@ -111,7 +114,8 @@ def _about_kept(unit: str, stored: str, given: str) -> str:
 
 async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
     """Stop units and delete their files."""
-    fleet, units = call.fleet, await unit_names(call, args.units)
+    fleet = call.fleet
+    units = await unit_names(call, args.units)
     stopped: set[str] = set()
 
     def delete(known: StoredUnits, left: list[str]) -> Edits:
@@ -165,7 +169,8 @@ async def _set_desired(
 
     ``verb``: what this means for units that depend on them (``start``, ``stop`` or ``restart``).
     """
-    fleet, is_start = call.fleet, desired is Desired.LAUNCHED
+    fleet = call.fleet
+    is_start = desired is Desired.LAUNCHED
     units = await unit_names(call, args.units, verb, paths=True)
     revision = await change_units(
         call, units, lambda known, left: want_with_others(fleet, known, left, verb, desired), in_parts=True
@@ -192,7 +197,9 @@ async def _wait_for(
 
     Of many units, one that was seen to be done is not looked at again.
     """
-    fleet, pace, deadline = call.fleet, Pace(call.actor), call.actor.now() + seconds
+    fleet = call.fleet
+    pace = Pace(call.actor)
+    deadline = call.actor.now() + seconds
 
     def waiting(some: list[str]) -> list[str]:
         failures = [why for unit in some if (why := _start_failure(fleet, unit))] if is_start else []
@@ -203,7 +210,8 @@ async def _wait_for(
     if not await call.until(lambda: fleet.revision(UNITS) >= revision or None, seconds):
         return units
     while len(units) > EDIT_BATCH:
-        began, left = call.actor.now(), list[str]()
+        began = call.actor.now()
+        left = list[str]()
         for part in parts(units):
             left += waiting(part)
             await pace.rows(len(part))
@@ -218,7 +226,8 @@ async def _wait_for(
 
 def _current_states(fleet: FleetMirror, unit: str) -> list[StateRecord]:
     """The unit's states in its current run; none while a machine still reports an earlier run."""
-    record, states = fleet.unit(unit), fleet.states_of(unit).values()
+    record = fleet.unit(unit)
+    states = fleet.states_of(unit).values()
     return list(states) if record is not None and all(state.run_id == record.run_id for state in states) else []
 
 
@@ -231,7 +240,8 @@ def _start_failure(fleet: FleetMirror, unit: str) -> str:
         return f"{unit} is not started: {hold.hold}" if hold.blocked else ""
     for state in _current_states(fleet, unit):
         if state.active == "failed":
-            problem, how = state.problem or state.result, state.last_exit or "no exit"
+            problem = state.problem or state.result
+            how = state.last_exit or "no exit"
             return f"{unit} failed: {problem} ({how}); 'argosy unit status {unit}' shows its log"
     return ""
 

@@ -33,9 +33,11 @@ async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[
     """Change units, versions and rollouts together; ``change`` is called again if somebody else changed them."""
     for tries in count(1):
         found = change(await read_stored(call))
-        guards, steps = found.guards, found.steps
+        guards = found.guards
+        steps = found.steps
         if reservation := await reserve(call, found.files, updated=found.files.keys()):
-            guards, steps = [*guards, reservation.guard], [*steps, reservation.step]
+            guards = [*guards, reservation.guard]
+            steps = [*steps, reservation.step]
         if not steps or await call.transaction(guards, steps):
             return found.answer
         if tries >= (EDIT_TRIES if reservation is None else CLAIM_TRIES):
