@@ -466,7 +466,15 @@ class LockManager(StoreClient):
             ]
             waiting = [WaiterStatus(waiter.machine, waiter.reason, age_s(waiter.since_ms)) for waiter in state.queue]
             queue = [waiter.machine for waiter in state.queue]
-            status = GroupStatus(state.group, state.max, holders, queue, state.available, waiting, state.history)
+            status = GroupStatus(
+                group=state.group,
+                max=state.max,
+                holders=holders,
+                queue=queue,
+                available=state.available,
+                waiting=waiting,
+                history=state.history,
+            )
             statuses.append(status)
         return statuses
 

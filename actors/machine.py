@@ -124,13 +124,13 @@ class Machine(StoreClient):
         self._identity = identity
         self._ports = ports
         self._here = Here(
-            identity.id,
-            identity.name,
-            identity.host,
-            ports.processes.boot_id,
-            identity.endpoint,
-            identity.container_endpoint,
-            identity.specifiers(ports.processes.boot_id),
+            id=identity.id,
+            name=identity.name,
+            host=identity.host,
+            boot_id=ports.processes.boot_id,
+            endpoint=identity.endpoint,
+            container_endpoint=identity.container_endpoint,
+            specifiers=identity.specifiers(ports.processes.boot_id),
         )
         #: The prefix of the keys of this machine's placements.
         self._placements_prefix = key_of(PLACES, identity.id) + b"/"
@@ -147,18 +147,24 @@ class Machine(StoreClient):
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
         self._engine = EngineWatch(self, self._writer.changed)
         self._lease = MachineLease(
-            self,
-            self._store,
-            ports,
-            identity,
-            self._record,
-            self._lease_changed,
-            self._writer.changed,
-            self._on_disk_error,
-            self._check_rest,
+            turns=self,
+            store=self._store,
+            ports=ports,
+            identity=identity,
+            record=self._record,
+            on_change=self._lease_changed,
+            on_unregistered=self._writer.changed,
+            on_disk_error=self._on_disk_error,
+            may_rest=self._check_rest,
         )
         self._states = UnitStates(
-            self, self._store, self._lease, identity.id, self._placements, self._units, self._check_rest
+            turns=self,
+            store=self._store,
+            lease=self._lease,
+            machine=identity.id,
+            placements=self._placements,
+            supervised=self._units,
+            is_resting=self._check_rest,
         )
         self._predecessors = Predecessors(self._units, self._placements, self._states.of)
         self._pod_withdrawals = PodWithdrawals(self)

@@ -102,7 +102,15 @@ class UnitManager(Actor):
         self._is_start_asked = False
         self._secrets = UnitSecrets(unit, here.id, ports.rng, ports.processes.credentials)
         context = UnitContext(
-            unit, here, self, owner, ports, self.workload, self._secrets, self.system, self._permission.holds_lease
+            unit=unit,
+            here=here,
+            turns=self,
+            machine=owner,
+            ports=ports,
+            workload=self.workload,
+            secrets=self._secrets,
+            system=self.system,
+            holds_lease=self._permission.holds_lease,
         )
         self._executor = Executor(context, Callbacks(self._settle, self._begin_restart, self._retry_after_fence))
         self._status = self._executor.status
@@ -128,7 +136,7 @@ class UnitManager(Actor):
         volumes = service.spec.volumes if service is not None else ()
         replicated = dict(workload.notes.mounts)
         return Target(
-            self.unit,
+            unit=self.unit,
             is_running=not workload.empty or bool(workload.main_pid),
             pid=workload.main_pid,
             container=workload.container,

@@ -37,7 +37,16 @@ def of_release(app: str, record: AppRecord) -> Operation | None:
     cancel = f"argosy app rollback {quote(app)}" if phase in (Phase.FETCHING, Phase.ROLLING) else ""
     shown = RolloutPhase.ROLLING_BACK if phase is Phase.RETURNING else phase
     progress = f"release {release.number}"
-    return Operation("release", app, shown.value, release.failure, None, cancel, progress, application=app)
+    return Operation(
+        kind="release",
+        subject=app,
+        phase=shown.value,
+        reason=release.failure,
+        deadline=None,
+        cancel=cancel,
+        progress=progress,
+        application=app,
+    )
 
 
 def of_rehearsal(app: str, record: Rehearsals) -> Operation | None:
@@ -49,9 +58,9 @@ def of_rehearsal(app: str, record: Rehearsals) -> Operation | None:
     if run.outcome is not None:  # its reason may quote the application's output
         return Operation(kind, app, run.outcome.value, is_over=True, application=app)
     return Operation(
-        kind,
-        app,
-        "deploying" if run.release else "running",
+        kind=kind,
+        subject=app,
+        phase="deploying" if run.release else "running",
         reason=run.restarts[-1] if run.restarts else "",
         cancel=f"argosy app rollback {quote(app)}" if run.release else f"argosy app rehearsals {quote(app)} --cancel",
         progress=run.step,
@@ -65,9 +74,9 @@ def of_clone(name: str, clone: CloneRecord) -> Operation | None:
     if clone.phase is not ClonePhase.COPYING:
         return None
     return Operation(
-        "clone",
-        name,
-        clone.phase.value,
+        kind="clone",
+        subject=name,
+        phase=clone.phase.value,
         deadline=clone.expires,
         cancel=f"argosy app remove {quote(name)}",
         progress=f"from backup {clone.backup[:8]} of {clone.source}" if clone.backup else f"from {clone.source}",
@@ -84,7 +93,15 @@ def of_rollout(unit: str, record: RolloutRecord) -> Operation:
         starting = record.changed.keys() - {*record.healthy, *record.failed}
         deadline = min((record.changed[target] + record.policy.deadline for target in starting), default=None)
     cancel = "" if phase.is_over or phase is RolloutPhase.ROLLING_BACK else f"argosy unit rollback {quote(unit)}"
-    return Operation("rollout", unit, phase.value, record.reason, deadline, cancel, is_over=phase.is_over)
+    return Operation(
+        kind="rollout",
+        subject=unit,
+        phase=phase.value,
+        reason=record.reason,
+        deadline=deadline,
+        cancel=cancel,
+        is_over=phase.is_over,
+    )
 
 
 def of_restart(unit: str, record: RestartRecord) -> Operation:
@@ -101,16 +118,16 @@ def of_volume(_: str, record: VolumeOperation) -> Operation:
     deadline = volumes.deadline(record)
     progress = volumes.summary(record)
     return Operation(
-        "volume",
-        record.volume,
-        phase.value,
-        record.reason,
-        deadline,
-        cancel,
-        progress,
-        phase.is_over,
-        record.application,
-        record.volumes,
+        kind="volume",
+        subject=record.volume,
+        phase=phase.value,
+        reason=record.reason,
+        deadline=deadline,
+        cancel=cancel,
+        progress=progress,
+        is_over=phase.is_over,
+        application=record.application,
+        volumes=record.volumes,
     )
 
 
@@ -159,7 +176,16 @@ def of_reboots(_: str, current: rounds.RebootRound) -> Operation:
     cancel = rounds.CANCEL if current.left else ""
     left = f"{len(current.left)} left"
     reason = current.failure or current.subject
-    return Operation("reboot", "cluster", current.state, reason, None, cancel, left, is_over=not current.left)
+    return Operation(
+        kind="reboot",
+        subject="cluster",
+        phase=current.state,
+        reason=reason,
+        deadline=None,
+        cancel=cancel,
+        progress=left,
+        is_over=not current.left,
+    )
 
 
 def of_storage(_: str, cluster: storage.StorageCluster) -> Operation | None:
@@ -171,7 +197,15 @@ def of_storage(_: str, cluster: storage.StorageCluster) -> Operation | None:
     if phase is storage.Phase.REMOVING:
         return Operation("storage", "cluster", phase.value, cluster.failure, progress=names)
     cancel = "argosy storage disable" + (f" --machine {quote(changing[0].name)}" if cluster.is_ready else "")
-    return Operation("storage", "cluster", phase.value, "", cluster.since + CREATE_S, cancel, names)
+    return Operation(
+        kind="storage",
+        subject="cluster",
+        phase=phase.value,
+        reason="",
+        deadline=cluster.since + CREATE_S,
+        cancel=cancel,
+        progress=names,
+    )
 
 
 def of_tour(_: str, tour: Tour) -> Operation:

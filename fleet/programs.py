@@ -32,51 +32,51 @@ class Program(NamedTuple):
 
 
 DOCKER = Program(
-    "Docker",
-    ("dockerd", "--version"),
-    "containers",
-    "20.10",
-    "",
-    "20.10, 26.1 and 28.5",
-    "containers may fail to start; install a later engine",
+    name="Docker",
+    command=("dockerd", "--version"),
+    needed_for="containers",
+    first="20.10",
+    beyond="",
+    tested="20.10, 26.1 and 28.5",
+    otherwise="containers may fail to start; install a later engine",
 )
 HAPROXY = Program(
-    "HAProxy",
-    ("haproxy", "-v"),
-    "the ingress",
-    "2.6",
-    "",
-    "2.6, 3.0 and 3.2",
-    "the ingress does not start; install a later one, as Debian 12 and Ubuntu 24.04 have, or limit "
+    name="HAProxy",
+    command=("haproxy", "-v"),
+    needed_for="the ingress",
+    first="2.6",
+    beyond="",
+    tested="2.6, 3.0 and 3.2",
+    otherwise="the ingress does not start; install a later one, as Debian 12 and Ubuntu 24.04 have, or limit "
     "the ingress to other machines with 'argosy ingress enable --machine-metadata KEY=VALUE'",
 )
 LEGO = Program(
-    "lego",
-    ("lego", "--version"),
-    "wildcard certificates",
-    "4.0",
-    "5.0",
-    "4.9",
-    "no wildcard certificate is ordered; install version 4 as /usr/local/bin/lego",
+    name="lego",
+    command=("lego", "--version"),
+    needed_for="wildcard certificates",
+    first="4.0",
+    beyond="5.0",
+    tested="4.9",
+    otherwise="no wildcard certificate is ordered; install version 4 as /usr/local/bin/lego",
 )
 RESTIC = Program(
-    "restic",
-    ("restic", "version"),
-    "backups",
-    "0.14",
-    "",
-    "0.14 and 0.18",
-    "it cannot open compressed repositories, and the cluster creates new ones without compression; install a later "
-    "one as /usr/local/bin/restic",
+    name="restic",
+    command=("restic", "version"),
+    needed_for="backups",
+    first="0.14",
+    beyond="",
+    tested="0.14 and 0.18",
+    otherwise="it cannot open compressed repositories, and the cluster creates new ones without compression; "
+    "install a later one as /usr/local/bin/restic",
 )
 E2FSPROGS = Program(
-    "e2fsprogs",
-    ("mke2fs", "-V"),
-    "replicated volumes",
-    "1.43",
-    "",
-    "1.46 and 1.47",
-    "it cannot create or repair their file systems; install a later one",
+    name="e2fsprogs",
+    command=("mke2fs", "-V"),
+    needed_for="replicated volumes",
+    first="1.43",
+    beyond="",
+    tested="1.46 and 1.47",
+    otherwise="it cannot create or repair their file systems; install a later one",
 )
 PROGRAMS = (DOCKER, HAPROXY, LEGO, RESTIC, E2FSPROGS)
 

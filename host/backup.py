@@ -206,7 +206,17 @@ def main(
         text = os.environ.get(VARIABLE)
         policy = Policy.parse(text) if text else Policy(keep)
         moment = os.environ.get(MOMENT_VARIABLE, "")
-        job = BackupJob(volumes, address, keep, max_pause, series, tags, with_files, policy, moment)
+        job = BackupJob(
+            volumes=volumes,
+            repository=address,
+            keep=keep,
+            max_pause=max_pause,
+            series=series,
+            tags=tags,
+            with_files=with_files,
+            policy=policy,
+            moment=moment,
+        )
         host = LocalHost(base, policy.dump_s)
         sys.exit(BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), host, host).run())
     except (VolumeError, EngineUnavailable, Refused, OSError, ValueError) as error:

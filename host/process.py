@@ -192,13 +192,13 @@ class HostProcess:
             listening = tls.server_context(identity_dir)
             dialing = tls.client_context(identity_dir)
             self._keeper = CertificateKeeper(
-                IdentityFolder(identity_dir),
-                member.machine,
-                member.role,
-                (listening, dialing),
-                lambda: ask(self.actors.raft, Status()),
-                self._ask_control,
-                self._record_changed,
+                identity=IdentityFolder(identity_dir),
+                machine=member.machine,
+                role=member.role,
+                contexts=(listening, dialing),
+                status=lambda: ask(self.actors.raft, Status()),
+                ask=self._ask_control,
+                on_change=self._record_changed,
             )
         role = AGENT if self._is_agent else MACHINE
         own = Hello(member.cluster, member.machine, rng.token(), role, 0)
@@ -245,7 +245,15 @@ class HostProcess:
         member = self.membership
         pool = PoolDispatcher(config.name)
         authority = IdentityFolder(self.folder / "identity") if member.secure else None
-        environment = Environment(member.cluster, ports, dispatcher, pool, authority, self.end, config.store_prefix)
+        environment = Environment(
+            cluster=member.cluster,
+            ports=ports,
+            dispatcher=dispatcher,
+            pool=pool,
+            authority=authority,
+            on_fatal=self.end,
+            store_prefix=config.store_prefix,
+        )
         if self._store_only is not None:
             return boot_replica(environment, member.machine, config.name, VERSION, self._store_only.settings)
         identity = replace(

@@ -99,7 +99,22 @@ def describe(
         app = note.app or (app_of(note.unit) if note.unit else "")
         kind, unit, where, cause = (_cut(text, NAME_CHARS_MAX) for text in (note.kind, note.unit, where, note.cause))
         text, reason = _cut(note.text, TEXT_CHARS_MAX), _cut(note.reason, TEXT_CHARS_MAX)
-        rows.append(EventRow(event.revision, time, kind, unit, where, text, number, note.level, app, reason, cause, by))
+        rows.append(
+            EventRow(
+                revision=event.revision,
+                time=time,
+                kind=kind,
+                unit=unit,
+                machine=where,
+                text=text,
+                number=number,
+                level=note.level,
+                app=app,
+                reason=reason,
+                cause=cause,
+                by=by,
+            )
+        )
     return rows
 
 

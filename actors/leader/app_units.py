@@ -106,7 +106,15 @@ class UnitStates:
             known = StoredVersions(stored, {}, self.items(VERSIONS))
             files |= {version.content for version in known.versions_of(name) if version.hash in (last.old, last.new)}
         is_foreign = self.owner(name) != application
-        return Seen(record.hash, record.replicas, runs, last, is_foreign, beside, self._writes(units, files))
+        return Seen(
+            hash=record.hash,
+            replicas=record.replicas,
+            runs=runs,
+            rollout=last,
+            is_foreign=is_foreign,
+            beside=beside,
+            writes=self._writes(units, files),
+        )
 
     def _files(self, name: str) -> dict[str, str]:
         """Return the stored units of a part, each with its file."""

@@ -271,13 +271,13 @@ class Releases(IndexedActor):
     def _unit_states(self) -> UnitStates:
         """Return a view of the mirrored units, from which the state of an application's parts is judged."""
         return UnitStates(
-            self.stored,
-            self.items,
-            lambda unit: self._records_by_machine(StateRecord, STATES, unit),
-            lambda unit: self._records_by_machine(PlaceRecord, PLACES, unit),
-            self._unplaced,
-            self._verdicts.runs,
-            self._verdicts.instances,
+            stored=self.stored,
+            items=self.items,
+            states_of=lambda unit: self._records_by_machine(StateRecord, STATES, unit),
+            places_of=lambda unit: self._records_by_machine(PlaceRecord, PLACES, unit),
+            refusals=self._unplaced,
+            verdicts=self._verdicts.runs,
+            instances=self._verdicts.instances,
         )
 
     def _records_by_machine(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:

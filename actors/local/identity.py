@@ -55,7 +55,14 @@ class Identity:
     def specifiers(self, boot_id: str) -> MachineSpecifiers:
         """What specifiers and percentages in unit files stand for on this machine."""
         return MachineSpecifiers(
-            self.id, self.name, boot_id, self.kernel, self.architecture, self.memory, self.tasks, self.release
+            id=self.id,
+            name=self.name,
+            boot_id=boot_id,
+            kernel=self.kernel,
+            architecture=self.architecture,
+            memory=self.memory,
+            tasks=self.tasks,
+            release=self.release,
         )
 
     def record(self, engine_version: str, has_containers: bool) -> MachineRecord:

@@ -169,7 +169,15 @@ def _forward_key(who: Principal, command: Command) -> tuple[str, str, str]:
 
 
 def _entry(who: Principal, command: Command, host: str, now: float) -> AuditEntry:
-    return AuditEntry(round(now, 3), who.name, who.proof, who.address, host, command.verb, about(command))
+    return AuditEntry(
+        time=round(now, 3),
+        who=who.name,
+        proof=who.proof,
+        address=who.address,
+        machine=host,
+        verb=command.verb,
+        about=about(command),
+    )
 
 
 def about(command: Command) -> str:

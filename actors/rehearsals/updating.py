@@ -68,11 +68,11 @@ async def search(work: Work) -> None:
     problem = one_line(shortened(problem))
     is_due = schedule.due is not None and schedule.due <= now
     run = Run(
-        Purpose.UPDATE,
-        schedule.sponsor,
-        now,
-        newest_release,
-        schedule.tests,
+        purpose=Purpose.UPDATE,
+        sponsor=schedule.sponsor,
+        began=now,
+        after=newest_release,
+        tests=schedule.tests,
         is_scheduled=True,
         images=_new_images(tags),
         compares=schedule.compares,

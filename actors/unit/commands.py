@@ -102,13 +102,13 @@ class Commands:
         read_files = partial(self._read_files, warnings)
         control_group = f"argosy/{self._here.id}/{self._unit}"
         return CommandContext(
-            self._unit,
-            control_group,
-            self._workload.notes,
-            environment,
-            self._secrets.for_container,
-            read_files,
-            warnings,
+            unit=self._unit,
+            control_group=control_group,
+            notes=self._workload.notes,
+            environment=environment,
+            container_secrets=self._secrets.for_container,
+            read_files=read_files,
+            warnings=warnings,
         )
 
     def environment(self, spec: UnitSpec) -> dict[str, str]:

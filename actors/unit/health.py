@@ -93,14 +93,14 @@ class Health:
         except (OSError, ValueError) as error:
             return False, str(error)
         probe = Probe(
-            check.kind,
-            target,
-            self._environment,
-            check.timeout,
+            kind=check.kind,
+            target=target,
+            environment=self._environment,
+            timeout=check.timeout,
             # as the unit's user: the environment is the unit's, and could make root run arbitrary code
-            spec.user,
-            spec.group,
-            self._commands.instance(spec),
+            user=spec.user,
+            group=spec.group,
+            instance=self._commands.instance(spec),
         )
         found: tuple[bool, str] = await self._turns.outcome(
             lambda done: self._ports.processes.probe(probe, lambda passed, detail: done((passed, detail), None))

@@ -139,7 +139,15 @@ class Reporter:
         workload = self._workload
         fence = loaded.fence if loaded is not None else 0
         notes = workload.notes
-        place = Place(here.id, here.host, fence, notes.ports, workload.address, workload.exposed, notes.follows_storage)
+        place = Place(
+            machine=here.id,
+            address=here.host,
+            fence=fence,
+            ports=notes.ports,
+            container_address=workload.address,
+            exposed=workload.exposed,
+            follows_storage=notes.follows_storage,
+        )
         return record_of(spec, place, withdrawal)
 
     def _fallback_endpoint(self, spec: UnitSpec, loaded: Placement | None) -> EndpointRecord | None:

@@ -45,7 +45,13 @@ class Status:
         self._workload = context.workload
         self._health = health
         self._reporter = Reporter(
-            context.turns, context.machine, context.unit, context.here, context.workload, health, context.secrets
+            turns=context.turns,
+            machine=context.machine,
+            unit=context.unit,
+            here=context.here,
+            workload=context.workload,
+            health=health,
+            secrets=context.secrets,
         )
 
     @property

@@ -260,7 +260,7 @@ class Updater(StoreClient):
         running = self._running
         last = self._boot.last
         facts = Facts(
-            now,
+            now=now,
             refused=target.refused,
             window=policy.closed(now),
             blocker=self._stored.blocking_unit(policy.block_units)

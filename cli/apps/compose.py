@@ -178,18 +178,20 @@ def read_translator(
     unset_variables = _unset_variables(document, variables)
     inactive_profiles = sorted({*known_profiles} - _active_profiles(config))
     source = Source(
-        str(file),
-        _path_text(directory),
-        config,
-        LocalDisk(),
-        {key: service.extension for key, service in services.items() if service.extension is not None},
-        _relative_binds(mounts),
-        variables,
-        inactive_profiles,
-        [*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ())],
-        True,
-        {key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None},
-        {(key, mount.target): mount.extension for key, mount in mounts if mount.extension is not None},
+        file=str(file),
+        directory=_path_text(directory),
+        config=config,
+        disk=LocalDisk(),
+        extensions={key: service.extension for key, service in services.items() if service.extension is not None},
+        relative_mounts=_relative_binds(mounts),
+        variables=variables,
+        inactive_profiles=inactive_profiles,
+        warnings=[*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ())],
+        is_upgraded=True,
+        volume_extensions={
+            key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None
+        },
+        mount_extensions={(key, mount.target): mount.extension for key, mount in mounts if mount.extension is not None},
         adopts_routes=bool(adopt_routes),
         author=(os.getuid(), os.getgid()),
         written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,

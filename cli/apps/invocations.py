@@ -50,13 +50,13 @@ def invocation_of(
     limited = (name for name, keys in services.items() if "limits" in keys.get("deploy", {}).get("resources", {}))
     try:
         invocation = Invocation(
-            _NAMED_OVERRIDE if files else next(present, f"{main.stem}.override{main.suffix}"),
-            relative(files),
-            relative(env_files),
-            tuple(profiles),
-            adopts_routes,
-            is_named,
-            tuple(limited),
+            override=_NAMED_OVERRIDE if files else next(present, f"{main.stem}.override{main.suffix}"),
+            files=relative(files),
+            env_files=relative(env_files),
+            profiles=tuple(profiles),
+            adopts_routes=adopts_routes,
+            is_named=is_named,
+            with_deploy_limits=tuple(limited),
         )
         return msgspec.json.decode(msgspec.json.encode(invocation), type=Invocation)
     except (msgspec.ValidationError, ValueError):  # It exceeds the record's limits, or a path is not UTF-8.

@@ -269,12 +269,12 @@ def prepare_release(
             shipment.send(session)
         pinned = pin_secrets(session, files, project.name, is_plan, secret_values)
         return DeployArguments(
-            pinned,
-            project.name,
-            units.replicas,
-            is_named,
-            search,
-            checkout,
+            files=pinned,
+            name=project.name,
+            replicas=units.replicas,
+            is_named=is_named,
+            search=search,
+            checkout=checkout,
             reading=project.reading,
             dropped_choices=project.dropped_choices,
             provenance=Provenance(commit, digests_of(lasting), project.invocation),

@@ -91,7 +91,15 @@ class _Reader:
         self.has_losses = False
         unit = wanted.unit if "." in wanted.unit or not wanted.unit else f"{wanted.unit}.service"
         self._selection = Selection(
-            0, None, None, wanted.since_time, wanted.until_time, "", unit, wanted.machine, tuple(wanted.kinds)
+            limit=0,
+            after=None,
+            before=None,
+            since=wanted.since_time,
+            until=wanted.until_time,
+            app="",
+            unit=unit,
+            machine=wanted.machine,
+            kinds=tuple(wanted.kinds),
         )
 
     def last(self, count: int) -> Iterator[Row]:

@@ -103,7 +103,15 @@ def ingress_dns_enable(
     The command shows the change first. The names replace those of an earlier command, and no other record is changed.
     """
     text = read_credentials(credentials) if credentials is not None else ""
-    arguments = DnsArguments(list(names), list(zones), provider, text, ttl, dry_run=True, trust_provider=trust_provider)
+    arguments = DnsArguments(
+        names=list(names),
+        zones=list(zones),
+        provider=provider,
+        credentials=text,
+        ttl=ttl,
+        dry_run=True,
+        trust_provider=trust_provider,
+    )
     seconds = session.timeout + DNS_S
     answer = session.call(steering_verbs.ENABLE_DNS.of(arguments), seconds)
     lines = list(_describe(msgspec.convert(answer, DnsChange), arguments))

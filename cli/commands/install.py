@@ -89,7 +89,16 @@ def machine_add(
     if acme:
         warn(terms_of(acme))
     settings = Invitation((), "", role, labels_of(metadata), wireguard=tunnel_of(wireguard))
-    wanted = addition.Wanted(settings, package, bootstrap, docker, ingress, storage, public, private_interface)
+    wanted = addition.Wanted(
+        settings=settings,
+        package=package,
+        bootstrap=bootstrap,
+        docker=docker,
+        ingress=ingress,
+        storage=storage,
+        public=public,
+        private_interface=private_interface,
+    )
     try:
         names = addition.add_machines(session, destinations, wanted)
     except (ssh_install.AddError, deb.PackageError) as error:

@@ -461,7 +461,15 @@ def volume_restore(
     REPOSITORY defaults to the repository of the last `argosy volume backup`. If you pass the ID of an application
     backup, only this volume is restored from it.
     """
-    request = RestoreArguments(name, repository or "", snapshot, machine or "", source, overwrite, no_keep=no_keep)
+    request = RestoreArguments(
+        volume=name,
+        repository=repository or "",
+        snapshot=snapshot,
+        machine=machine or "",
+        source=source,
+        overwrite=overwrite,
+        no_keep=no_keep,
+    )
     request, said = _announced(session, request, yes)
     row = session.fetch(volume_verbs.RESTORE.query_of(request))
     if row.kept_as:

@@ -63,7 +63,15 @@ def fix_images(
     engine keeps the built images until ``held`` is closed.
     """
     with ExitStack() as stack:
-        builder = _Builder(session, application, dry_run, secrets or {}, files, held or stack, build_variables)
+        builder = _Builder(
+            session=session,
+            application=application,
+            dry_run=dry_run,
+            secrets=secrets or {},
+            files=files,
+            held=held or stack,
+            variables=build_variables,
+        )
         files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
     pins: dict[str, str] = {}

@@ -161,16 +161,16 @@ class Remote:
         unknown = [field for field, key in _NUMBERS.items() if not values[key].isdecimal()]
         glibc, free_kib = (0 if field in unknown else int(values[key]) for field, key in _NUMBERS.items())
         return RemoteFacts(
-            found[0].partition(".")[0],
-            frozenset(line for line in found[2:] if "=" not in line),
-            found[1],
-            values["architecture"],
-            glibc,
-            free_kib // 1024,
-            frozenset(int(port) for port in values.get("ports", "").split() if port.isdigit()),
-            (*unknown, *(() if "ports" in values else ("ports",))),
-            frozenset(values.get("accepted", "").split()),
-            tuple(_INTERFACE.findall(values.get("interfaces", ""))),
+            name=found[0].partition(".")[0],
+            found=frozenset(line for line in found[2:] if "=" not in line),
+            address=found[1],
+            architecture=values["architecture"],
+            glibc_minor=glibc,
+            free_mib=free_kib // 1024,
+            ports=frozenset(int(port) for port in values.get("ports", "").split() if port.isdigit()),
+            unknown=(*unknown, *(() if "ports" in values else ("ports",))),
+            accepted=frozenset(values.get("accepted", "").split()),
+            interfaces=tuple(_INTERFACE.findall(values.get("interfaces", ""))),
         )
 
     def versions(self) -> dict[str, str]:

@@ -114,14 +114,14 @@ class Trial:
         version = release_of(found.get("version", ""))
         build = found.get("build", "")
         return Installation(
-            found["machine"],
-            version,
-            build,
-            found["architecture"],
-            int(found["free"]) * 1024,
-            "lease" in found,
-            "compiled" in found,
-            int(found["load"]),
+            machine=found["machine"],
+            version=version,
+            build=build,
+            architecture=found["architecture"],
+            free_bytes=int(found["free"]) * 1024,
+            holds_lease="lease" in found,
+            is_compiled="compiled" in found,
+            load_s=int(found["load"]),
         )
 
     def install_programs(self, report: Callable[[str], None]) -> None:

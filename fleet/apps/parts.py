@@ -118,8 +118,8 @@ def contents_of(
         own_units = units_by_part.get(name, [])
         earlier = [other for unit in own_units for other in (*graph.after.get(unit, ()), *started_after(specs[unit]))]
         parts[name] = Part(
-            text,
-            digest,
+            content=text,
+            hash=digest,
             units=tuple(unit for unit in own_units if unit not in triggered),
             replicas=replicas.get(name),
             is_job=spec.type == "oneshot" and not spec.is_global,

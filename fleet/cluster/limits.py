@@ -68,29 +68,29 @@ class Limit:
 
 
 SECRETS_LIMIT = Limit(
-    "secrets_max",
-    "secrets",
-    5_000,
-    "new secrets are refused",
-    "Remove the secrets that no application uses",
-    ("secret", "list"),
+    name="secrets_max",
+    what="secrets",
+    most=5_000,
+    effect="new secrets are refused",
+    remedy="Remove the secrets that no application uses",
+    listing=("secret", "list"),
     before_upgrade=SECRETS_MAX,
 )
 IMAGES_LIMIT = Limit(
-    "images_max",
-    "pushed images or tags",
-    10_000,
-    "new images are refused",
-    "Run 'argosy image prune', or keep fewer releases with 'argosy app releases --keep'",
-    ("image", "list"),
+    name="images_max",
+    what="pushed images or tags",
+    most=10_000,
+    effect="new images are refused",
+    remedy="Run 'argosy image prune', or keep fewer releases with 'argosy app releases --keep'",
+    listing=("image", "list"),
     before_upgrade=IMAGES_MAX,
 )
 APPS_LIMIT = Limit(
-    "apps_max",
-    "applications",
-    APPS_MAX,
-    "new applications and clones are refused",
-    "Remove the applications that are no longer needed",
-    ("app", "list"),
+    name="apps_max",
+    what="applications",
+    most=APPS_MAX,
+    effect="new applications and clones are refused",
+    remedy="Remove the applications that are no longer needed",
+    listing=("app", "list"),
     before_many_apps=1_000,
 )

@@ -105,13 +105,13 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     report.check()
     files = {unit.file: unit.text for unit in context.units.values()} | context.companions
     return Project(
-        application,
-        context.origin,
-        {file: str(text) for file, text in files.items()},
-        context.secrets,
-        context.imports,
-        report.notes(),
-        storage.search(),
+        name=application,
+        directory=context.origin,
+        files={file: str(text) for file, text in files.items()},
+        secrets=context.secrets,
+        imports=context.imports,
+        notes=report.notes(),
+        search=storage.search(),
         offered_routes=offered_routes,
         reading=reading,
         build_variables=context.build_variables,

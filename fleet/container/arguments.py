@@ -324,11 +324,13 @@ def run_arguments(
     create = create_arguments(spec, unit, environment | of_secrets, labels, ports, of_service)
     create = inline_secrets.filled(create, spec, kept)
     preparation = Preparation(
-        tuple(spec.directories),
-        tuple(spec.optional_devices),
-        tuple(_scratch(spec)) if spec.has_full_scratch else (),
-        tuple(v for v in spec.volume_files.values() if max(v.uid, v.gid) >= 0 and not v.driver and not v.options),
-        tuple(spec.chowned),
+        directories=tuple(spec.directories),
+        optional_devices=tuple(spec.optional_devices),
+        scratch=tuple(_scratch(spec)) if spec.has_full_scratch else (),
+        owned_volumes=tuple(
+            v for v in spec.volume_files.values() if max(v.uid, v.gid) >= 0 and not v.driver and not v.options
+        ),
+        chowned=tuple(spec.chowned),
         copied=_copied_secrets(spec),
         health_defaults=_health_defaults(spec),
         private_keys=tuple(spec.private_keys),

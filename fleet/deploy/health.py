@@ -180,19 +180,19 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
     )
     is_pending = not (is_healthy or has_failed or is_troubled or state.restarts)
     target = Target(
-        wanted.hash,
-        is_healthy,
-        has_failed,
-        _reason(state),
-        state.since,
+        version=wanted.hash,
+        well=is_healthy,
+        failed=has_failed,
+        reason=_reason(state),
+        since=state.since,
         is_pending=is_pending,
         is_young=state.is_young,
         is_looping=not is_healthy and state.restarts >= LOOP_RESTARTS,
         cause=Cause.MACHINE if is_starved(unit, wanted, state) else state.blame,
     )
     return Run(
-        target if is_launched else Target(wanted.hash, True),
-        is_launched,
+        state=target if is_launched else Target(wanted.hash, True),
+        is_launched=is_launched,
         is_starting=state.active == "activating" and state.sub != "auto-restart",
         is_checked=state.health == "passing" and not _only_connects(unit, wanted),
         is_troubled=is_troubled,

@@ -57,4 +57,12 @@ def of_update(machine: str, now: UpdateStatus | None, before: UpdateStatus | Non
     for manifest, end in now.results.items() if now is not None else ():
         if before is None or before.results.get(manifest) != end:
             level = Level.TROUBLE if end.result == "failed" else Level.CHANGE
-            yield Note("update", f"update to {end.version}: {end.result}", level, "", machine, end.reason, end.result)
+            yield Note(
+                kind="update",
+                text=f"update to {end.version}: {end.result}",
+                level=level,
+                unit="",
+                machine=machine,
+                reason=end.reason,
+                cause=end.result,
+            )

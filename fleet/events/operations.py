@@ -23,7 +23,16 @@ def of_app(app: str, now: AppRecord | None, before: AppRecord | None) -> Iterato
         what = f"rollback to {release.restores}" if release.restores else changes
         yield Note("release", f"{name} begins: {what}", cause="begun", app=app)
     if release.failure and not (known and known.failure):
-        yield Note("release", f"{name} has failed", Level.TROUBLE, release.culprit, "", release.failure, "failed", app)
+        yield Note(
+            kind="release",
+            text=f"{name} has failed",
+            level=Level.TROUBLE,
+            unit=release.culprit,
+            machine="",
+            reason=release.failure,
+            cause="failed",
+            app=app,
+        )
     if release.ended and not (known and known.ended):
         cause = "undone" if release.failure else "live"
         yield Note("release", f"{name} is {cause}", cause=cause, app=app)
@@ -36,7 +45,15 @@ def of_volume(_: str, now: VolumeOperation | None, before: VolumeOperation | Non
     phase = now.phase.value if now.phase.is_over else "begun"
     level = Level.TROUBLE if now.phase is VolumePhase.FAILED else Level.CHANGE
     text = f"{now.kind} of volume {now.volume}: {phase}"
-    yield Note("volume", text, level, next(iter(now.units), ""), now.target, now.reason, phase)
+    yield Note(
+        kind="volume",
+        text=text,
+        level=level,
+        unit=next(iter(now.units), ""),
+        machine=now.target,
+        reason=now.reason,
+        cause=phase,
+    )
 
 
 def of_operation(now: Operation | None, before: Operation | None) -> Iterator[Note]:
@@ -70,4 +87,13 @@ def of_command(entry: AuditEntry) -> Iterator[Note]:
     has_failed = entry.result != "done"
     text = ("command failed" if has_failed else "command") + (f": {entry.about}" if entry.about else "")
     result = entry.result if has_failed else ""
-    yield Note(COMMAND, text, Level.CHANGE, unit, about.get("machine", ""), result, result, app)
+    yield Note(
+        kind=COMMAND,
+        text=text,
+        level=Level.CHANGE,
+        unit=unit,
+        machine=about.get("machine", ""),
+        reason=result,
+        cause=result,
+        app=app,
+    )

@@ -64,7 +64,15 @@ def of_moves(unit: str, now: list[Move] | None, before: list[Move] | None) -> It
     for move in now or ():
         if move not in (before or ()):
             level, cause = (TROUBLE, "machine-lost") if move.is_loss else (CHANGE, "")
-            yield Note("moved", "moves to another machine", level, unit, move.source, move.why, cause)
+            yield Note(
+                kind="moved",
+                text="moves to another machine",
+                level=level,
+                unit=unit,
+                machine=move.source,
+                reason=move.why,
+                cause=cause,
+            )
 
 
 def of_state(names: str, now: StateRecord | None, before: StateRecord | None, time: float) -> Iterator[Note]:
@@ -86,13 +94,29 @@ def of_state(names: str, now: StateRecord | None, before: StateRecord | None, ti
         reason, cause = _why(run.result, run.exit, now, before)
         late = f" at {utc(run.ended)}" if 0 < run.ended < time - LATE_S else ""
         level = CHANGE if run.result == "success" else TROUBLE
-        yield Note("restarted", "restarts", level, unit, machine, reason + late, cause)
+        yield Note(
+            kind="restarted",
+            text="restarts",
+            level=level,
+            unit=unit,
+            machine=machine,
+            reason=reason + late,
+            cause=cause,
+        )
     if before is None or (now.active, now.sub) != (before.active, before.sub):
         note = _entered(now, before)
         summary = _summary(now) if is_first and now.restarts > len(restarted) else ""
         yield note._replace(unit=unit, machine=machine, reason=note.reason or summary)
     if _health(now) == "failing" != _health(before):
-        yield Note("health", "health: failing", TROUBLE, unit, machine, now.health_detail or "", "health")
+        yield Note(
+            kind="health",
+            text="health: failing",
+            level=TROUBLE,
+            unit=unit,
+            machine=machine,
+            reason=now.health_detail or "",
+            cause="health",
+        )
     elif _health(now) not in ("none", _health(before)):
         yield Note("health", f"health: {now.health}", ROUTINE if _health(before) == "none" else CHANGE, unit, machine)
 

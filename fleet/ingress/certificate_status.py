@@ -60,7 +60,9 @@ def rows(inventory: Inventory, now: float, unreadable: Mapping[str, str]) -> lis
         record = chosen.get(host)
         if record is None:
             problem = unreadable.get(AUTHORITY_KEY, "the leader has not signed one yet")
-            found[host] = CertificateRow("", host, "", State.MISSING, [host], [], problem)
+            found[host] = CertificateRow(
+                certificate="", name=host, source="", state=State.MISSING, hosts=[host], serves=[], problem=problem
+            )
             continue
         row = found[record.id]
         row.serves.append(host)

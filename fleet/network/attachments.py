@@ -200,7 +200,14 @@ def wanted_by(spec: UnitSpec) -> Attachment:
     dns = tuple(container.dns)
     dependencies = None if container.is_pod else _dependencies(spec)
     return Attachment(
-        spec.name.full, "", joined, dns, is_internal or is_sealed, is_sealed, spec.application, dependencies
+        unit=spec.name.full,
+        address="",
+        networks=joined,
+        dns=dns,
+        is_internal=is_internal or is_sealed,
+        is_sealed=is_sealed,
+        application=spec.application,
+        dependencies=dependencies,
     )
 
 

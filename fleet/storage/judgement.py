@@ -52,7 +52,15 @@ def doubted(cluster: StorageCluster, last: StorageStatus, problems: Mapping[str,
     members = tuple(replace(one, problem={**leaving, **problems}.get(one.machine, "")) for one in last.members)
     if last.is_complete and (reason := _problems(members)):
         copies = max(0, last.copies - sum(bool(one.problem) for one in members))
-        return StorageStatus(Health.DEGRADED, reason, copies, 0, last.size, last.used, members)
+        return StorageStatus(
+            health=Health.DEGRADED,
+            reason=reason,
+            copies=copies,
+            repaired_percent=0,
+            size=last.size,
+            used=last.used,
+            members=members,
+        )
     return last
 
 
@@ -89,7 +97,14 @@ def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, st
     is_clean = percent == 100 and copies >= COPIES and survey.copies_min >= COPIES_MIN
     health, reason = _health(cluster, survey, members, is_clean)
     status = StorageStatus(
-        health, reason, copies, percent, fullest.size, fullest.used, members, copies_min=survey.copies_min
+        health=health,
+        reason=reason,
+        copies=copies,
+        repaired_percent=percent,
+        size=fullest.size,
+        used=fullest.used,
+        members=members,
+        copies_min=survey.copies_min,
     )
     return _with_outdated(status, staying, survey)
 

@@ -88,7 +88,15 @@ def objections(cluster: StorageCluster, applicant: Applicant, file_size: int) ->
 def admit(cluster: StorageCluster, applicants: Sequence[Applicant], file_size: int, now: float) -> StorageCluster:
     """The record with new members."""
     new = [
-        Member(one.machine, one.name, one.address, number, one.size(file_size), one.fitness.device, domain=one.domain)
+        Member(
+            machine=one.machine,
+            name=one.name,
+            address=one.address,
+            number=number,
+            size=one.size(file_size),
+            device=one.fitness.device,
+            domain=one.domain,
+        )
         for number, one in enumerate(applicants, cluster.next_number)
     ]
     return replace(

@@ -194,10 +194,10 @@ class Findings:
         missing = [precaution for precaution in self._missing.values() if precaution.check in order]
         missing.sort(key=lambda precaution: precaution.cost)
         return Report(
-            cluster,
-            outcomes,
-            problems,
-            gaps,
+            cluster=cluster,
+            checks=outcomes,
+            problems=problems,
+            unchecked=gaps,
             notes=notes,
             not_enabled=self._not_enabled,
             missing=missing,

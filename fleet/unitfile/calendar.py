@@ -317,7 +317,17 @@ def _parse(text: str) -> Calendar:
         word = next(rest, "")
     hour, minute, microsecond = _time(word) if word else (_ZERO, _ZERO, _ZERO)
     _end(rest)
-    return Calendar(weekdays, year, month, day, from_month_end, hour, minute, microsecond, zone)
+    return Calendar(
+        weekdays=weekdays,
+        year=year,
+        month=month,
+        day=day,
+        from_month_end=from_month_end,
+        hour=hour,
+        minute=minute,
+        microsecond=microsecond,
+        zone=zone,
+    )
 
 
 def _end(rest: Iterator[str]) -> None:
@@ -359,15 +369,15 @@ def _epoch(word: str, weekdays: tuple[int, ...]) -> Calendar:
         raise ValueError(f"the moment {word!r}: @ and whole seconds before the year {YEAR_MAX + 1} are accepted")
     at = datetime.fromtimestamp(int(digits), UTC)
     return Calendar(
-        weekdays,
-        _spans("year", str(at.year), YEAR_MIN, YEAR_MAX),
-        (Span(at.month),),
-        (Span(at.day),),
-        False,
-        (Span(at.hour),),
-        (Span(at.minute),),
-        (Span(at.second * _SECOND),),
-        "UTC",
+        weekdays=weekdays,
+        year=_spans("year", str(at.year), YEAR_MIN, YEAR_MAX),
+        month=(Span(at.month),),
+        day=(Span(at.day),),
+        from_month_end=False,
+        hour=(Span(at.hour),),
+        minute=(Span(at.minute),),
+        microsecond=(Span(at.second * _SECOND),),
+        zone="UTC",
     )
 
 

@@ -118,7 +118,16 @@ class Mirror:
         path = f"{path_of(entry.parent)}/{entry.name}"
         link = _link(entry) if stat.S_ISLNK(info.st_mode) else ""
         owner = info.st_uid, info.st_gid
-        node = _Node(version, is_settled, info.st_mode, owner, info.st_mtime_ns, info.st_rdev, link, _attributes(path))
+        node = _Node(
+            version=version,
+            is_settled=is_settled,
+            mode=info.st_mode,
+            owner=owner,
+            mtime_ns=info.st_mtime_ns,
+            device=info.st_rdev,
+            link=link,
+            attributes=_attributes(path),
+        )
         differs = stat.S_ISREG(info.st_mode) and self._copy(entry, key, how)
         self._nodes[key] = node
         return differs or known is None or known._replace(is_settled=is_settled) != node

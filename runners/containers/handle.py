@@ -111,16 +111,16 @@ class ContainerHandle(Handle):
             self._commands.run(step, command)
         elif self._start is None:  # else the answer to that start is the answer to this one
             self._start = ContainerStart(
-                self._context,
-                self.unit,
-                step,
-                command,
-                self._record,
-                self.is_fenced,
-                weakly(self._report),
-                self._volumes,
-                self._meet() if command.one_off else None,
-                self._seal,
+                context=self._context,
+                unit=self.unit,
+                step=step,
+                wanted=command,
+                record=self._record,
+                fenced=self.is_fenced,
+                report=weakly(self._report),
+                volumes=self._volumes,
+                rendezvous=self._meet() if command.one_off else None,
+                seal=self._seal,
             )
             self._spawn(self._run_container(self._start))
 
@@ -142,7 +142,15 @@ class ContainerHandle(Handle):
         if options.is_privileged and SEAL in current.labels:
             raise OSError("its container is sealed, and a privileged command could open the seal; omit --privileged")
         return ContainerSession(
-            self._calls.loop, self._engine, current.id, argv, environment, size, on_news, kill_command, options
+            loop=self._calls.loop,
+            engine=self._engine,
+            container=current.id,
+            argv=argv,
+            environment=environment,
+            size=size,
+            on_news=on_news,
+            kill=kill_command,
+            options=options,
         )
 
     def open_channel(self, request: Channel, size: tuple[int, int] | None, on_news: Callable[[], None]) -> UnitSession:
@@ -435,18 +443,18 @@ class ContainerHandle(Handle):
         self._tail = Tail(self._engine, self._folder, seen.id, self._record.log)
         self._record.log = self._tail.begun
         recorded = self._record.running = RunningContainer(
-            seen.id,
-            seen.pid,
-            visible_start(seen.pid, seen.id),
-            self._context.boot_id,
-            seen.step,
-            seen.invocation,
-            seen.stop_signal,
-            self.is_fenced,
-            seen.address,
-            seen.exposed,
-            seen.labels.get(STORAGE_LABEL, ""),
-            seen.labels.get(SEAL),
+            id=seen.id,
+            pid=seen.pid,
+            start=visible_start(seen.pid, seen.id),
+            boot_id=self._context.boot_id,
+            step=seen.step,
+            invocation=seen.invocation,
+            stop_signal=seen.stop_signal,
+            fenced=self.is_fenced,
+            address=seen.address,
+            exposed=seen.exposed,
+            follows=seen.labels.get(STORAGE_LABEL, ""),
+            seal=seen.labels.get(SEAL),
         )
         self._record.save(self._folder)
         if seen.name:  # without a name, it was taken from the record and not from the engine

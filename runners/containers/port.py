@@ -77,15 +77,15 @@ class Containers(workloads.Containers):
         self._devices = DeviceSurvey(self.engine)
         self._stand_ins = StandIns(self.engine, cluster)
         self._context = ContainerContext(
-            self._calls,
-            ContainerFence(base, base_url, machine),
-            ContainerSecrets(base, machine),
-            base,
-            {CLUSTER: cluster, MACHINE: machine},
-            prefix,
-            Path("/proc/sys/kernel/random/boot_id").read_text().strip(),
-            self.bridge,
-            self.images,
+            calls=self._calls,
+            fence=ContainerFence(base, base_url, machine),
+            secrets=ContainerSecrets(base, machine),
+            base=base,
+            labels={CLUSTER: cluster, MACHINE: machine},
+            prefix=prefix,
+            boot_id=Path("/proc/sys/kernel/random/boot_id").read_text().strip(),
+            bridge=self.bridge,
+            images=self.images,
         )
         self._contacts = GuardContacts(base)
         self.guard = self._contacts.token_hash

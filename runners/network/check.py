@@ -66,7 +66,15 @@ class PathCheck:
             largest = _largest_ping(probe if host_connects else bridge, self._mtu)
         has_handshake = target.subnet in self._sessions()
         address = self._addresses[target.subnet]
-        seen = Observation(address, has_handshake, answers_ping, host_connects, probe_connects, self._mtu, largest)
+        seen = Observation(
+            address=address,
+            has_handshake=has_handshake,
+            answers_ping=answers_ping,
+            host_connects=host_connects,
+            probe_connects=probe_connects,
+            mtu=self._mtu,
+            largest=largest,
+        )
         return diagnose(self._plan.config, target.name, seen)
 
     def _names(self) -> Finding:

@@ -66,14 +66,16 @@ def read_links() -> dict[str, Link]:
         info = row.get("linkinfo", {})
         vxlan = info.get("info_data", {}) if info.get("info_kind") == "vxlan" else {}
         links[row["ifname"]] = Link(
-            row["ifname"],
-            info.get("info_kind", ""),
-            row["mtu"],
-            "UP" in row["flags"],
-            row.get("address", ""),
-            tuple(f"{address['local']}/{address['prefixlen']}" for address in row["addr_info"] if "local" in address),
-            vxlan.get("port", 0),
-            vxlan.get("local") or vxlan.get("local6", ""),
+            name=row["ifname"],
+            kind=info.get("info_kind", ""),
+            mtu=row["mtu"],
+            is_up="UP" in row["flags"],
+            hardware_address=row.get("address", ""),
+            addresses=tuple(
+                f"{address['local']}/{address['prefixlen']}" for address in row["addr_info"] if "local" in address
+            ),
+            port=vxlan.get("port", 0),
+            local=vxlan.get("local") or vxlan.get("local6", ""),
         )
     return links
 

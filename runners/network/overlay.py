@@ -172,7 +172,14 @@ class HostOverlay(Overlay):
         self._verified = None if problems or engine_rules or lost else firewall_state
         has_foreign = firewall.transactions.take_foreign(time.monotonic())
         applied = Applied(
-            driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost, engine_rules, has_foreign
+            driver=driver,
+            mtu=mtu,
+            problem=next(iter(problems), ""),
+            engine_problem=engine_problem,
+            repaired=repaired,
+            lost_tables=lost,
+            engine_rules=engine_rules,
+            has_foreign_change=has_foreign,
         )
         self._last = plan, applied
         return applied

@@ -78,7 +78,16 @@ def build(
     manifest = release.manifest_bytes(entries, contents.ceph_of(tree))
     name = release.digest(manifest)
     sizes = chunk_sizes(release.manifest(manifest, name))
-    made = Statement(product, version, sequence, floor, created, expires, name, sum(sizes.values()))
+    made = Statement(
+        product=product,
+        version=version,
+        sequence=sequence,
+        floor=floor,
+        created=created,
+        expires=expires,
+        manifest=name,
+        size=sum(sizes.values()),
+    )
     envelope = release.unsigned(made)
     release.statement(envelope.signed)
     _write(out, envelope, manifest, _read_chunks(sizes, where))

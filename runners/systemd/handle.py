@@ -231,7 +231,15 @@ class SystemdHandle(Handle):
         self._save()
         ends = dict(record.ends)
         self._report(
-            Hello(Keeper(), record.notes, running, ends, self._is_empty, said=record.said, fenced=record.fenced)
+            Hello(
+                keeper=Keeper(),
+                notes=record.notes,
+                processes=running,
+                ends=ends,
+                empty=self._is_empty,
+                said=record.said,
+                fenced=record.fenced,
+            )
         )
         if request is not None:
             self._report(request)
@@ -371,16 +379,16 @@ class SystemdHandle(Handle):
         others = [name for name in self._record.parts if name != service] if command.native.shares else []
         environment, credentials = self._machine.hand_over(service, command)
         context = unit_file.ServiceContext(
-            self._unit,
-            str(self._record.notes.get("invocation", "")),
-            paths.FENCED_SLICE if self._record.fenced else paths.SLICE,
-            str(paths.environment_file(service)),
-            str(paths.pid_file(service)),
-            str(paths.LEASE) if self._record.fenced else "",
-            tuple(others),
-            tuple(name for name in self._machine.inherited if name not in environment),
-            credentials,
-            paths.gate_of(service) if service == self._unit else "",
+            unit=self._unit,
+            invocation=str(self._record.notes.get("invocation", "")),
+            slice=paths.FENCED_SLICE if self._record.fenced else paths.SLICE,
+            environment_file=str(paths.environment_file(service)),
+            pid_file=str(paths.pid_file(service)),
+            lease=str(paths.LEASE) if self._record.fenced else "",
+            joins=tuple(others),
+            unset=tuple(name for name in self._machine.inherited if name not in environment),
+            credentials=credentials,
+            gate=paths.gate_of(service) if service == self._unit else "",
         )
         if context.gate:
             self._manual.write_gate()

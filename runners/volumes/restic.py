@@ -195,9 +195,9 @@ def _snapshot(listed: listing.Entry, cluster: str) -> Snapshot:
     (volume, *words) = listed.hostname.split(" ")
     cause = Unsafe.__members__.get(_value(tags, UNSAFE_TAG))
     return Snapshot(
-        listed.id,
-        volume,
-        listed.time.timestamp(),
+        id=listed.id,
+        volume=volume,
+        time=listed.time.timestamp(),
         root=_value(tags, ROOT_TAG),
         is_complete=INCOMPLETE_TAG not in tags,
         unsafe="" if SAFE_TAG in tags else cause.reason if cause else UNKNOWN_INSTANT,

@@ -132,11 +132,11 @@ def _returning(engine: Engine, containers: list[dict[str, Any]]) -> Iterator[Com
         labels = container["Labels"]
         if policy := returning_policy(engine, container["Id"]):
             yield ComposeContainer(
-                container["Id"],
-                _name_of(container),
-                labels[_PROJECT],
-                labels.get(_SERVICE, ""),
-                policy,
+                id=container["Id"],
+                name=_name_of(container),
+                project=labels[_PROJECT],
+                service=labels.get(_SERVICE, ""),
+                policy=policy,
                 is_running=container["State"] not in _STOPPED,
                 sources=_written_by(container),
             )
@@ -195,9 +195,9 @@ def _of_directory(engine: Engine, path: str, mounts: list[_Mount], base: Path | 
     users = _users(engine, [mount for mount in mounts if mount.path and overlap(mount.path, real)])
     try:
         return Finding(
-            _identity(path),
-            _is_empty(path),
-            users,
+            identity=_identity(path),
+            is_empty=_is_empty(path),
+            users=users,
             stamp=stamp_of(path),
             obstacle=host_paths.obstacle(path, base),
             has_changed=base is not None and host_paths.has_changed(base, path),

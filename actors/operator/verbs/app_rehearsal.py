@@ -96,9 +96,9 @@ class Service(Struct, frozen=True):
 def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
     """The arguments that deploy a candidate."""
     return DeployArguments(
-        [UnitFile(unit, text, unit) for unit, text in candidate.texts.items()],
-        name,
-        candidate.replicas,
+        files=[UnitFile(unit, text, unit) for unit, text in candidate.texts.items()],
+        name=name,
+        replicas=candidate.replicas,
         search=candidate.search,
         checkout=candidate.checkout,
         no_snapshot=candidate.no_snapshot,

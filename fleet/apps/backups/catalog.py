@@ -110,10 +110,10 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
     release = _number(manifest, _RELEASE_TAG)
     found = [parts[key] for key in keys if key in parts]
     return AppBackup(
-        manifest.id,
-        manifest.time,
-        release,
-        found,
+        id=manifest.id,
+        time=manifest.time,
+        release=release,
+        parts=found,
         is_complete=len(found) == len(keys),
         omits_data=_OMITS_TAG in manifest.tags,
         cluster=manifest.cluster,

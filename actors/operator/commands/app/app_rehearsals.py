@@ -66,7 +66,15 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
     files, _ = await read_deployed(call, args)
     tests = checked_tests(args.name, args.tests, files.texts)
     texts = {unit: as_submitted(text) for unit, text in files.texts.items()}
-    new = Candidate(texts, args.replicas, args.reading, args.checkout, args.search, args.no_snapshot, args.backs_up)
+    new = Candidate(
+        texts=texts,
+        replicas=args.replicas,
+        reading=args.reading,
+        checkout=args.checkout,
+        search=args.search,
+        no_snapshot=args.no_snapshot,
+        backs_up=args.backs_up,
+    )
     new = replace(new, maintenance=args.maintenance, provenance=args.provenance)
     return await _begin(
         call, args.name, Purpose.DEPLOY, tests, 0.0, commands.put(key_of(CANDIDATES, args.name), new.dump())
@@ -158,8 +166,8 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
         seconds = seconds or [run.ended - run.began for state in states for run in state.runs[-1:]]
         found.append(
             Service(
-                service_of(args.name, unit),
-                spec.container.image if spec.container is not None else "",
+                name=service_of(args.name, unit),
+                image=spec.container.image if spec.container is not None else "",
                 is_checked=not is_idle and (part.is_job or has_health),
                 is_idle=is_idle,
                 seconds=round(max(seconds), 1) if part.is_job and not is_idle and seconds else None,
@@ -235,7 +243,14 @@ async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Reh
             admit_update(call, name)
         return await _begin(call, name, purpose, tests, min_age, compares=compares, maintenance=maintenance)
     schedule = Schedule(
-        args.every, call.sponsor, call.wall(), None, tests, min_age, compares=compares, maintenance=maintenance
+        every=args.every,
+        sponsor=call.sponsor,
+        since=call.wall(),
+        due=None,
+        tests=tests,
+        min_age=min_age,
+        compares=compares,
+        maintenance=maintenance,
     )
     try:
         schedule = updates.advanced(schedule, call.wall())
@@ -278,7 +293,13 @@ async def _begin(
             if other.purpose is not purpose and (schedule := record.schedules.get(other.purpose)):
                 record = record.with_schedule(other.purpose, replace(schedule, due=call.wall()))
         run = Run(
-            purpose, call.sponsor, call.wall(), app.releases[-1].number, tests, min_age=min_age, compares=compares
+            purpose=purpose,
+            sponsor=call.sponsor,
+            began=call.wall(),
+            after=app.releases[-1].number,
+            tests=tests,
+            min_age=min_age,
+            compares=compares,
         )
         return record.adding(replace(run, maintenance=maintenance))
 

@@ -106,7 +106,21 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     fleet = call.fleet
     name = args.name
     if key_of(APPS, name) not in fleet.items(APPS) and key_of(CLONES, name) in fleet.items(CLONES) and not args.since:
-        return _of_clone(fleet, AppStatus(name, 0, "", 0, 0, "", [], [], [], ""))
+        return _of_clone(
+            fleet,
+            AppStatus(
+                app=name,
+                release=0,
+                state="",
+                units=0,
+                healthy=0,
+                detail="",
+                services=[],
+                instances=[],
+                releases=[],
+                token="",
+            ),
+        )
 
     def progress() -> tuple[AppRecord, list[ServiceRow], str]:
         record = find_app(fleet, name)
@@ -127,7 +141,16 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     instances = await rows_in_turns(call, (unit for unit in units + runs if not names.parse(unit).is_template))
     row, history = _summary(fleet, name, record, services), _releases(record)
     status = AppStatus(
-        name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
+        app=name,
+        release=row.release,
+        state=row.state,
+        units=row.units,
+        healthy=row.healthy,
+        detail=row.detail,
+        services=services,
+        instances=instances,
+        releases=history,
+        token=token,
     )
     status.clone_of, status.expires = row.clone_of, row.expires
     if record.releases[-1].failure and record.current and not row.clone_of:
@@ -196,26 +219,26 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
 
     return [
         ReleaseRow(
-            one.number,
-            state(one),
-            one.who,
-            one.began,
-            one.ended or None,
-            one.changes,
-            one.restores or None,
-            one.failure,
-            one.culprit,
-            one.backup,
-            one.undoes or None,
-            _about_snapshots(one),
-            one.relapse,
-            one.interrupted,
-            one.rehearsal or None,
-            one.cause,
-            one.is_partly_undone,
-            one.conversion.path if one.conversion is not None else "",
-            one.not_listening,
-            one.commit,
+            release=one.number,
+            state=state(one),
+            who=one.who,
+            began=one.began,
+            ended=one.ended or None,
+            changes=one.changes,
+            restores=one.restores or None,
+            reason=one.failure,
+            culprit=one.culprit,
+            backup=one.backup,
+            undoes=one.undoes or None,
+            warning=_about_snapshots(one),
+            relapse=one.relapse,
+            interrupted=one.interrupted,
+            rehearsal=one.rehearsal or None,
+            cause=one.cause,
+            is_partly_undone=one.is_partly_undone,
+            converts=one.conversion.path if one.conversion is not None else "",
+            not_listening=one.not_listening,
+            commit=one.commit,
             summary=one.summary,
         )
         for one in record.releases
@@ -369,11 +392,11 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     if leftovers is not None:
         gone += await leftovers.delete(revision, with_secrets=args.secrets and call.keeps_rights and not own)
     return Removed(
-        name,
-        own if args.volumes else [],
-        [] if args.volumes else own,
-        gone,
-        {unit: to for unit, to in ended.items() if to},
+        app=name,
+        deleted_volumes=own if args.volumes else [],
+        kept_volumes=[] if args.volumes else own,
+        deleted_secrets=gone,
+        ended_backups={unit: to for unit, to in ended.items() if to},
         remembered=[] if fleet.lacking(REMEMBERS_CHOICES) else chosen,
         forgotten=chosen if fleet.lacking(REMEMBERS_CHOICES) else [],
         kept_secrets=sorted(set(own_secrets).difference(gone)),

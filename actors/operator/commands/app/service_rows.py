@@ -60,7 +60,17 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
                 down = units
         state = "unknown" if fleet.is_outdated else state
         cause = _cause(one, down) if state in ("failed", "degraded") else None
-        found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause, _warning(one)))
+        found.append(
+            ServiceRow(
+                unit=unit,
+                state=state,
+                units=len(units),
+                healthy=len(units) - len(down),
+                detail=detail,
+                cause=cause,
+                warning=_warning(one),
+            )
+        )
     return found
 
 

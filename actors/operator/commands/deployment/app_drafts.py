@@ -166,7 +166,19 @@ async def draft_release(
     data.warnings += await volatile_paths.warnings(call, texts, candidates=machines)
     data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
     return Draft(
-        name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms, window
+        name=name,
+        record=record,
+        revision=revision,
+        new=new,
+        seen=seen,
+        changes=changes,
+        reservation=reservation,
+        waits=waits,
+        machines=machines,
+        data=data,
+        room=room,
+        platforms=platforms,
+        maintenance=window,
     )
 
 

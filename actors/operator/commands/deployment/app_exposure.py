@@ -133,12 +133,12 @@ async def _transfer(
     versions = {version for file in services.values() for version in file.spec.secret_versions.values()}
     lost = await call.read(lambda store: {needed for needed in versions if key_of(SECRETS, needed) not in store.live})
     return Transfer(
-        name,
-        occasion,
-        await _services(call, name, target),
-        target.replicas(),
-        services,
-        set(chosen),
+        application=name,
+        occasion=occasion,
+        target=await _services(call, name, target),
+        replicas=target.replicas(),
+        present=services,
+        chosen=set(chosen),
         foreign=await claims_of_others(call, name),
         present_replicas=present.replicas(),
         scheduled={started for unit, part in target.parts.items() if is_timer(unit) for started in part.after},

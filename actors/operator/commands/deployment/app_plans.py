@@ -96,15 +96,15 @@ async def plan_of(
     warnings += filter(None, [draft.snapshot_refusal] if snapshots and runs_job else [])
     homes = {volume: fleet.machine_name(machine) for volume, machine in data.homes.items()}
     return AppPlan(
-        draft.name,
-        draft.number,
-        list(rows.values()),
-        len(draft.changes),
-        files.warnings + warnings,
-        notes,
-        data.copies,
-        homes,
-        snapshots,
+        app=draft.name,
+        release=draft.number,
+        rows=list(rows.values()),
+        changes=len(draft.changes),
+        warnings=files.warnings + warnings,
+        notes=notes,
+        copies=data.copies,
+        homes=homes,
+        snapshots=snapshots,
     )
 
 

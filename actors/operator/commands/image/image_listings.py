@@ -56,7 +56,17 @@ def _rows(call: Call, known: StoredImages, usage: Usage, able: list[str], applic
         state = "unavailable" if not alive else "degraded" if len(alive) < _wanted_copies(call, able) else "ok"
         name = tags[0] if tags else names.split(image.name)[0]
         rows.append(
-            ImageRow(name, tags, digest, image.platform, image.size, image.pushed, alive, state, digest not in unused)
+            ImageRow(
+                image=name,
+                tags=tags,
+                digest=digest,
+                platform=image.platform,
+                size=image.size,
+                pushed=image.pushed,
+                machines=alive,
+                state=state,
+                used=digest not in unused,
+            )
         )
     return sorted(rows, key=lambda row: (names.split(row.image)[0], -row.pushed))
 

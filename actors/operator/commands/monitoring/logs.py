@@ -61,7 +61,15 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
         unit, _, machine = source.rpartition("@")
         position = args.after.get(source, "")
         since = max(args.since, horizon(unit))
-        request = LogArguments(unit, args.lines, position, since, args.until, args.grep, args.ignore_case)
+        request = LogArguments(
+            unit=unit,
+            lines=args.lines,
+            after=position,
+            since=since,
+            until=args.until,
+            grep=args.grep,
+            ignore_case=args.ignore_case,
+        )
         targets.append((machine, unit_verbs.LOG_HERE.of(request)))
     streams = []
     for source, answer in zip(sources, await ask_machines(call, targets), strict=True):

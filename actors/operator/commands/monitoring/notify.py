@@ -196,7 +196,16 @@ def _row(stored: _Stored, name: str, now: float) -> TargetRow:
     state = "untried" if last is None else "failing" if error else "ok"
     pending = stored.reported.number - target.sent
     next_at = delivery.next_attempt_at(target, test, now) if pending else None
-    return TargetRow(name, target.service, state, target.added_at, at, error, pending, next_at)
+    return TargetRow(
+        name=name,
+        service=target.service,
+        state=state,
+        added_at=target.added_at,
+        last_attempt_at=at,
+        error=error,
+        pending=pending,
+        next_attempt_at=next_at,
+    )
 
 
 class TrialRow(Struct):

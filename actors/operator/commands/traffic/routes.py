@@ -225,7 +225,16 @@ def _row(
     host = host_of(route)
     used = sum(bool(one.address) and not one.withdrawn for one in instances)
     return RouteRow(
-        route, host, route.removeprefix(host) or "/", record.service, tls, "disabled", used, instances, [], problems
+        route=route,
+        host=host,
+        path=route.removeprefix(host) or "/",
+        service=record.service,
+        tls=tls,
+        state="disabled",
+        instances=used,
+        endpoints=instances,
+        ingresses=[],
+        problems=problems,
     )
 
 

@@ -185,7 +185,17 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     for unit, spec in specs.items():
         warnings += second_writers(spec, files[unit], counts.get(unit, len(seen[unit].instances)), spec.update.order)
     warnings += await volatile_paths.warnings(call, files)
-    made = ApplyPlan(rows, token, files, timed, counts, seen, origin, warnings, gates)
+    made = ApplyPlan(
+        rows=rows,
+        token=token,
+        files=files,
+        timed=timed,
+        counts=counts,
+        seen=seen,
+        origin=origin,
+        warnings=warnings,
+        gates=gates,
+    )
     return await _with_handovers(call, stored, made, verdict, _origin(args))
 
 

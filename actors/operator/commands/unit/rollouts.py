@@ -204,16 +204,16 @@ def rollout_row(fleet: FleetMirror, unit: str, record: RolloutRecord) -> Rollout
         goal = record.old if is_return else record.new
         changed = sum((one := fleet.unit(name)) is not None and one.hash == goal for name in record.targets)
     return RolloutRow(
-        unit,
-        record.phase,
-        record.old,
-        record.new,
-        targets,
-        changed,
-        record.reason,
-        record.failed,
-        record.began,
-        record.ended or None,
+        unit=unit,
+        phase=record.phase,
+        old=record.old,
+        new=record.new,
+        targets=targets,
+        changed=changed,
+        reason=record.reason,
+        failed=record.failed,
+        began=record.began,
+        ended=record.ended or None,
     )
 
 
