@@ -188,7 +188,7 @@ TABLE: dict[Kind, Row] = {
         {**_DURING_RELEASE, **_refuse(_ONE_RELEASE, Kind.DEPLOYMENT, Kind.DATA_ROLLBACK), **_ENDED_BY_REMOVAL},
     ),
     Kind.PARTIAL_ROLLBACK: Row(
-        "a data rollback that has failed after restoring some of the volumes",
+        "a data rollback or a restore that has failed after replacing some of the volumes",
         "Another data rollback or an application restore repairs it.",
         _refuse(
             "The volumes do not fit each other.", Kind.DEPLOYMENT, Kind.REHEARSAL, Kind.CLONE, Kind.BACKUP, Kind.START

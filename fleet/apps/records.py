@@ -337,7 +337,7 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     deployment: Deployment | None = None
     checkout: Checkout | None = None  # of the last deployment; hosts before 0.4.0 drop it
     keep: int = RELEASES_KEPT  # hosts before 0.5.0 drop it
-    #: while a rollback has restored only some volumes, so that nothing may run: what it has replaced in those
+    #: while a rollback or restore has replaced only some volumes, so that nothing may run: their previous data
     half_restored: Moment | None = None
     #: the images of failed and canceled releases, each with the reason; the newest last.  Hosts before 0.6.0 drop them
     failed_images: tuple[tuple[str, str], ...] = ()
