@@ -120,7 +120,9 @@ KNOWS_SITES = Feature("0.8.0", Scope.ALL, "spreading votes, data and traffic by 
 DESCRIBES_SYSTEM = Feature("0.8.0", Scope.ALL, "finding the paths that a machine keeps in memory")
 RELEASES_BRAKE = Feature("0.8.0", Scope.VOTERS, "releasing the brake")
 ROLLS_BACK_SYSTEMS = Feature("0.8.0", Scope.CONCERNED, "'release rollback'")
-HOLDS_MANY_APPS = Feature("0.8.0", Scope.ALL, "keeping more than 1,000 applications")
+HOLDS_MANY_APPS = Feature(
+    "0.8.0", Scope.ALL, "keeping more than 1,000 applications, 5,000 secrets, or 10,000 routes or images"
+)
 MARKS_PARTIAL_RESTORES = Feature("0.8.0", Scope.ALL, "refusing to start a partly restored application")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))

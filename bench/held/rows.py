@@ -58,5 +58,5 @@ def rows_of(size: Size, small: Run, large: Run) -> list[Row]:
 
 def million(lab: Lab) -> list[Row]:
     """A million containers on 10,000 machines. A quick run has a tenth of that."""
-    size = Size(1_000, 100_000, 125) if lab.effort.stored < FULL.stored else Size(10_000, 1_000_000, 1_250)
-    return rows_of(size, _run(lab, Size(100, 10_000, 12)), _run(lab, size))
+    size = Size(1_000, 100_000, 500) if lab.effort.stored < FULL.stored else Size(10_000, 1_000_000, 5_000)
+    return rows_of(size, _run(lab, Size(100, 10_000, 50)), _run(lab, size))

@@ -23,7 +23,7 @@ RELEASES_KEPT = 10
 KEEP_MIN = 2
 KEEP_MAX = 30
 #: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
-APPS_MAX = 2_000
+APPS_MAX = 20_000
 PARTS_MAX = 500
 RELEASE_BYTES_MAX = 2 * 1024 * 1024
 UNITS_MAX = 2_000

@@ -70,20 +70,22 @@ class Limit:
 SECRETS_LIMIT = Limit(
     name="secrets_max",
     what="secrets",
-    most=5_000,
+    most=20_000,
     effect="new secrets are refused",
     remedy="Remove the secrets that no application uses",
     listing=("secret", "list"),
     before_upgrade=SECRETS_MAX,
+    before_many_apps=5_000,
 )
 IMAGES_LIMIT = Limit(
     name="images_max",
     what="pushed images or tags",
-    most=10_000,
+    most=20_000,
     effect="new images are refused",
     remedy="Run 'argosy image prune', or keep fewer releases with 'argosy app releases --keep'",
     listing=("image", "list"),
     before_upgrade=IMAGES_MAX,
+    before_many_apps=10_000,
 )
 APPS_LIMIT = Limit(
     name="apps_max",

@@ -18,7 +18,7 @@ from .route_options import NO_OPTIONS, RouteOptions
 
 #: The most routes of one unit, and of a cluster.
 UNIT_ROUTES_MAX = 100
-ROUTES_MAX = 10_000
+ROUTES_MAX = 20_000
 #: The longest host name (RFC 1035, 2.3.4) and path.
 HOST_CHARS_MAX = 253
 PATH_CHARS_MAX = 200

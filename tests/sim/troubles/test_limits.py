@@ -66,9 +66,11 @@ def test_doctor_warns_from_four_fifths_of_the_secrets_and_an_upgrade_raises_thei
     assert yard.ask("secret.set", {"name": "last", "value": b"x"})
     assert not warnings(yard)
     store(yard, {SECRETS + b"u%d" % number: b"x" for number in range(3_999)})
-    with pytest.raises(Failed, match=r"limit of 5000 secrets$"):
+    with pytest.raises(Failed, match=r"limit of 5000 secrets; a limit of 20000 .*upgrade a1$"):
         yard.ask("secret.set", {"name": "too-many", "value": b"x"})
     assert yard.ask("secret.set", {"name": "last", "value": b"replaced"})
+    add_machine(yard, "0.8.0")
+    assert yard.ask("secret.set", {"name": "too-many", "value": b"x"})
 
 
 def test_an_upgrade_raises_the_limit_of_images(yard):

@@ -17,6 +17,7 @@ from fleet.files.records import COUNTED_BYTES_MIN, GRACE_S, SECRET_VERSIONS, Sec
 from fleet.records import SECRETS, key_of, name_in
 from fleet.sizes import format_size
 from fleet.unitfile import secrets
+from fleet.version import HOLDS_MANY_APPS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....secret_keys import Decrypt, Fingerprint
@@ -31,6 +32,8 @@ from .shipped import ATTEMPTS_MAX, refuse_older_machines
 #: The most versions of one secret, and the most bytes of all versions in a cluster.
 VERSIONS_MAX = 100
 VERSIONS_BYTES_MAX = 256 * 1024 * 1024
+#: What a version counts for at least in an upgraded cluster, where each of 20,000 secrets must be able to have one.
+_VERSION_BYTES_MIN = 12 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,8 +145,9 @@ async def _has_value(call: Call, name: str, item: Item | None, value: bytes) -> 
 async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None:
     """Raise :class:`Failed` if another version would exceed the limit of its secret or of the cluster."""
 
+    least = COUNTED_BYTES_MIN if call.fleet.lacking(HOLDS_MANY_APPS) else _VERSION_BYTES_MIN
     sizes = (await census_of(call)).version_sizes
-    used = sum(count * max(length, COUNTED_BYTES_MIN) for length, count in sizes.items())
+    used = sum(count * max(length, least) for length, count in sizes.items())
     remedy = f"those that no release names are removed within {GRACE_S / 60 + 1:.0f} minutes"
     if len(stored.versions) >= VERSIONS_MAX:
         raise Failed(f"secret_versions_max: {name} has {VERSIONS_MAX} versions; {remedy}")

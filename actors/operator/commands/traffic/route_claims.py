@@ -60,6 +60,7 @@ ROUTES_LIMIT = Limit(
     "new routes are refused",
     "Remove routes, or replace several with a wildcard",
     ("ingress", "list"),
+    before_many_apps=10_000,
 )
 
 
