@@ -34,7 +34,7 @@ INPUTS ?= 100000
 BENCH ?=
 ONCE ?=
 # The parts of `make test-os`.
-OS ?= failover volumes shutdown distribution fleet
+OS ?= failover volumes shutdown distribution update rollback fleet
 # How often its part `failover` repeats the power cut and the healed partition.
 ROUNDS ?= 1
 ENGINE ?=
@@ -98,7 +98,7 @@ debian-test: debian-quick
 
 debian-qemu: debian-test
 	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make $(MAKECMDGOALS)" >&2; exit 1; }
-	@deploy/debian-packages mmdebstrap gpgv xorriso qemu-system-x86 qemu-utils ovmf dnsmasq-base ipxe
+	@deploy/debian-packages mmdebstrap gpgv xorriso qemu-system-x86 qemu-utils ovmf dnsmasq-base ipxe libfaketime
 
 # Docker Compose comes from conda-forge where the machine has none and Debian's is too old.
 CONDA_COMPOSE := $(CURDIR)/.cache/conda/compose
@@ -216,8 +216,8 @@ durations: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test-slow.jsonl build/test.jsonl
 	$(BIN)/python -m tests.suite.budgets
 
-# Whole machines, each part with a new cluster; tests/README.md describes the parts.
-test-os: $(if $(filter fleet network,$(OS)),debian-qemu,debian-test) $(INSTALLED_TEST)
+# Whole machines; tests/README.md describes the parts.
+test-os: $(if $(filter update rollback fleet network,$(OS)),debian-qemu,debian-test) $(INSTALLED_TEST)
 	status=0; for part in $(OS); do \
 		ROUNDS=$(ROUNDS) $(PYTEST) -o faulthandler_timeout=0 --exitfirst --capture=no -m boots tests/os/test_$$part.py || status=1; \
 	done; exit $$status

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from ..previous import FORMAT_0_7, unpack_previous
 from ..real.stock import missing
 from ..real.stock.guest_kernel import BUILD_PACKAGES
 from . import systems
@@ -19,7 +21,19 @@ from .stack.cluster import Stack
 def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Built once, unless ARGOSY_IMAGE names that of an earlier run."""
     known = os.environ.get("ARGOSY_IMAGE")
-    return Path(known) if known else systems.build(tmp_path_factory.mktemp("image"))
+    return Path(known).absolute() if known else systems.build(tmp_path_factory.mktemp("image"))
+
+
+@pytest.fixture(scope="session")
+def old_image(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Release 0.7.0 builds its own image, unless ARGOSY_OLD_IMAGE names that of an earlier run."""
+    known = os.environ.get("ARGOSY_OLD_IMAGE")
+    if known:
+        return Path(known).absolute()
+    source = unpack_previous(tmp_path_factory.mktemp("old-image"), FORMAT_0_7)
+    subprocess.run(["make", ".venv/.installed"], cwd=source, check=True)
+    subprocess.run([".venv/bin/argosy", "os", "build", "--out", "argosy.img"], cwd=source, check=True)
+    return source / "argosy.img"
 
 
 @pytest.fixture(scope="session")

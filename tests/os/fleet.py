@@ -4,66 +4,108 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
 import threading
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from ..real.cluster import argosy_command
+from cli.session import ClientSession
+from transport.client import ClientTimeout
+
+from ..real.cluster import run_argosy
 from ..waiting import T, wait_until
-from .machine import PATIENCE_S, Machine, Rack
+from .machine import PATIENCE_S, SLOWDOWN, Machine, Rack
 from .systems import PICTURE
 
-#: Seconds between two requests for the page.
-REQUEST_S = 1.0
+#: Real seconds between two requests for the page.
+REQUEST_S = 2.0
+#: Seconds that a command may wait for an answer.
+COMMAND_S = 900
+#: The same for a poll, which may have gone to a machine that reboots.
+_POLL_S = 30.0
+#: Each login would start a user's service manager, and the scripts for the message of the day.
+_CHEAP_LOGINS = "bootcmd: ['sed -i -e /pam_systemd/d -e /pam_motd/d /etc/pam.d/common-session /etc/pam.d/sshd']\n"
+_CONTEXT = "/var/lib/argosy/context.toml"
 
 
 class Fleet:
     def __init__(self, rack: Rack, image: Path, numbers: tuple[int, ...] = (1, 2, 3)) -> None:
         self.rack = rack
         self.machines = [Machine(rack, number, image) for number in numbers]
-        self._context, self._signing_key = rack.folder / "context.toml", str(rack.folder / "signing.key")
+        self.context = rack.folder / "context.toml"
+        self.signing_key = rack.folder / "signing.key"
+        self._progress = ""
+        endpoints = ",".join(f"{machine.address}:7001" for machine in self.machines)
+        self._session = ClientSession(str(self.context), endpoints)
+        rack.cleanup.callback(self._session.close)
 
-    def argosy(self, *words: str) -> str:
-        return self.rack.run(argosy_command(), "--context", str(self._context), "--timeout", "300", *words)
+    def attempt(self, *words: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        """Run a command in the rack's folder."""
+        options = (f"--context={self.context}", f"--timeout={COMMAND_S}")
+        return run_argosy(self.rack.folder, *options, *words, seconds=PATIENCE_S, before=self.rack.inside, **variables)
+
+    def argosy(self, *words: str, **variables: str) -> str:
+        """Return the output of a command; raise ``OSError`` if it fails."""
+        done = self.attempt(*words, **variables)
+        if done.returncode:
+            raise OSError(f"{' '.join(words)}: {done.stderr}{done.stdout}")
+        return done.stdout
+
+    def ask(self, verb: str, **arguments: str) -> Any:
+        """Return the answer to a verb.  The connection is kept, which spares the machines a handshake for each poll."""
+        with self.rack.entered():
+            try:
+                return self._session.try_ask(verb, _POLL_S, **arguments)
+            except ClientTimeout:
+                self._session.close()
+                raise
 
     def json(self, *words: str) -> Any:
         return json.loads(self.insist(*words, "--json"))
 
     def insist(self, *words: str) -> str:
         """Repeat a command until it succeeds: emulated machines may stall for seconds."""
-        return wait_until(" ".join(words), lambda: [self.argosy(*words)], PATIENCE_S)[0]
+        return wait_until(" ".join(words), lambda: [self.argosy(*words)], PATIENCE_S, look_s=5.0)[0]
 
     def form(self) -> None:
         """Boot three voters, which trust a key for releases."""
+        for machine in self.machines:
+            machine.shorten_boots()
         self.boot("voter")
         self.await_ready()
-        public = self.argosy("release", "keygen", self._signing_key).strip()
-        self.insist("release", "trust", "--public", public, "--key", self._signing_key)
+        self.trust_new_key()
+        self.insist("release", "policy", "--commit-after", "2s")
+
+    def trust_new_key(self) -> None:
+        public = self.argosy("release", "keygen", str(self.signing_key)).strip()
+        self.insist("release", "trust", "--public", public, "--key", str(self.signing_key))
 
     def boot(self, role: str) -> None:
         """Boot the first machine, then those that join it in this role."""
         first, *others = self.machines
         user_data = ("cluster", "user-data", "--ssh-key", f"{self.rack.key}.pub")
-        first.give(self.argosy(*user_data, "--bootstrap", "--address", first.address))
+        first.give(self.argosy(*user_data, "--bootstrap", "--address", first.address) + _CHEAP_LOGINS)
         first.start()
         first.expect("finished at")
-        context = wait_until("the context", lambda: first.ssh("sudo cat /var/lib/argosy/context.toml"), PATIENCE_S)
-        self._context.write_text(context)
+        await_context = f"until test -s {_CONTEXT}; do sleep 2; done; cat {_CONTEXT}"
+        self.context.write_text(self.watch("the context", lambda: first.ssh(f"sudo sh -c '{await_context}'")))
         for machine in others:
-            machine.give(self.insist(*user_data, "--role", role))
+            machine.give(self.insist(*user_data, "--role", role) + _CHEAP_LOGINS)
             machine.start()
         for machine in others:
             machine.expect("finished at")
 
     def await_ready(self) -> None:
         def states() -> list[tuple[str, bool]]:
-            return [(row["state"], row["voter"]) for row in self.json("machine", "list")]
+            return [(row["state"], row["voter"]) for row in self.ask("machine.list")]
 
-        self.watch("three voters are ready", lambda: states() == [("ready", True)] * 3)
+        self.watch("all voters are ready", lambda: states() == [("ready", True)] * len(self.machines))
 
     def watch(self, what: str, condition: Callable[[], T | None]) -> T:
         """Wait with a long poll interval, which leaves the CPUs to the machines."""
@@ -87,7 +129,7 @@ class Fleet:
     def await_units(self) -> None:
         self.watch(
             "all units are healthy",
-            lambda: [row["health"] for row in self.json("unit", "list") if row["machine"]] == ["passing"] * 8,
+            lambda: [row["health"] for row in self.ask("unit.list") if row["machine"]] == ["passing"] * 8,
         )
 
     def page(self) -> str:
@@ -95,18 +137,15 @@ class Fleet:
         errors = []
         for machine in self.machines:
             try:
-                return self.rack.run(
-                    "curl",
-                    "-fsS",
-                    "--noproxy",
-                    "*",
-                    "--connect-timeout",
-                    "3",
-                    "-m",
-                    "60",
-                    f"http://{machine.address}:8080/",
-                )
-            except OSError as error:
+                with self.rack.entered(), closing(HTTPConnection(machine.address, 8080, timeout=3)) as connection:
+                    connection.connect()
+                    connection.sock.settimeout(60 * SLOWDOWN)
+                    connection.request("GET", "/")
+                    response = connection.getresponse()
+                    if response.status != 200:
+                        raise OSError(f"{machine.name} answers with status {response.status}")
+                    return response.read().decode()
+            except (OSError, HTTPException) as error:
                 errors.append(error)
         raise OSError(errors)
 
@@ -134,21 +173,36 @@ class Fleet:
         print(f"{len(pages)} requests were answered, {len(failures)} failed")
         assert pages and not failures
 
+    def publish(self, system: Path, version: str) -> int:
+        """Publish a system, and return the bytes that had to be uploaded."""
+        file = self.rack.folder / f"{version}.release"
+        self.argosy("release", "build", str(system), str(file), "--version", version, "--sequence", version)
+        self.argosy("release", "sign", str(file), "--key", str(self.signing_key))
+        sent: int = self.json("release", "publish", str(file))["sent_bytes"]
+        file.unlink()
+        return sent
+
     def roll_out(self, system: Path, version: str) -> int:
         """Publish a system and start its rollout; returns the bytes that had to be uploaded."""
-        file = str(system.with_suffix(".release"))
-        self.argosy("release", "build", str(system), file, "--version", version, "--sequence", version)
-        self.argosy("release", "sign", file, "--key", self._signing_key)
-        sent: int = self.json("release", "publish", file)["sent_bytes"]
+        sent = self.publish(system, version)
         self.insist("release", "rollout", version, "--waves", "100", "--soak", "1s", "--failures", "1")
         return sent
 
+    def rollout(self) -> dict[str, Any]:
+        """Return what ``release status`` shows, and print the changes, since a rollout takes many minutes."""
+        status: dict[str, Any] = self.ask("release.status", channel="stable")
+        progress = "; ".join(f"{row['machine']} {row['state']}: {row['reason']}" for row in status["machines"])
+        if progress != self._progress:
+            self._progress = progress
+            print(time.strftime("%T"), progress, flush=True)
+        return status
+
     def updates(self) -> list[dict[str, Any]]:
         """The state of each machine in a rollout that must not halt."""
-        status = self.json("release", "status")
+        status = self.rollout()
         if status.get("halted"):
             pytest.fail(f"the rollout has halted: {status}")
         return list(status["machines"])
 
     def hashes(self) -> list[str]:
-        return [row["system"] for row in self.json("machine", "list")]
+        return self.watch("the hashes", lambda: [row["system"] for row in self.ask("machine.list")])

@@ -56,6 +56,7 @@ def test_a_new_version_rolls_over_all_machines_despite_a_power_cut(fleet: Fleet,
         wait_until("the idle partition is being written", lambda: has_begun_to_write(victim), PATIENCE_S)
         victim.cut_power()
         victim.start()
+        victim.expect("finished at", times=2)
         fleet.watch("it is back", lambda: victim.ssh("systemctl is-active argosy"))
         fleet.await_units()
         fleet.insist("release", "policy", "--block-unit", "")
@@ -77,7 +78,7 @@ def fails_and_is_rolled_back(fleet: Fleet, system: Path, version: str) -> list[i
     hashes, boots = fleet.hashes(), [machine.boots for machine in fleet.machines]
     with fleet.page_stays_available():
         fleet.roll_out(system, version)
-        fleet.watch("the rollout halts", lambda: fleet.json("release", "status").get("halted"))
+        fleet.watch("the rollout halts", lambda: fleet.rollout().get("halted"))
         fleet.await_ready()
     assert fleet.hashes() == hashes
     return sorted(machine.boots - before for machine, before in zip(fleet.machines, boots, strict=True))
