@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import replace
-
 from fleet.records import Desired
-from fleet.scheduling import placement
-from fleet.scheduling.placement import Placements
-from fleet.storage import homes
-from fleet.unitfile.spec import UnitSpec
+from fleet.scheduling.placement import Candidate
 from fleet.updates.probes import MachineProbe
 
 from .decisions import Pass
-from .impaired import has_unnamed_volumes, is_replicated
 from .leaving import too_many_down
 from .new_jobs import is_job
-from .replicated import group_of, move_group
+from .relocation import relocate
 
 
 def leave_quarantined(turn: Pass) -> None:
@@ -33,41 +25,8 @@ def leave_quarantined(turn: Pass) -> None:
         turn.waiting.add(unit)  # Its failure would not cause a pass.
         is_down = MachineProbe.NETWORK in quarantine.probes or not view.is_well(unit)
         if is_down and machine in view.states(unit) and not too_many_down(view, unit):
-            _move(turn, spec, machine)
+            relocate(turn, spec, machine, _is_sound, "an update has failed on its machine", "constraint")
 
 
-def _move(turn: Pass, spec: UnitSpec, machine: str) -> None:
-    view = turn.view
-    state = view.placements
-    unit = spec.name.full
-    volumes = homes.block_volumes(spec, state)
-    if volumes:
-        group = group_of(view, volumes[0])
-        if machine in group.homes.values() and all(is_replicated(view, user, machine) for user in group.units):
-            with _closed(state, machine):
-                target = homes.choose(group, state)
-            if _is_sound(state, target):
-                move_group(turn, group, target)
-    elif not has_unnamed_volumes(view, spec, machine):
-        view.unassume(unit, machine)
-        target = placement.choose(spec, state).machine
-        if _is_sound(state, target):
-            view.assume(unit, target)
-            turn.leave(unit, machine, "an update has failed on its machine", "constraint")
-        else:
-            view.assume(unit, machine)
-
-
-def _is_sound(state: Placements, machine: str) -> bool:
-    return bool(machine) and not state.machines[machine].is_quarantined
-
-
-@contextmanager
-def _closed(state: Placements, machine: str) -> Iterator[None]:
-    """Pretend that a machine is drained, because volumes never leave a home that accepts their units."""
-    known = state.machines[machine]
-    state.set_machine(replace(known, draining=True))
-    try:
-        yield
-    finally:
-        state.set_machine(known)
+def _is_sound(machine: Candidate) -> bool:
+    return not machine.is_quarantined

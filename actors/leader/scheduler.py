@@ -87,6 +87,7 @@ from .replicated import create_volumes, move_volumes
 from .running_work import InterruptedWork, RunningWork
 from .split_applications import leave_split
 from .standings import Standings, standings
+from .starved import keeps_being_killed, leave_starved
 from .successors import Forecast, Successors, UrgentMachines, leave_without_image
 from .view import View, spec_of
 
@@ -239,6 +240,8 @@ class Scheduler(LeaderActor):
         self._upheld: dict[str, float] = {}
         #: For each unit that is failing over, the time at which its machine was lost.
         self._recovering: dict[str, float] = {}
+        #: The units that were killed for lack of memory yet again, until a pass has examined them.
+        self._killed: set[str] = set()
         #: Units that every machine refuses, and about which a warning has been logged already.
         self._refused: set[str] = set()
         self._forecasts = Forecasts()
@@ -333,6 +336,7 @@ class Scheduler(LeaderActor):
         self._losses = Losses(self._returns)
         self._clearances = Clearances()
         self._recovering = {}
+        self._killed = set()
         self.unplaced = {}
         self._due = Backlog()
         self._waiting = set()
@@ -438,13 +442,16 @@ class Scheduler(LeaderActor):
         """Handle a change of a unit's state: confirm its placement, and record the recovery time after a failover.
 
         Most state changes need no decision. The unit is queued for a pass only if its state was deleted, a machine is
-        being drained or shut down, or the state matters to a job, to ``Reschedule=`` or to a dependency.
+        being drained or shut down, it keeps running out of memory, or the state matters to a job, to ``Reschedule=``
+        or to a dependency.
         """
         self._unconfirmed.remove(unit)
         view = self._view
         is_awaited = view is not None and (unit in view.watched or view.dependencies.is_involved(unit))
         has_new_name = view is not None and unrecorded_name(view, unit, item)
-        if item is None or self._is_draining or is_awaited or has_new_name:
+        if keeps_being_killed(item):
+            self._killed.add(unit)
+        if item is None or self._is_draining or is_awaited or has_new_name or unit in self._killed:
             if item is None:
                 self._room_changed = True
             self._due.add([unit])
@@ -572,6 +579,8 @@ class Scheduler(LeaderActor):
         leave_split(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
+        leave_starved(turn, self._killed)
+        self._killed.difference_update(turn.units)
         leave_without_image(turn, self._forecasts.failing_pulls)
 
         # Update the remaining placements, and find machines for the units and volumes that need one.

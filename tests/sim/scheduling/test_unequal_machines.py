@@ -18,6 +18,7 @@ from ... import docker_compose
 from ..apps.test_reaching import add_bridges
 from ..fleet import Fleet
 from ..images.yard import Yard
+from ..journeys.pool.memory import oom_kill
 from ..shell import _connected
 
 GIB = 1024**3
@@ -64,6 +65,11 @@ class Pool(Yard):
     def hosts(self, service):
         running = self.fleet.books.running
         return Counter(machine for unit in running if f"-{service}" in unit for machine in running[unit])
+
+    def kill_for_memory(self, unit):
+        (machine,) = self.fleet.books.running[unit]
+        oom_kill(self.machines[machine].place.shims[unit], unit, machine)
+        self.world.run(5)
 
     def verdict(self, name):
         return self.ok("app", "status", name).partition("Survives the loss of any one machine: ")[2]
@@ -118,6 +124,24 @@ def test_the_verdict_follows_the_limit_and_then_the_measured_use(pool_of):
 
     pool.machines["m3"].crash(power=True)  # An estimate refuses nothing.
     pool.wait(lambda: pool.hosts("search") == {"m1": 1})
+
+
+@pytest.mark.parametrize(("limit", "moves"), [("16g", True), ("1g", False)])
+def test_a_service_that_is_killed_on_too_small_a_machine_moves_once_a_larger_one_is_back(pool_of, limit, moves):
+    pool = pool_of(2, 2, 64)
+    pool.ok("machine", "drain", "m3")
+    pool.deploy("shop", search={"mem_limit": limit})
+    small = pool.hosts("search")
+    for _ in range(3):
+        pool.kill_for_memory("shop-search.service")
+        assert pool.hosts("search") == small
+
+    pool.ok("machine", "undrain", "m3")
+    pool.world.run(5)
+    assert pool.hosts("search") == small, "a service that runs is left alone"
+    for _ in range(3):
+        pool.kill_for_memory("shop-search.service")
+        assert pool.hosts("search") == ({"m3": 1} if moves else small)
 
 
 def test_a_failover_goes_where_the_measured_use_fits(pool_of):

@@ -158,7 +158,7 @@ class Admin(Person):
         self.site.world.run(_MEASURED_S)
 
     def _outage_after_relief(self) -> str:
-        """Return what does not work. A search on too small a machine is shrunk, because no estimate moves a unit."""
+        """Return what does not work. A search on too small a machine is shrunk, because the large one may be gone."""
         memory = self.site.memory
         if memory.is_exceeded and not memory.is_relieved and self.has_problem:
             self.note(f"{SEARCH} is emptied, to fit its machine")

@@ -25,6 +25,15 @@ _DAEMON = UnitFigures(cpu=0.1, memory_bytes=20 * MIB)
 _DISK = Disk("/", ("data",), size_bytes=200 * GIB, free_bytes=180 * GIB, used=0.1)
 
 
+def oom_kill(shim, unit: str, machine: str) -> None:
+    """End a unit's main process as the kernel does when memory runs out."""
+    shim.ends["main"] = Ended(shim.main.step, main=True, signal=int(SIGKILL), oom=True)
+    shim.main = None
+    shim.workloads.ledger.ended(unit, machine)
+    shim.emit(shim.ends["main"])
+    shim.end(SIGKILL)
+
+
 class Memory:
     """The memory of all machines."""
 
@@ -64,12 +73,7 @@ class Memory:
     def _kill_excess(self) -> None:
         for victim in filter(None, map(self.victim, self._servers)):
             self.is_exceeded = True
-            shim = self._containers.shim_of(victim)
-            shim.ends["main"] = Ended(shim.main.step, main=True, signal=int(SIGKILL), oom=True)
-            shim.main = None
-            shim.workloads.ledger.ended(victim.unit, victim.machine)
-            shim.emit(shim.ends["main"])
-            shim.end(SIGKILL)
+            oom_kill(self._containers.shim_of(victim), victim.unit, victim.machine)
         self._world.call_later(_KILLER_S, self._kill_excess)
 
 
