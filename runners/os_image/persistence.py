@@ -72,19 +72,18 @@ def prepare(root: Path) -> None:
     _update_copies(root, store)
 
 
-def own_files(root: Path) -> Iterator[str]:
-    """Yield the names of the files in the store that were created or changed on the machine."""
+def own_files(root: Path, top: str) -> Iterator[str]:
+    """Yield the names of the files in one of the ``FOLDERS`` that were created or changed on the machine."""
     store = root / STORE
     shipped = _read(root / SHIPPED)
-    for top in FOLDERS:
-        for folder, subfolders, files in os.walk(store / top):
-            if os.path.ismount(folder):  # Disks and shares that are mounted in the folders appear in the store too.
-                subfolders.clear()
-                continue
-            for file in sorted(files):
-                name = str(Path(folder, file).relative_to(store))
-                if name not in shipped or _content(store / name) != shipped[name].content:
-                    yield name
+    for folder, subfolders, files in os.walk(store / top):
+        if os.path.ismount(folder):  # Disks and shares that are mounted in the folders appear in the store too.
+            subfolders.clear()
+            continue
+        for file in sorted(files):
+            name = str(Path(folder, file).relative_to(store))
+            if name not in shipped or _content(store / name) != shipped[name].content:
+                yield name
 
 
 def _homes(root: Path) -> set[str]:

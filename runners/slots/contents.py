@@ -8,7 +8,6 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import islice
 from pathlib import Path
 
 from kernel.slot_contents import Programs, SlotComparison
@@ -26,8 +25,6 @@ _INCIDENTAL = re.compile(
     r"opt/containerd/.*|(root|home/[^/]+)/\."
     r"(ssh/(authorized_keys|known_hosts.*)|cache/.*|bash\w+|\w+_history|profile|lesshst|sudo_\w+|cloud-[\w.-]+)"
 )
-#: The number of hidden files that are looked for.
-_HIDDEN_MAX = 3
 
 
 @contextmanager
@@ -45,7 +42,7 @@ def compare(running: Path, other: Path) -> SlotComparison:
     """Compare the systems below two folders."""
     hidden: tuple[str, ...] = ()
     if (running / persistence.SHIPPED).exists() and not (other / persistence.SHIPPED).exists():
-        hidden = tuple(islice(_users_files(running), _HIDDEN_MAX))
+        hidden = tuple(_users_files(running))
     return SlotComparison(_programs(running), _programs(other), hidden)
 
 
@@ -84,7 +81,9 @@ def _major(packages: str, name: str) -> int:
 
 
 def _users_files(root: Path) -> Iterator[str]:
-    """Yield the paths of the persistent files that no image has brought."""
-    for path in persistence.own_files(root):
-        if not _INCIDENTAL.fullmatch(path):
-            yield "/" + os.fsencode(path).decode(errors="replace")
+    """Yield one file that no image has brought for each persistent folder that has any."""
+    for folder in persistence.FOLDERS:
+        for path in persistence.own_files(root, folder):
+            if not _INCIDENTAL.fullmatch(path):
+                yield "/" + os.fsencode(path).decode(errors="replace")
+                break

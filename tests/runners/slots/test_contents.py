@@ -53,7 +53,7 @@ def test_only_the_users_files_count_as_hidden(tmp_path: Path) -> None:
     write(new / persistence.STORE, {"home/debian/.bashrc": "", "root/.ssh/authorized_keys": ""})
     assert contents.compare(new, old) == SlotComparison(Programs("0.8.0", 18, 26), Programs("0.7.0", 16, 20))
 
-    write(new / persistence.STORE, {"srv/data/db": "", "root/.env": ""})
+    write(new / persistence.STORE, {"srv/data/db": "", "root/.env": "", "root/a": "", "root/b": ""})
     compared = contents.compare(new, old)
     _, hidden = rollbacks.objections(compared, is_member=False, is_forced=False)
     assert "would hide files such as /root/.env, /srv/data/db," in hidden
