@@ -154,6 +154,7 @@ WORKS: dict[str, Work] = {
     "footprint": footprint.footprint,
     "small-cluster": small_cluster.small_cluster,
     "regressions": regressions.regressions,
+    "since-fastest": regressions.since_fastest,
     "tell": actors.tell,
     "start": actors.start,
     "shim": shims.shim,

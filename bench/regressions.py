@@ -1,4 +1,4 @@
-"""The store's rates and the failover of three machines, beside the previous release."""
+"""The store's rates and the failover of three machines, beside earlier releases."""
 
 from __future__ import annotations
 
@@ -6,16 +6,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.previous import version_of
+from tests.previous import FORMAT_0_3, version_of
 
 from . import losses, v2_api
 from .hosts import ArgosyCluster
 from .lab import Lab, in_turns, median
-from .sources import uncompiled_sources
+from .programs import ROOT
+from .sources import compiled_release, uncompiled_sources
 from .table import Row
 
 #: The share by which a figure may be worse, because rounds of one version differ by about that much.
 _TOLERANCE = 0.1
+#: The share of its best rates that the store may lose over all releases.
+_LOSS_MAX = 0.05
 _CONNECTIONS = 64
 #: The script and the query of each load. The writes come first, because they create the keys.
 _LOADS = {
@@ -43,6 +46,24 @@ def regressions(lab: Lab) -> list[Row]:
             loads = v2_api.take_turns(lab, urls, script, _CONNECTIONS, query, _TURNS, _LOAD_S)
             rows.append(v2_api.compare(f"{work}, c={_CONNECTIONS}", loads, peer, 1 - _TOLERANCE))
         return rows + [_failover(clusters, peer, role) for role in ("follower", "leader")]
+
+
+def since_fastest(lab: Lab) -> list[Row]:
+    """The store of this tree, that of the compiled 0.3.0 and etcd in turn. Small losses add up over releases."""
+    lab.need("wrk", "etcd")
+    fastest = compiled_release(FORMAT_0_3)
+    peer = f"Argosy {version_of(fastest)}"
+    works = [(work, _CONNECTIONS) for work in _LOADS] + [("v2 PUT 256 B", 1)]
+    with _running(lab, ROOT) as ours, _running(lab, fastest) as theirs:
+        clusters = {"argosy": ours, v2_api.PEER: lab.etcd, peer: theirs}
+        rows = []
+        for work, connections in works:
+            script, query = _LOADS[work]
+            urls = {name: cluster.url(cluster.leader()) for name, cluster in clusters.items()}
+            loads = v2_api.take_turns(lab, urls, script, connections, query, _TURNS, _LOAD_S)
+            rows.append(v2_api.compare(f"{work}, c={connections}, beside 0.3.0", loads, peer, 1 - _LOSS_MAX))
+            rows.append(v2_api.compare(f"{work}, c={connections}, beside etcd", loads, v2_api.PEER, None))
+        return rows
 
 
 def _failover(clusters: dict[str, ArgosyCluster], peer: str, role: str) -> Row:

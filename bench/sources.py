@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import compileall
 import shutil
+import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
-from tests.previous import install_previous
+from tests.previous import install_previous, unpack_previous
 
 from .lab import Lab
 from .programs import ROOT
@@ -25,3 +27,17 @@ def uncompiled_sources(lab: Lab) -> tuple[Path, Path]:
         compileall.compile_dir(current, quiet=1)
         shutil.copytree(current / "bench", install_previous(previous) / "bench", dirs_exist_ok=True)
     return current, previous
+
+
+def compiled_release(commit: str) -> Path:
+    """Return the tree of a release, compiled by its own Makefile with today's tools. That takes minutes, once."""
+    tree = ROOT / ".cache" / "releases" / f"{commit}-compiled-{sys.implementation.cache_tag}"
+    if not tree.exists():
+        draft = unpack_previous(tree.with_suffix(".new"), commit)
+        tools = Path(sys.executable).parent
+        subprocess.run(["make", "-s", "wheel", f"BIN={tools}", "INSTALLED_TEST="], cwd=draft, check=True)
+        (wheel,) = draft.glob("dist/*.whl")
+        shutil.unpack_archive(wheel, draft, "zip")
+        compileall.compile_dir(draft, quiet=1)
+        draft.rename(tree)
+    return tree
