@@ -44,7 +44,9 @@ def test_a_system_whose_runc_fails_is_rolled_back(server: Server, tmp_path: Path
 
     server.watch("the update is over", is_over)
     assert server.hashes() == hashes
-    assert "the container probe fails" in server.rollout()["halted"]
+    status = server.rollout()
+    assert status["halted"]
+    assert "the container probe fails" in status["verdict"]
     assert server.machine.boots == 3
     assert [row["state"] for row in server.ask("machine.list")] == ["ready"]
 
