@@ -142,6 +142,38 @@ class KeySet:
         names = self.names[1:-1].split(_SEPARATOR)
         return [(at, prefix + name + suffix) for at, name in enumerate(names) if not (gone and gone >> at & 1)]
 
+    def _rank(self, names: list[bytes], key: bytes) -> int:
+        """Return the number of positions whose keys are lower than this one."""
+        low = 0
+        high = len(names)
+        while low < high:
+            middle = (low + high) // 2
+            if self.prefix + names[middle] + self.suffix < key:
+                low = middle + 1
+            else:
+                high = middle
+        return low
+
+    def members_between(self, low: bytes, high: bytes) -> Iterator[tuple[int, bytes]]:
+        """Yield the members in [low, high), without making the other keys.  An empty ``high`` is no bound."""
+        names = self.names[1:-1].split(_SEPARATOR)
+        gone = self.gone
+        start = self._rank(names, low)
+        stop = self._rank(names, high) if high else len(names)
+        for at in range(start, stop):
+            if not (gone and gone >> at & 1):
+                yield at, self.prefix + names[at] + self.suffix
+
+    def texts_between(self, low: bytes, high: bytes) -> set[bytes]:
+        """Return the values of those members, in a set with ``texts``."""
+        if self.gone:
+            numbers = bytes([self.data[at] for at, _ in self.members_between(low, high)])
+        else:
+            names = self.names[1:-1].split(_SEPARATOR)
+            stop = self._rank(names, high) if high else len(names)
+            numbers = self.data[self._rank(names, low) : stop]
+        return {self.shared(number).value for number in set(numbers)}
+
     def without(self, position: int) -> KeySet:
         """The same set without a key."""
         rest = KeySet(self.prefix, self.names, self.suffix, self.lease, [], self.data)
@@ -303,8 +335,11 @@ class Sets:
         first, after = self._between(low, high)
         for number in range(first, after):
             one = self._sets[first + after - 1 - number if reverse else number]
-            keys = [key for _, key in one.members() if low <= key and (not high or key < high)]
-            yield from keys[::-1] if reverse else keys
+            if reverse:
+                yield from [member[1] for member in one.members_between(low, high)][::-1]
+            else:
+                for _, key in one.members_between(low, high):
+                    yield key
 
     def pairs(self, low: bytes, high: bytes, mark: bytes = b"") -> Iterator[Pair]:
         """The same, with their versions; sets are passed over if none of their shared values contains ``mark``."""
@@ -315,9 +350,8 @@ class Sets:
             if mark and one.texts and not any(text not in unmarked and mark in text for text in one.texts):
                 unmarked.update(one.texts)
                 continue
-            for position, key in one.members():
-                if low <= key and (not high or key < high):
-                    yield key, self._item(one, position)
+            for position, key in one.members_between(low, high):
+                yield key, self._item(one, position)
 
     def has_changed(self, low: bytes, high: bytes, revision: int) -> bool:
         """Whether a key in [low, high) was written at a revision or later."""
@@ -337,10 +371,10 @@ class Sets:
             one = self._sets[number]
             if one.texts and (len(one.texts) == 1 or not one.gone) and first < number < after - 1:
                 found.update(one.texts)
+            elif one.texts:
+                found.update(one.texts_between(low, high))
             else:
-                found.update(
-                    [item.value for key, item in self.pairs_of(one) if low <= key and (not high or key < high)]
-                )
+                found.update([self._item(one, position).value for position, _ in one.members_between(low, high)])
         return found
 
     def rank(self, key: bytes) -> int:
