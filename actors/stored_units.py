@@ -359,6 +359,14 @@ class StoredUnits(Mapping[str, StoredUnit]):
             if template_of(unit := name_in(UNITS, key)) == template:
                 yield unit
 
+    def first_instances(self, template: str, count: int) -> list[str]:
+        """Return the first of a template's instances, without reading a whole page of them."""
+        if not isinstance(self._items, Window):
+            return list(islice(self.scan_instances(template), count))
+        keys = self._items.keys_in_pages(key_of(UNITS, template.partition("@")[0] + "@"), count + 1)
+        units = (name_in(UNITS, key) for key in keys)
+        return list(islice((unit for unit in units if template_of(unit) == template), count))
+
     def created(self, unit: str) -> int:
         """The revision that created a unit."""
         return self._items[key_of(UNITS, unit)].create

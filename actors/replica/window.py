@@ -6,7 +6,7 @@ that the change has replaced: the actor sees exactly what a copy would show.
 
 from __future__ import annotations
 
-from collections.abc import ItemsView, Iterator, Mapping
+from collections.abc import Callable, ItemsView, Iterator, Mapping
 from itertools import islice
 from typing import Any
 
@@ -17,6 +17,8 @@ from .messages import Watched
 
 #: Keys that an iterator reads from the replica at a time.
 PAGE_KEYS = 500
+#: The same for an iterator that passes over most instances of a template.
+_SAMPLE_KEYS = 16
 
 
 class Window(Mapping[bytes, Item]):
@@ -77,11 +79,15 @@ class Window(Mapping[bytes, Item]):
 
     def keys_below(self, prefix: bytes) -> Iterator[bytes]:
         """The keys with a longer prefix, in order.  The store may change meanwhile: see :func:`scan`."""
+        yield from self.keys_in_pages(prefix, PAGE_KEYS)
+
+    def keys_in_pages(self, prefix: bytes, size: int) -> Iterator[bytes]:
+        """Yield the same keys, reading ``size`` of them at a time."""
         first = prefix
         end = prefix_end(prefix)
         while first != end:
-            keys = list(islice(self._live.irange(first, end, inclusive=(True, False)), PAGE_KEYS))
-            after = keys[-1] + b"\0" if len(keys) == PAGE_KEYS else end
+            keys = list(islice(self._live.irange(first, end, inclusive=(True, False)), size))
+            after = keys[-1] + b"\0" if len(keys) == size else end
             if changed := [key for key in self._behind if first <= key < after]:
                 keys = sorted(key for key in {*keys, *changed} if self._behind.get(key, True) is not None)
             yield from keys
@@ -95,12 +101,39 @@ class Window(Mapping[bytes, Item]):
         """The keys with their items, in order.  The store may change meanwhile: see :func:`scan_items`."""
         first = self._prefix
         while first != self._end:
-            page = list(islice(self._live.pairs(first, self._end), PAGE_KEYS))
-            after = page[-1][0] + b"\0" if len(page) == PAGE_KEYS else self._end
-            if changed := {key: item for key, item in self._behind.items() if first <= key < after}:
-                page = [(key, item) for key, item in sorted({**dict(page), **changed}.items()) if item is not None]
+            page, first = self._page(first, PAGE_KEYS)
             yield from page
-            first = after
+
+    def _page(self, first: bytes, size: int) -> tuple[list[tuple[bytes, Item]], bytes]:
+        """Return about ``size`` keys with their items, and the key at which the next page begins."""
+        page = list(islice(self._live.pairs(first, self._end), size))
+        after = page[-1][0] + b"\0" if len(page) == size else self._end
+        if changed := {key: item for key, item in self._behind.items() if first <= key < after}:
+            page = [(key, item) for key, item in sorted({**dict(page), **changed}.items()) if item is not None]
+        return page, after
+
+    def samples(self, needs_all: Callable[[bytes, Item], bool]) -> Iterator[tuple[bytes, Item]]:
+        """Yield the pairs that :func:`scan_samples` describes."""
+        first = self._prefix
+        template = b""  # The keys of its instances begin with this.
+        unseen: set[bytes] = set()  # The values of its remaining instances, for which no earlier one stands.
+        while first != self._end:
+            page, first = self._page(first, _SAMPLE_KEYS)
+            yield from page
+            stem, at, _ = first.partition(b"@")
+            if not at:
+                continue
+            if template != stem + at:
+                template = stem + at
+                unseen = self._possible_values(first, prefix_end(template))
+            unseen -= {item.value for key, item in page if key.startswith(template) and not needs_all(key, item)}
+            if not unseen:
+                first = prefix_end(template)
+
+    def _possible_values(self, first: bytes, end: bytes) -> set[bytes]:
+        """Return the values in a range of keys, both before and after the changes that are not taken yet."""
+        shown = {item.value for key, item in self._behind.items() if item is not None and first <= key < end}
+        return shown | self._live.distinct_values(first, end)
 
 
 class _Pairs(ItemsView[bytes, Item]):
@@ -126,3 +159,15 @@ def scan(items: Mapping[bytes, Item], prefix: bytes = b"") -> Iterator[bytes]:
 def scan_items(items: Mapping[bytes, Item]) -> Iterator[tuple[bytes, Item]]:
     """As :func:`scan`, with the items; one that changes meanwhile may come in an earlier version."""
     yield from items.pairs() if isinstance(items, Window) else list(items.items())
+
+
+def scan_samples(
+    units: Mapping[bytes, Item], needs_all: Callable[[bytes, Item], bool] = lambda key, item: False
+) -> Iterator[tuple[bytes, Item]]:
+    """As :func:`scan_items`, but an instance may be left out if an earlier one of its template has the same value.
+
+    A unit for which ``needs_all`` holds stands for no other.  Nothing is left out if the units fit into one page.
+    """
+    if isinstance(units, Window) and len(units) > PAGE_KEYS:
+        return units.samples(needs_all)
+    return scan_items(units)

@@ -9,14 +9,16 @@ import pytest
 
 from actors.replica import window as windows
 from actors.replica.messages import Watched
-from actors.replica.window import Window, scan
+from actors.replica.window import Window, scan, scan_samples
+from actors.stored_units import StoredUnits
 from brain import commands
 from brain.records import Change
+from brain.sets import KeySet
 from brain.store import Store, prefix_end
 from brain.watch import part_of
 from fleet.records import UNITS
 
-from ...brain.fleets import pack
+from ...brain.fleets import fleet, pack, settle
 
 KEYS = [UNITS + b"%c@%d" % (name, number) for name in b"ab" for number in range(6)]
 OUTSIDE = [UNITS[:-1], prefix_end(UNITS)]
@@ -88,3 +90,54 @@ def test_a_scan_has_each_lasting_key_once_while_others_change(seed: int) -> None
         if owner.queued:
             owner.take()
     assert found == sorted(set(found)) and set(found) >= set(KEYS[::2])
+
+
+@pytest.mark.parametrize("is_packed", [False, True])
+def test_samples_have_the_first_instance_with_each_value(monkeypatch: pytest.MonkeyPatch, is_packed: bool) -> None:
+    def firsts(pairs):
+        return {(key.partition(b"@")[0], item.value): key for key, item in reversed(pairs)}
+
+    monkeypatch.setattr(windows, "_SAMPLE_KEYS", 1)
+    for seed in range(20):
+        owner = Lagging(seed)
+        for _ in range(15):
+            owner.write([*KEYS, UNITS + b"a", UNITS + b"aA"])
+            while owner.queued and owner.rng.random() < 0.5:
+                owner.take()
+            if is_packed:
+                pack(owner.store)
+            pairs = sorted(owner.copy.items())
+            assert firsts(list(scan_samples(owner.window))) == firsts(pairs)
+            samples = scan_samples(owner.window, lambda _, item: bool(item.value))
+            assert [pair for pair in samples if pair[1].value] == [pair for pair in pairs if pair[1].value]
+
+
+@pytest.fixture
+def unpacked(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
+    """The keys that are read from sets."""
+    original = KeySet.members_between
+    keys = []
+
+    def counted(*args):
+        for position, key in original(*args):
+            keys.append(key)
+            yield position, key
+
+    monkeypatch.setattr(KeySet, "members_between", counted)
+    monkeypatch.setattr(windows, "PAGE_KEYS", 500)
+    return keys
+
+
+def test_the_samples_of_a_large_template_are_few(unpacked: list[bytes]) -> None:
+    window = Window(settle(fleet(600, 3)), UNITS, None)
+    unpacked.clear()
+    assert len(list(scan_samples(window))) == 16
+    assert len(unpacked) < 20
+
+
+def test_the_first_instances_are_found_without_the_others(unpacked: list[bytes]) -> None:
+    stored = StoredUnits(Window(settle(fleet(600, 3)), UNITS, None))
+    expected = stored.all_instances("u@.service")[:5]
+    unpacked.clear()
+    assert stored.first_instances("u@.service", 5) == expected
+    assert len(unpacked) < 10
