@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import islice
 from typing import Final
 
 from brain import commands
@@ -136,7 +135,7 @@ def _occasion(view: View, spec: UnitSpec, places: list[str]) -> Occasion:
         return FIRST_START
     if not spec.name.template:
         return FAILOVER
-    replicas = list(islice(view.stored.scan_instances(spec.name.template), _REPLICAS_MAX))
+    replicas = view.stored.first_instances(spec.name.template, _REPLICAS_MAX)
     if len(replicas) == _REPLICAS_MAX or any(_serves_soon(view, replica) for replica in replicas):
         return FAILOVER
     # Without a placed replica there is no spreading to overrule, and the choice must be the one that `Trial` makes.

@@ -6,7 +6,6 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import islice
 from typing import NamedTuple
 
 from fleet.images.standby import RETRY_S, Need, Purpose
@@ -116,9 +115,7 @@ def _purpose(view: View, spec: UnitSpec, machine: str) -> Purpose:
         return Purpose.NONE
     if machine in view.draining:
         return Purpose.DRAIN
-    replicas = (
-        islice(view.stored.scan_instances(spec.name.template), 2 * _SPREAD_MACHINES) if spec.name.template else ()
-    )
+    replicas = view.stored.first_instances(spec.name.template, 2 * _SPREAD_MACHINES) if spec.name.template else []
     machines = {home for replica in replicas for home in view.placed.get(replica, ())}
     return Purpose.SPARE if len(machines) < _SPREAD_MACHINES else Purpose.NONE
 
