@@ -12,7 +12,7 @@ from fleet.troubles.report import Problem
 from fleet.troubles.trouble import Kind, Trouble
 
 from ...pace import Pace
-from ...replica.window import scan_items
+from ...replica.window import scan_items, scan_samples
 from ..access import FOUNDER
 from ..call import Call
 from ..commands.backup.volume_backups import known_repository
@@ -81,7 +81,7 @@ async def lost_images(call: Call) -> list[Problem]:
         return []
     lost = await _LostVolumes(call).read()
     problems = []
-    for key, item in scan_items(fleet.items(UNITS)):
+    for key, item in scan_samples(fleet.items(UNITS)):
         for digest in image_names.DIGEST.findall(item.value.decode()):
             if tag := tags.pop(digest, ""):
                 app = app_of(fleet, unit := name_in(UNITS, key))

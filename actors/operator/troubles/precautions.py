@@ -31,7 +31,7 @@ from fleet.volumes import backups
 from fleet.volumes.usage import Volumes
 
 from ...pace import Pace
-from ...replica.window import scan_items
+from ...replica.window import scan_samples
 from ...stored_units import unit_record
 from ..call import Call
 from ..commands.backup.app_exports import stored_specs
@@ -97,7 +97,8 @@ async def _candidates(call: Call) -> tuple[list[str], list[str], list[str]]:
     timers = list[str]()
     services = dict[tuple[bytes, str], str]()
     of_backups = list[str]()
-    for number, (key, item) in enumerate(scan_items(call.fleet.items(UNITS)), 1):
+    units = scan_samples(call.fleet.items(UNITS), lambda key, _: key.endswith(b".timer") or key.startswith(_BACKUPS))
+    for number, (key, item) in enumerate(units, 1):
         if key.endswith(b".timer"):
             timers.append(name_in(UNITS, key))
         elif (record := unit_record(item.value)).desired is Desired.LAUNCHED:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import lru_cache, partial
 
 from fleet.apps.backups import tasks
 from fleet.records import UNITS, VOLUMES, key_of, name_in
@@ -14,7 +14,7 @@ from fleet.unitfile import limits, parser
 from fleet.version import DESCRIBES_SYSTEM, is_older
 
 from ...pace import Pace
-from ...replica.window import scan_items
+from ...replica.window import scan_samples
 from ...stored_units import unit_record
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -29,6 +29,8 @@ _PATHS_MAX = 1_000
 _WARNINGS_MAX = 20
 #: The most machines that are asked about a unit which could run on any of them.
 _CANDIDATES_MAX = 32
+#: The instances of a template follow each other, so a small cache lets them share one search of their file.
+_may_have_uses = lru_cache(16)(may_have_uses)
 
 
 async def warnings(
@@ -60,7 +62,7 @@ async def examine_here(call: Call, args: verbs.PathsArguments) -> list[str]:
 
 
 def _stored_files(fleet: FleetMirror) -> Iterator[tuple[str, str]]:
-    for key, item in scan_items(fleet.items(UNITS)):
+    for key, item in scan_samples(fleet.items(UNITS), lambda _, item: _may_have_uses(unit_record(item.value).content)):
         if b"@." not in key:  # Only the instances of a template have data.
             yield name_in(UNITS, key), unit_record(item.value).content
 
@@ -78,7 +80,7 @@ async def _search(
         if len(users) >= _PATHS_MAX or call.actor.now() > deadline:
             gaps.append(f"the search for data in memory has stopped at {unit}, after {len(users):,} paths")
             break
-        if may_have_uses(content):
+        if _may_have_uses(content):
             if uses := uses_of(unit, content):
                 users.add(unit, uses, _machines_of(call.fleet, unit, content, candidates.get(unit, ())))
             await pace.spend(len(content))
