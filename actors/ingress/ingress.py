@@ -266,9 +266,8 @@ class Ingress(StoreClient):
             raise ProxyError("HAProxy is not running")
         table = self._sources.table
         needed: dict[str, set[tuple[str, str]]] = {}
-        for key in table.endpoint_keys():
-            endpoint = table.endpoint(key)
-            if endpoint is not None and endpoint.unit.startswith(f"{message.app}-") and not endpoint.withdrawal:
+        for key, endpoint in table.endpoints_of(f"{message.app}-").items():
+            if not endpoint.withdrawal:
                 servers = needed.setdefault(endpoint.unit, set())
                 servers.update((route, instance_id(key)) for route in table.forwarded(key))
         routes = tuple({route for servers in needed.values() for route, _ in servers})

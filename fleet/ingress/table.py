@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import takewhile
+
+from sortedcontainers import SortedList
 
 from kernel.host_port import is_loopback
 
@@ -35,6 +38,7 @@ class RouteTable:
         self._address = address
         self._is_on_loopback = is_loopback(address)
         self._endpoints: dict[bytes, EndpointRecord] = {}
+        self._by_unit: SortedList[tuple[str, bytes]] = SortedList()  # the unit and the key of each endpoint
         self._offered: dict[str, dict[Server, str]] = {}  # by route: each server, with its service
         self._servers: dict[str, frozenset[Server]] = {}
         self._failing: set[str] = set()  # the instances that routes use only for lack of healthy ones
@@ -68,6 +72,7 @@ class RouteTable:
         before = self._endpoints.pop(key, None)
         self.withdrawn.pop(key, None)
         if before is not None:
+            self._by_unit.remove((before.unit, key))
             self.required.pop(instance_id(key), None)
             self._failing.discard(instance_id(key))
             self._hosts.pop(instance_id(key), None)
@@ -79,6 +84,7 @@ class RouteTable:
         if record is None or not record.routes:
             return before is not None
         self._endpoints[key] = record
+        self._by_unit.add((record.unit, key))
         if required := offers.required(record.routes):
             self.required[instance_id(key)] = required
         if not record.ignores_sites:
@@ -137,6 +143,11 @@ class RouteTable:
     def endpoint_keys(self) -> list[bytes]:
         """The keys of the endpoints that have routes."""
         return list(self._endpoints)
+
+    def endpoints_of(self, prefix: str) -> dict[bytes, EndpointRecord]:
+        """Return the endpoints with routes of the units whose names have a prefix, by key."""
+        entries = takewhile(lambda entry: entry[0].startswith(prefix), self._by_unit.irange((prefix, b"")))
+        return {key: self._endpoints[key] for _, key in entries}
 
     def forwarded(self, key: bytes) -> list[str]:
         """Return the routes whose requests are sent to an endpoint.  The ingress answers a redirect itself."""

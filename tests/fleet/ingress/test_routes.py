@@ -145,6 +145,16 @@ def test_a_change_of_one_endpoint_leaves_the_other_routes_untouched() -> None:
     assert after["b"] is before["b"]
 
 
+def test_the_endpoints_of_one_application_follow_their_changes() -> None:
+    table = RouteTable("m1", "192.0.2.1")
+    for name in ("blog-web", "shop-api", "shop-old", "shop-web", "shop-web", "shop2-web"):
+        table.set_endpoint(name.encode(), endpoint(f"{name}.service", ports=NAMED, routes={"a": ""}))
+    table.set_endpoint(b"shop-old", None)
+    assert list(table.endpoints_of("shop-")) == [b"shop-api", b"shop-web"]
+    table.set_endpoint(b"shop-web", endpoint("shop-web.service"))
+    assert list(table.endpoints_of("shop-")) == [b"shop-api"]
+
+
 def test_a_route_that_is_passed_through_needs_the_new_version_and_owns_its_host_name() -> None:
     assert routes.parse("tls:Shop.Test.") == Route("tls:shop.test", "", "443", Tls.NONE)
     needed = {version for version, _ in first_versions.needs_of_file("a.service", f"{HEAD}Route=tls:a.test")}
