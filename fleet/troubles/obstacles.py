@@ -94,14 +94,27 @@ def _is_tied_to(spec: UnitSpec, path: str) -> bool:
     return is_managed or has_pin or bool(spec.machine_id)
 
 
+def lack_of_second(refusals: Iterable[str]) -> str:
+    """Return one of the machines' refusals, unless two machines have none.  The remaining ones are then not asked."""
+    accepting = 0
+    reason = ""
+    for refusal in refusals:
+        reason = max(reason, refusal)
+        if not refusal:
+            accepting += 1
+        if accepting == 2:
+            return ""
+    return reason
+
+
 def of_devices(spec: UnitSpec, machines: Iterable[Candidate]) -> Iterator[Obstacle]:
     """An obstacle if all machines but one are known to lack a device that a container needs."""
     if spec.container is None or spec.is_global:
         return
-    lacks = [lack(spec.container, machine.engine_version or "", machine.devices) for machine in machines]
-    if any(lacks) and lacks.count("") < 2:
+    why = lack_of_second(lack(spec.container, machine.engine_version or "", machine.devices) for machine in machines)
+    if why:
         unit = spec.name.template or spec.name.full
-        reason = f"no second machine can run {unit}: {max(lacks)}"
+        reason = f"no second machine can run {unit}: {why}"
         yield Obstacle(ObstacleKind.DEVICE, unit, reason, "Equip a second machine alike")
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from fleet.images import names
 from fleet.scheduling.placement import Placements, platform_refusal
-from fleet.troubles.obstacles import Obstacle, ObstacleKind
+from fleet.troubles.obstacles import Obstacle, ObstacleKind, lack_of_second
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
 from fleet.unitfile import secrets
@@ -26,10 +26,10 @@ def of_platforms(specs: Sequence[UnitSpec], state: Placements) -> list[Obstacle]
     """The units whose image at most one of several machines can run."""
     found = []
     for spec in (spec for spec in specs if spec.container is not None and not spec.is_global):
-        refusals = [platform_refusal(spec, machine, state) for machine in state.machines.values()]
-        if any(refusals) and refusals.count("") < 2:
+        why = lack_of_second(platform_refusal(spec, machine, state) for machine in state.machines.values())
+        if why:
             unit = spec.name.template or spec.name.full
-            reason = f"no second machine can run {unit}: {max(refusals)}"
+            reason = f"no second machine can run {unit}: {why}"
             remedy = "Add a machine of that architecture, or use an image for several platforms"
             found.append(Obstacle(ObstacleKind.PLATFORM, unit, reason, remedy))
     return found
