@@ -15,6 +15,7 @@ from fleet.records import (
     MACHINES,
     PLACES,
     ROLLOUTS,
+    SECRETS,
     STATES,
     TIMERS,
     UNITS,
@@ -168,8 +169,11 @@ class Examiner:
         record = fleet.unit(unit)
         if record is None or record.desired is not Desired.LAUNCHED or "Secret" not in record.on(machine).content:
             return []
-        for name in needed_secrets.mentioned(unit, record.on(machine).content, specifiers_of(fleet, machine)):
+        mentioned = needed_secrets.mentioned(unit, record.on(machine).content, specifiers_of(fleet, machine))
+        for name in mentioned:
             self.secret_users.setdefault(name, set()).add(family(unit))
+        if all(key_of(SECRETS, name) in fleet.items(SECRETS) for name in mentioned):
+            return []
         missing = missing_secrets(fleet, unit, machine)
         if not missing or self._is_attended(unit):
             return []
