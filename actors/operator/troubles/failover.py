@@ -14,8 +14,11 @@ from fleet.storage.cluster import CLUSTER
 from fleet.troubles.failover import findings_of
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, some
 from fleet.troubles.survival import Obstacle, ObstacleKind, Survival
+from fleet.unitfile import parser
 from kernel.errors import ArgosyError
 
+from ...pace import Pace
+from ...stored_units import template_of
 from ..call import Call
 from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
@@ -44,8 +47,11 @@ async def check(call: Call, findings: Findings) -> None:
         await call.actor.sleep(0)
         if fleet.is_outdated or call.actor.now() > deadline:
             break
+        units = _units(fleet, name)
+        if not checks_capacity:
+            units = await _representatives(call, units)
         try:
-            verdicts[name] = await survival.of_units(call, _units(fleet, name), checks_capacity)
+            verdicts[name] = await survival.of_units(call, units, checks_capacity)
         except ArgosyError:
             break
     if not names or not checks_capacity:
@@ -92,3 +98,27 @@ def _units(fleet: FleetMirror, application: str) -> list[str]:
     stored = fleet.stored_units()
     parts = contents(fleet, application, record.current).parts
     return [unit for part in parts for unit in stored.all_instances(part) or [part] if unit in stored]
+
+
+async def _representatives(call: Call, units: list[str]) -> list[str]:
+    """Leave out the instances whose obstacles, apart from capacity, are those of an earlier one that is placed."""
+    pace = Pace(call.actor)
+    represented = set[tuple[str, str]]()
+    chosen = []
+    for unit in units:
+        await pace.count()
+        record = call.fleet.unit(unit)
+        template = template_of(unit)
+        if record is None or (template, record.content) in represented:
+            continue
+        chosen.append(unit)
+        if call.fleet.machines_of(unit) and _has_interchangeable_instances(template, record.content):
+            represented.add((template, record.content))
+        await pace.spend(len(record.content))
+    return chosen
+
+
+def _has_interchangeable_instances(template: str, content: str) -> bool:
+    """Return whether they differ only in their names, and have no ties for which an obstacle would name each."""
+    spec = parser.of_instances(template, content) if template.endswith(".service") else None
+    return spec is not None and not (spec.volumes or spec.machine_id or spec.machine_metadata or spec.machine_rules)
