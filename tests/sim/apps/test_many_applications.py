@@ -4,12 +4,14 @@ import cProfile
 from collections import Counter
 from contextlib import closing
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec import structs
 
 from actors.operator.command import Command
 from actors.operator.commands.deployment import app_drafts, secret_versions
+from actors.operator.troubles import failover
 from actors.operator.verbs.file import PIN_SECRET
 from bench.cores.timeline import Timeline
 from bench.held.records import Generator
@@ -21,6 +23,7 @@ from fleet.files.records import COUNTED_BYTES_MIN
 from fleet.ingress.records import ROUTES
 from fleet.network.services import ALIASES, SERVICES
 from fleet.records import MACHINES, PLACES, SECRETS, UNITS, MachineRecord, key_of
+from fleet.troubles.survival import ObstacleKind
 from fleet.unitfile import parser
 from kernel.errors import Failed
 
@@ -86,6 +89,14 @@ def test_the_sites_of_an_application_are_found_without_the_routes_of_others(vote
     assert 0 < calls(lambda: voter.ask(status, object))["Inventory.put"] < SIZE.applications
 
 
+def test_a_status_looks_for_devices_only_until_it_has_found_two_machines(voter):
+    assert 0 < calls(lambda: voter.status("app1"))["lack"] < SIZE.machines
+
+
+def test_alerts_search_the_file_of_a_container_for_secrets_once(voter):
+    assert 0 < calls(voter.troubles)["mentioned"] <= SIZE.containers
+
+
 def test_doctor_counts_containers_without_reading_each(voter):
     counted = calls(voter.doctor)
     assert counted["names_in_member_key"] == 0
@@ -97,6 +108,21 @@ def test_doctor_finds_one_stopped_instance_among_many(tmp_path):
         voter.ask(Command("unit.stop", {"units": ["app1-web@9.service"], "no_block": True}), object)
         stopped = [problem.summary for problem in voter.doctor().problems if problem.id.startswith("stopped/")]
     assert stopped == ["app1-web@9.service is stopped"]
+
+
+def test_one_instance_stands_for_its_template_in_the_failover_of_a_large_fleet(tmp_path, monkeypatch):
+    monkeypatch.setattr(failover, "LARGE_UNITS", 0)
+    add = AsyncMock()
+    monkeypatch.setattr(failover, "add", add)
+    with started(Size(machines=5, containers=40, applications=2), tmp_path) as voter:
+        secrets = key_of(SECRETS, "app0.")
+        voter.write(commands.delete_range(secrets, prefix_end(secrets)))
+        assert calls(voter.doctor)["_Ties.add"] < 10
+        monkeypatch.setattr(failover, "_has_interchangeable_instances", lambda *_: False)
+        assert calls(voter.doctor)["_Ties.add"] == 40
+    of_few, of_all = (call.args[2] for call in add.await_args_list)
+    assert of_few == of_all
+    assert ObstacleKind.SECRET in {obstacle.kind for obstacle in of_few["app0"]}
 
 
 def test_a_deleted_version_of_a_secret_makes_room_for_another(voter, monkeypatch):
