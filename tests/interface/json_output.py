@@ -206,6 +206,7 @@ release pause
 release resume
 release status
 release halt
+release rollback m1 --cancel
 """
 #: Commands with ``--json`` that the simulator cannot run.
 NOT_RUN = {
