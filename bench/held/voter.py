@@ -9,6 +9,7 @@ import dataclasses
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
+from unittest.mock import patch
 
 import msgspec
 
@@ -23,6 +24,7 @@ from fleet.records import ALIVE, key_of
 from fleet.troubles.report import Report
 from fleet.troubles.trouble import Troubles
 from kernel.actor import Ref
+from transport.router import CONTROL, Router
 from transport.tls import PrivateFile
 
 from ..cores.charges import Charges
@@ -42,6 +44,15 @@ _PATIENCE_S = 60.0
 _CONTAINER_S = 0.003
 
 
+class _Router(Router):
+    """Delivers the messages for all other machines to one actor, once that exists."""
+
+    agents: Ref | None = None
+
+    def ref(self, machine: str, path: str, lane: int = CONTROL) -> Ref:
+        return self.agents or super().ref(machine, path, lane)
+
+
 class Voter:
     """The only member of its cluster."""
 
@@ -58,14 +69,15 @@ class Voter:
 
     def load(self, name: str, snapshot: bytes) -> None:
         """Boot the actors, and wait until the store is loaded and has a leader."""
-        self.host.start(name, snapshot)
+        with patch("actors.host_actors.Router", _Router):
+            self.host.start(name, snapshot)
         actors = self.host.actors
         self.until("the election", lambda: self.host.replica is not None and self.host.replica.leads)
         machines = machines_of(self.size)
         for machine in machines:
             machine.containers = -(-self.size.containers // self.size.machines)
         self._agents = actors.system.spawn(Agents, machines, self.host, actors.raft, name="generated-agents")
-        actors.router.ref = lambda *_: self._agents
+        actors.router.agents = self._agents
 
     def close(self) -> None:
         """End the host."""
