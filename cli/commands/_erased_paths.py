@@ -47,7 +47,8 @@ class _Unit(Struct):
 def warn_of_erased_paths(session: ClientSession, channel: str, version: str, *, yes: bool, refuses: bool) -> None:
     """Print what is in memory on the machines of a channel that do not run this version yet.
 
-    If anything is, exit with ``refuses``, and otherwise give a person time to cancel.
+    If anything is, exit with ``refuses``, and otherwise give a person time to cancel. With ``refuses``, an
+    incomplete search exits too.
     """
     rows = session.call(release_verbs.STATUS(channel=channel))["machines"]
     machines = [row["machine"] for row in rows if row["version"] != version]
@@ -56,10 +57,12 @@ def warn_of_erased_paths(session: ClientSession, channel: str, version: str, *, 
     result = _search(session, channel, machines)
     for text in (*result.gaps, *(path.warning for path in result.found)):
         warn(show.cell(f"warning: {text}"))
+    anyway = argosy("release", "rollout", version, "--channel", channel)
+    if refuses and result.gaps:
+        die(f"{_NOT_STARTED}, because the search is incomplete; try again, or accept the risk with '{anyway}'", FAILED)
     if not result.found:
         return
     if refuses:
-        anyway = argosy("release", "rollout", version, "--channel", channel)
         die(f"{_NOT_STARTED}; move that data to a disk, or accept its loss with '{anyway}'", FAILED)
     if not yes and show.is_for_person():
         wait_for_cancel("rolling out", _NOT_STARTED)

@@ -246,7 +246,7 @@ def list_(session: ClientSession, channel: str) -> Answer:
     is_flag=True,
     help="Accept another major version of Ceph on the storage's members, which then cannot be rolled back.",
 )
-@click.option("--refuse-data-loss", is_flag=True, help="Exit with 1 if data is found that the reboots would erase.")
+@click.option("--refuse-data-loss", is_flag=True, help="Exit with 1 unless the reboots are known to erase no data.")
 @click.option("--yes", "-y", is_flag=True, help="In a terminal, do not count down if the reboots erase data.")
 @answers
 @pass_session

@@ -147,3 +147,14 @@ def test_a_person_or_a_job_can_stop_a_rollout_before_it_erases_data(shell: Shell
     shell.ok("release", "rollout", "2.0", "--yes")
     shell.ask("unit.destroy", {"units": ["notes.service"]})
     shell.ok("release", "rollout", "2.0", "--refuse-data-loss")
+
+
+def test_a_job_starts_no_rollout_if_the_search_has_failed(shell: Shell) -> None:
+    def spoil_the_search(verb, args):
+        return shell.ask(verb, {"machines": 7} if verb == "machine.volatile-paths" else args)
+
+    shell.relay = spoil_the_search
+    refused = shell.run("release", "rollout", "2.0", "--refuse-data-loss")
+    assert refused.exit_code == 1 and "the search for data in memory has failed" in refused.stderr, refused.output
+    assert shell.ask("release.status", {})["rollout"] is None
+    shell.ok("release", "rollout", "2.0")
