@@ -28,6 +28,7 @@ ALLOWED = {
     "transport/ssh_tunnel.py:could_ask_user": "the output of ssh",
     "kernel/documents.py:load_toml": "the error of a library",
     "actors/operator/commands/traffic/routes.py:_note_outdated": "the code before the colon of a machine's problem",
+    "fleet/apps/wording.py:about_unit": "only grammar: a name replaces the pronoun in a sentence for people",
     "fleet/troubles/machines.py:_of_problem": "the uses of a full disk, which released hosts store in this form",
 }
 MESSAGE = re.compile(
