@@ -62,6 +62,8 @@ class CertificateMirror:
 
     def by_host(self, routes: Iterable[tuple[str, Tls]]) -> dict[str, Bundle]:
         """The certificate of each host name that has one, given the host name and ``tls=`` of all routes."""
+        if not self._bundles:
+            return {}
         chosen = choose(hosts_of(routes), (bundle.record for bundle in self._bundles.values()))
         return {host: self._bundles[record.key] for host, record in chosen.items()}
 

@@ -8,8 +8,8 @@ from brain.store import Item
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.handovers import Handovers
 from fleet.ingress.proxy import Layout, Server, Wanted
-from fleet.ingress.records import ROUTES, RouteRecord, Tls
-from fleet.ingress.route_options import NO_OPTIONS
+from fleet.ingress.records import ROUTES, RouteRecord
+from fleet.ingress.route_settings import RouteSettings
 from fleet.ingress.routes import host_of
 from fleet.ingress.table import RouteTable
 from fleet.records import ENDPOINTS, EndpointRecord, name_in
@@ -45,6 +45,7 @@ class Sources:
         self._lost = LostInstances(owner, table, self._on_lost)
         self._owner = owner
         self._on_change = on_change
+        self._settings = RouteSettings()
         self._layout: Layout | None = None
         self._pems: Mapping[str, bytes] | None = None
         self._is_outdated = True  # the two above
@@ -118,16 +119,13 @@ class Sources:
 
     def _update(self, front: Front) -> None:
         routes = self.table.routes.items()
-        options = {name: record.options for name, record in routes if record.options != NO_OPTIONS}
-        secrets = {name: one.password_secret for name, one in options.items() if one.password_secret}
+        secrets = self._settings.password_secrets
         self._passwords.follow(set(secrets.values()))
         if not self._passwords.ready:
             return
         bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
         pems = {host: bundle.pem for host, bundle in bundles.items()}
-        has_tls = {name: record.tls is not Tls.NONE for name, record in routes}
-        pages = {name: record.maintenance for name, record in routes if record.maintenance is not None}
-        layout = Layout(has_tls, self._certificates.thumbprint, front, options, self._passwords.users, pages)
+        layout = self._settings.layout(self._certificates.thumbprint, front, self._passwords.users)
         self._closed = {name: frozenset() for name, secret in secrets.items() if secret not in layout.users}
         self._pems = self._pems if pems == self._pems else pems
         self._layout = self._layout if layout == self._layout else layout
@@ -143,19 +141,24 @@ class Sources:
 
     def _on_routes(self, items: dict[bytes, Item]) -> None:
         for name in self.table.routes.keys() - {name_in(ROUTES, key) for key in items}:
-            self.table.set_route(name, None)
+            self._set_route(name, None)
         for key, item in items.items():
-            self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value), item.create)
+            self._set_route(name_in(ROUTES, key), item)
         self._outdate()
 
     def _on_route(self, key: bytes, item: Item | None, _: Item | None) -> None:
-        if name_in(ROUTES, key) in self.table.routes:
-            self._handovers.note_route(name_in(ROUTES, key), self._owner.now())
-        if item is None:
-            self.table.set_route(name_in(ROUTES, key), None)
-        else:
-            self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value), item.create)
+        name = name_in(ROUTES, key)
+        if name in self.table.routes:
+            self._handovers.note_route(name, self._owner.now())
+        self._set_route(name, item)
         self._outdate()
+
+    def _set_route(self, name: str, item: Item | None) -> None:
+        if item is None:
+            self.table.set_route(name, None)
+        else:
+            self.table.set_route(name, RouteRecord.load(item.value), item.create)
+        self._settings.set_route(name, self.table.routes.get(name))
 
     def _on_endpoints(self, items: dict[bytes, Item]) -> None:
         for key in {*self.table.endpoint_keys(), *items}:

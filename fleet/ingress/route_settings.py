@@ -1,0 +1,43 @@
+"""The settings of all routes that a proxy's layout contains, kept up to date from single changes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from .front import Front
+from .maintenance_page import MaintenancePage
+from .passwords import Users
+from .proxy import Layout
+from .records import RouteRecord, Tls
+from .route_options import NO_OPTIONS, RouteOptions
+
+
+class RouteSettings:
+    """Each route is examined when it changes, so that one more route does not cost a pass over all others."""
+
+    def __init__(self) -> None:
+        #: The secret of each route that has passwords.
+        self.password_secrets: dict[str, str] = {}
+        self._has_tls: dict[str, bool] = {}
+        self._options: dict[str, RouteOptions] = {}
+        self._pages: dict[str, MaintenancePage] = {}
+
+    def set_route(self, name: str, record: RouteRecord | None) -> None:
+        """Add, change or remove (None) a route."""
+        self.password_secrets.pop(name, None)
+        self._options.pop(name, None)
+        self._pages.pop(name, None)
+        if record is None:
+            self._has_tls.pop(name, None)
+            return
+        self._has_tls[name] = record.tls is not Tls.NONE
+        if record.options != NO_OPTIONS:
+            self._options[name] = record.options
+        if record.options.password_secret:
+            self.password_secrets[name] = record.options.password_secret
+        if record.maintenance is not None:
+            self._pages[name] = record.maintenance
+
+    def layout(self, thumbprint: str, front: Front, users: Mapping[str, Users]) -> Layout:
+        """Return a layout that later changes of the routes leave as it is."""
+        return Layout(dict(self._has_tls), thumbprint, front, dict(self._options), users, dict(self._pages))
