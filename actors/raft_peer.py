@@ -68,6 +68,7 @@ from .replica.messages import (
     StillMember,
     TimeToLive,
     TransferLeadership,
+    Unrenewed,
     Unwatch,
     WantSnapshot,
     Watch,
@@ -559,6 +560,11 @@ class RaftPeer(Actor):
     def _on_silent(self, message: Silent) -> set[int]:
         """Reply with the leases whose renewal is overdue, so that the scheduler can detect an outage early."""
         return self.expiry.overdue(message.seconds, message.share)
+
+    @handles(Unrenewed)
+    def _on_unrenewed(self, _: Unrenewed) -> set[int]:
+        """Reply with the leases that may belong to earlier boots, so that the scheduler can detect a cold start."""
+        return self.expiry.unrenewed()
 
     async def _ask_leader(self, message: Any) -> Any:
         """Forward a request to the leader and return its reply.

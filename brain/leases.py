@@ -26,6 +26,7 @@ class LeaseKeeper:
         self._deadlines: dict[int, float] = {}
         self._promised: dict[int, float] = {}  # deadlines that another thread has set
         self._earliest = math.inf  # no deadline is before it
+        self._renewed: set[int] = set()  # by their holders, in this term
         self._ending: set[int] = set()
         self._proposed: set[int] = set()  # of those, the ones whose revocation has no outcome yet
         self._unextended: dict[int, float] = {}  # deadlines as they were before pauses extended them
@@ -43,6 +44,14 @@ class LeaseKeeper:
         self._ending.discard(lease)
         self._unextended.pop(lease, None)
         self._set(lease, now + ttl_ms / 1000)
+
+    def note_renewal(self, lease: int) -> None:
+        """Note that the holder of an armed lease has asked for more time."""
+        self._renewed.add(lease)
+
+    def was_renewed(self, lease: int) -> bool:
+        """Return whether a lease's holder has asked for more time in this term."""
+        return lease in self._renewed or lease in self._promised
 
     def _set(self, lease: int, deadline: float) -> None:
         self._deadlines[lease] = deadline
@@ -131,6 +140,7 @@ class LeaseKeeper:
                 self._ending.discard(lease)
                 self._deadlines.pop(lease, None)
                 self._promised.pop(lease, None)
+                self._renewed.discard(lease)
                 self._unextended.pop(lease, None)
 
 

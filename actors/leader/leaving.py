@@ -74,14 +74,21 @@ def leave_halted(turn: Pass) -> None:
 
 
 def leave_stalled(turn: Pass) -> None:
-    """A unit that a stalled machine has not claimed yet does not wait for it."""
+    """A unit that a stalled machine has not claimed yet does not wait for it.
+
+    It does wait during a cold start, in which the busy voters make healthy machines late.
+    """
     view = turn.view
     for machine, unit, _ in view.places_of(turn.units):
         known = view.placements.machines.get(machine)
         spec = view.specs.get(unit)
         if known is None or not known.is_stalled or spec is None or spec.is_global or spec.volumes:
             continue
-        if machine not in view.states(unit) and not must_stay(view, unit, machine):
+        if machine in view.states(unit) or must_stay(view, unit, machine):
+            continue
+        if turn.losses.is_cold_start:
+            turn.waiting.add(unit)
+        else:
             turn.leave(unit, machine, "its machine has stalled before it could start", "constraint", if_unclaimed=True)
 
 

@@ -7,11 +7,12 @@ import math
 from collections.abc import Set as AbstractSet
 
 from brain import commands
+from brain.store import Item
 from fleet.cluster.failure_domains import Location, domains_of
 from fleet.cluster.leases import LEASE_S
-from fleet.records import MACHINES, MachineRecord
+from fleet.records import MACHINES, AliveRecord, MachineRecord
 from fleet.scheduling import site_brake
-from fleet.scheduling.cold_start import ColdStart, Returns
+from fleet.scheduling.cold_start import ColdStart, Returns, RollCall
 from fleet.scheduling.impairments import Impairment, lacks_engine, lacks_storage
 from fleet.scheduling.obstacles import Obstacle, ObstacleKind, find_obstacle
 from fleet.scheduling.site_brake import BRAKE_RELEASE, BrakeRelease
@@ -46,9 +47,15 @@ def prune_release(view: View) -> Transaction | None:
 class Losses:
     """The machines that have no lease, as observed by the leader of one term."""
 
-    def __init__(self, returns: Returns | None = None) -> None:
+    def __init__(self, returns: Returns | None = None, boot_id: str = "") -> None:
+        """``boot_id`` is that of the leader's own machine."""
         self.braking = False
-        self._cold_start = ColdStart(returns or Returns())
+        #: The leases that have not been renewed in this term. The scheduler asks for them if :attr:`needs_roll_call`.
+        self.unrenewed: AbstractSet[int] | None = None
+        self._returns = returns or Returns()
+        self._boot_id = boot_id
+        self._cold_start = ColdStart(self._returns)
+        self._roll_call: RollCall | None = None  # None until the first pass
         self._inherited: set[str] = set()  # those that were lost before this term, and have not been back since
         self._since: dict[str, float] = {}  # by machine, monotonic; -inf: before this host led
         self._impaired_since: dict[tuple[str, Impairment], float] = {}  # by live machine, and by what it lacks
@@ -76,7 +83,41 @@ class Losses:
             for lacks in (lacks_engine, lacks_storage)
             if lacks(view.placements.machines[machine])
         }
+        if self._roll_call is None:
+            boots = (AliveRecord.load(item.value).boot_id for item in view.alive.values())
+            self._roll_call = RollCall(self._returns, now, has_own_lease=self._boot_id in boots)
         self._has_polled = True
+
+    def note_registration(self, machine: str, item: Item, before: Item | None, now: float, is_leading: bool) -> None:
+        """Note a machine's return, unless only its host process has registered again."""
+        if before is not None:
+            if AliveRecord.load(before.value).boot_id == AliveRecord.load(item.value).boot_id:
+                return
+            self._returns.early_at = now
+        is_unnoticed = before is not None or machine in self._missing
+        self._returns.note(machine, now, is_unnoticed=is_unnoticed and is_leading)
+
+    @property
+    def needs_roll_call(self) -> bool:
+        """Whether the next decisions depend on :attr:`unrenewed`."""
+        return self._roll_call is not None and self._roll_call.is_due(self._now)
+
+    def _call_roll(self, view: View) -> None:
+        if self._roll_call is None or self.unrenewed is None or not self.needs_roll_call:
+            return
+        self._together |= self._missing
+        lost = {machine for machine, since in self._since.items() if since > -math.inf}
+        unheard = {machine for machine, item in view.alive.items() if item.lease in self.unrenewed}
+        self._roll_call.count(lost, unheard, len(view.alive))
+
+    @property
+    def _missing(self) -> AbstractSet[str]:
+        return self._roll_call.missing if self._roll_call is not None and self.needs_roll_call else frozenset()
+
+    @property
+    def is_cold_start(self) -> bool:
+        """Whether most machines were down a moment ago, so that the voters have all their starts to handle."""
+        return self._cold_start.is_ongoing or bool(self._missing)
 
     @property
     def are_recent(self) -> bool:
@@ -88,6 +129,7 @@ class Losses:
 
         Machines that fail together lose their leases within the time between two renewals, not at once.
         """
+        self._call_roll(view)
         recent = {m for m, since in self._since.items() if self._now - since < BRAKE_WINDOW_S or m in self._together}
         quiet = sum(item.lease in silent for item in view.alive.values()) if silent else 0
         counted = recent - _released(view)
@@ -132,7 +174,7 @@ class Losses:
 
     def is_awaited(self, machine: str) -> bool:
         """Whether units wait for a machine that went down with most others, because those are still returning."""
-        return machine in self._cold_start.awaited
+        return machine in self._cold_start.awaited or machine in self._missing
 
     def is_expected(self, view: View, machine: str) -> bool:
         """Whether a lost machine is probably booting: it has shut down, or went down with most others."""

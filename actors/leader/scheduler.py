@@ -47,7 +47,6 @@ from fleet.records import (
     UNITS,
     VOLUME_OPERATIONS,
     VOLUMES,
-    AliveRecord,
     MachineRecord,
     StateRecord,
     name_in,
@@ -70,7 +69,7 @@ from kernel.stats import Histogram
 from metrics.sample import Sample
 
 from ..ports import Ports
-from ..replica.messages import Silent
+from ..replica.messages import Silent, Unrenewed
 from .clearances import Clearances, divert_jobs
 from .decisions import Pass, Reason
 from .downgrade import mark_volumes
@@ -211,7 +210,7 @@ class Scheduler(LeaderActor):
         #: Whether the view has yet to be used by a pass of this term.
         self._is_view_new = False
         self._returns = Returns()
-        self._losses = Losses(self._returns)
+        self._losses = Losses(self._returns, ports.processes.boot_id)
         self._clearances = Clearances()
         #: The backlog of units that the coming passes must examine.
         self._due = Backlog()
@@ -333,7 +332,7 @@ class Scheduler(LeaderActor):
 
     def on_lead(self) -> None:
         """Discard the previous term's bookkeeping when the leader changes. The view remains valid, and is kept."""
-        self._losses = Losses(self._returns)
+        self._losses = Losses(self._returns, self._ports.processes.boot_id)
         self._clearances = Clearances()
         self._recovering = {}
         self._killed = set()
@@ -377,7 +376,7 @@ class Scheduler(LeaderActor):
             return  # They matter only when a unit leaves its machine.
         self._recent.extend(touched)
         if item is not None and key.startswith(ALIVE):
-            self._note_return(name_in(ALIVE, key), item, before)
+            self._losses.note_registration(name_in(ALIVE, key), item, before, self.now(), self.active)
         if not self.active:
             self._schedule_pass()
             return
@@ -413,11 +412,6 @@ class Scheduler(LeaderActor):
         else:
             self._due.add(touched)
         self._schedule_pass()
-
-    def _note_return(self, machine: str, item: Item, before: Item | None) -> None:
-        """Note a machine's return, unless only its host process has registered again."""
-        if before is None or AliveRecord.load(before.value).boot_id != AliveRecord.load(item.value).boot_id:
-            self._returns.note(machine, self.now(), is_unnoticed=before is not None and self.active)
 
     def _take_measurements(self) -> None:
         """Copy changes of the measured memory into the view. They cause no pass, since an estimate moves no unit."""
@@ -497,13 +491,15 @@ class Scheduler(LeaderActor):
         was_ready = self._is_ready()
         if was_ready:
             self._losses.note(self._current_view(), self.now())
-            if self._losses.are_recent:
-                try:
+            try:
+                if self._losses.needs_roll_call:
+                    self._losses.unrenewed = await self.ask(self.raft_ref, Unrenewed(), timeout=2.0)
+                if self._losses.are_recent:
                     silent_leases = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), timeout=2.0)
-                except Exception:  # The Raft peer is restarting, or is no longer the leader.
-                    self._pass_timer = None
-                    self._schedule_pass()
-                    return
+            except Exception:  # The Raft peer is restarting, or is no longer the leader.
+                self._pass_timer = None
+                self._schedule_pass()
+                return
         self._pass_timer = None
         # Readiness is checked again, because other messages were handled during the request above.
         if was_ready and self._is_ready() and not self._is_ahead():

@@ -182,6 +182,7 @@ class Expiry:
                 answer[str(lease)] = 0
             else:
                 answer[str(lease)] = held.ttl_ms
+                self._leases.note_renewal(lease)
                 self.arm(lease)
         return answer
 
@@ -200,6 +201,10 @@ class Expiry:
             if held.ttl_ms * (1 - share) - self._leases.left_ms(lease, now) >= seconds * 1000
         }
         return self.presence.missed(overdue)
+
+    def unrenewed(self) -> set[int]:
+        """Return the leases of machines that have not been renewed in this term."""
+        return {lease for lease in machine_leases(self._replica.store) if not self._leases.was_renewed(lease)}
 
     def misses_machine(self) -> bool:
         """Whether a machine that still has its lease has stopped renewing it."""

@@ -156,6 +156,11 @@ class Silent:
 
 
 @dataclass(frozen=True, slots=True)
+class Unrenewed:
+    """Ask the leader, on its own host: the leases of machines that have not been renewed in its term."""
+
+
+@dataclass(frozen=True, slots=True)
 class Save:
     """Ask: the whole store, up to date, as a list of a snapshot's chunks."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.scheduling.cold_start import ColdStart, Returns
+from fleet.scheduling.cold_start import WAIT_S_MAX, ColdStart, Returns, RollCall
 
 
 @pytest.mark.parametrize(
@@ -28,3 +28,19 @@ def test_a_loss_after_a_round_of_reboots_is_not_awaited():
     start = ColdStart(returns)
     start.proceed({"m3"}, set(), alive=2, now=5)
     assert not start.awaited
+
+
+def test_an_ordinary_election_needs_no_roll_call():
+    assert not RollCall(Returns(), now=0, has_own_lease=True).is_due(0)
+
+
+def test_a_roll_call_ends_when_half_of_the_machines_have_renewed_or_after_three_minutes():
+    call = RollCall(Returns(), now=0, has_own_lease=False)
+    call.count(lost={"m1"}, unheard={"m2", "m3"}, alive=3)
+    assert call.missing == {"m1", "m2", "m3"}
+    assert call.is_due(1)
+    assert not call.is_due(WAIT_S_MAX)
+
+    call.count(lost={"m1"}, unheard={"m2"}, alive=3)
+    assert not call.missing
+    assert not call.is_due(1)

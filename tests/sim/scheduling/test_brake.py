@@ -7,11 +7,13 @@ from collections.abc import Iterator
 import pytest
 
 from actors.local.lease import KEEP_ALIVE_S, LEASE_S
+from fleet.records import ALIVE, key_of
 from fleet.scheduling.cold_start import RETURN_S
 from kernel.sim import Faults, World
 
 from ..seeds import few_of
 from ..stage import Stage
+from ..stalls import large_fleet
 
 UNITS = [f"u@{number}" for number in range(1, 17)]
 
@@ -94,6 +96,36 @@ def test_after_a_cold_start_each_unit_is_on_its_own_machine(stage: Stage, at_onc
 
     _kill(stage, "a1")  # A single loss is no outage, however soon it follows one.
     stage.wait(lambda: stage.running() == set(UNITS), 2 * LEASE_S)
+
+
+def test_units_wait_while_most_machines_have_booted_but_not_registered(stage: Stage) -> None:
+    """In a large fleet, a machine whose kernel answers does not count towards the brake."""
+    homes = stage.homes()
+    with large_fleet(0):
+        _cut_power(stage)
+        for machine in stage.fleet.machines[:7]:
+            machine.start()
+        for machine in stage.fleet.machines[3:7]:
+            machine.pause(15)
+        stage.world.run(20)
+        stage.machine("a5").start()
+        stage.until(*UNITS)
+    assert stage.homes() == homes
+
+
+def test_a_machine_that_stalls_during_a_cold_start_keeps_its_units_for_a_while(stage: Stage) -> None:
+    own = {unit for unit, machine in stage.homes().items() if machine == "a5"}
+    _cut_power(stage)
+    for machine in stage.fleet.machines[:7]:
+        machine.start()
+    stage.world.run(12)
+    stage.machine("a5").start()
+    store = stage.fleet.leader().host.raft.view.store
+    assert stage.world.run_until(lambda: key_of(ALIVE, "a5") in store.live, 10)
+    stage.machine("a5").pause(100)
+    stage.world.run(RETURN_S / 2)
+    assert stage.running() == set(UNITS) - own
+    stage.until(*UNITS)
 
 
 @pytest.mark.thorough
