@@ -216,12 +216,10 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
     prefix = key_of(PLACES, agent) + b"/"
     machine = _machine(store, agent)
     placed = {key[len(prefix) :].decode(): item.value for key, item in store.range(prefix, prefix_end(prefix))}
-    if any(
-        name in _claims(unit, value, machine).secrets
-        for unit, value in placed.items()
-        if b"Secret" in value or b"Image" in value  # reading a file for the first time takes long
-    ):
-        return True
+    # Reading a file for the first time takes long, so those that spell the name out come first.
+    for word in (name.encode(), b"Secret", b"Image"):
+        if any(name in _claims(unit, value, machine).secrets for unit, value in placed.items() if word in value):
+            return True
     if not secrets.is_login(name):
         return False
     return _receives_image(store, agent, name) or any(

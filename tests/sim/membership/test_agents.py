@@ -390,6 +390,17 @@ def test_the_file_of_a_placed_unit_is_read_once(monkeypatch: pytest.MonkeyPatch)
     assert read == ["web@7.service"] * 2
 
 
+def test_only_the_file_that_names_a_secret_is_read_for_it() -> None:
+    """After a cold start, far more units ask for their secrets than the cache holds."""
+    store = _store()
+    for number in range(10):
+        placement = to_json({"content": f"{ANNOUNCED}Secret=key{number}\n"})
+        store.apply(0, ["put", PLACES + f"{ME}/api@{number}.service".encode(), placement])
+    agent_rights._claims.cache_clear()
+    assert agent_rights.uses_secret(store, ME, "key9")
+    assert agent_rights._claims.cache_info().misses == 1
+
+
 def test_an_agent_reads_the_login_for_an_image_that_an_update_brings() -> None:
     """While the update goes on, and no other secret of the new version."""
     store = _store()
