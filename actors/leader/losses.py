@@ -61,7 +61,7 @@ class Losses:
         self._impaired_since: dict[tuple[str, Impairment], float] = {}  # by live machine, and by what it lacks
         self._has_polled = False
         self._together: set[str] = set()  # the losses that engaged the brake
-        self._of_outages: set[str] = set()  # those of them that are still lost, also after its release
+        self._of_outages: set[str] = set()  # those that went down with most others, for as long as they are lost
         self._as_one: set[str] = set()  # the machines of a lost site whose units the others have room for
         self._search_at = -math.inf
         self._now = 0.0
@@ -88,14 +88,13 @@ class Losses:
             self._roll_call = RollCall(self._returns, now, has_own_lease=self._boot_id in boots)
         self._has_polled = True
 
-    def note_registration(self, machine: str, item: Item, before: Item | None, now: float, is_leading: bool) -> None:
+    def note_registration(self, machine: str, item: Item, before: Item | None, now: float) -> None:
         """Note a machine's return, unless only its host process has registered again."""
         if before is not None:
             if AliveRecord.load(before.value).boot_id == AliveRecord.load(item.value).boot_id:
                 return
-            self._returns.early_at = now
-        is_unnoticed = before is not None or machine in self._missing
-        self._returns.note(machine, now, is_unnoticed=is_unnoticed and is_leading)
+            self._returns.rebooted_under_lease_at = now
+        self._returns.note(machine, now, is_unnoticed=before is not None or machine in self._missing)
 
     @property
     def needs_roll_call(self) -> bool:
@@ -105,8 +104,9 @@ class Losses:
     def _call_roll(self, view: View) -> None:
         if self._roll_call is None or self.unrenewed is None or not self.needs_roll_call:
             return
-        self._together |= self._missing
+        self._together |= self._missing  # They still count as lost at once, however long the roll call takes.
         lost = {machine for machine, since in self._since.items() if since > -math.inf}
+        lost -= _released(view) | self._as_one
         unheard = {machine for machine, item in view.alive.items() if item.lease in self.unrenewed}
         self._roll_call.count(lost, unheard, len(view.alive))
 
@@ -149,6 +149,7 @@ class Losses:
             self._cold_start.hold(recent, self._now)
         else:
             self._cold_start.proceed(recent, recent & self._inherited, alive, self._now)
+        self._of_outages |= self._cold_start.awaited
 
     def _find_lost_site(self, view: View, counted: set[str]) -> None:
         """Count a site or provider as one loss once all its leases have ended, if the other machines have room."""

@@ -376,7 +376,7 @@ class Scheduler(LeaderActor):
             return  # They matter only when a unit leaves its machine.
         self._recent.extend(touched)
         if item is not None and key.startswith(ALIVE):
-            self._losses.note_registration(name_in(ALIVE, key), item, before, self.now(), self.active)
+            self._losses.note_registration(name_in(ALIVE, key), item, before, self.now())
         if not self.active:
             self._schedule_pass()
             return
@@ -480,7 +480,8 @@ class Scheduler(LeaderActor):
         """Run one pass: decide on the units that are due, and write the decisions to the store.
 
         Soon after a machine is lost, the pass first asks the Raft peer which other machines are silent, so that a large
-        outage engages the brake before any unit is moved. On a follower, a pass only updates the view's indexes.
+        outage engages the brake before any unit is moved. After what may be a cold start, it also asks which have not
+        renewed their leases in this term. On a follower, a pass only updates the view's indexes.
         """
         if not self.active:
             self._pass_timer = None
@@ -490,16 +491,19 @@ class Scheduler(LeaderActor):
         silent_leases: set[int] = set()
         was_ready = self._is_ready()
         if was_ready:
-            self._losses.note(self._current_view(), self.now())
+            losses = self._losses
+            losses.note(self._current_view(), self.now())
             try:
-                if self._losses.needs_roll_call:
-                    self._losses.unrenewed = await self.ask(self.raft_ref, Unrenewed(), timeout=2.0)
-                if self._losses.are_recent:
+                if losses.needs_roll_call:
+                    losses.unrenewed = await self.ask(self.raft_ref, Unrenewed(), timeout=2.0)
+                if losses.are_recent:
                     silent_leases = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), timeout=2.0)
             except Exception:  # The Raft peer is restarting, or is no longer the leader.
                 self._pass_timer = None
                 self._schedule_pass()
                 return
+            # A new term, or the first sign of a cold start, may have arrived during those requests.
+            was_ready = losses is self._losses and not (losses.needs_roll_call and losses.unrenewed is None)
         self._pass_timer = None
         # Readiness is checked again, because other messages were handled during the request above.
         if was_ready and self._is_ready() and not self._is_ahead():

@@ -27,7 +27,7 @@ class Returns:
         self.unnoticed: set[str] = set()
         self.last = -math.inf
         #: When this voter last saw a machine register a new boot before the lease of its previous one had ended.
-        self.early_at = -math.inf
+        self.rebooted_under_lease_at = -math.inf
 
     def note(self, machine: str, now: float, is_unnoticed: bool) -> None:
         """Note that a machine is back. A pause of more than ``RETURN_S`` begins a new series."""
@@ -47,7 +47,7 @@ class RollCall:
     """
 
     def __init__(self, returns: Returns, now: float, has_own_lease: bool) -> None:
-        """``has_own_lease`` says whether the leader's machine has registered since its boot."""
+        """``has_own_lease`` says whether the leader's machine holds a lease of its present boot."""
         #: The machines that have given no sign yet, for as long as most machines may have been down.
         self.missing: set[str] = set()
         self._returns = returns
@@ -56,11 +56,14 @@ class RollCall:
 
     def is_due(self, now: float) -> bool:
         """Return whether the question is open, and something points to an outage. An election alone does not."""
-        has_cause = not self._has_own_lease or now < self._returns.early_at + WAIT_S_MAX
+        has_cause = not self._has_own_lease or now < self._returns.rebooted_under_lease_at + WAIT_S_MAX
         return has_cause and now < self._deadline
 
     def count(self, lost: AbstractSet[str], unheard: AbstractSet[str], alive: int) -> None:
-        """Take the machines that were ``lost`` lately, and the live ones that have not renewed in this term."""
+        """Take the ``lost`` machines, and the live ones that have not renewed in this term.
+
+        The roll call ends for good once no live machine is unheard, or half of all have stayed up.
+        """
         returned = set(self._returns.times)
         missing = {*lost, *unheard} - returned
         if unheard - returned and brake(len(missing) + len(returned), alive + len(lost)):
@@ -87,7 +90,7 @@ class ColdStart:
         if not self._is_braking and not self.awaited:
             self._began = now
         self._is_braking = True
-        self.is_ongoing = True
+        self.is_ongoing = now < self._returns.last + RETURN_S
         self.awaited |= lost
 
     def proceed(self, lost: AbstractSet[str], inherited: AbstractSet[str], alive: int, now: float) -> None:

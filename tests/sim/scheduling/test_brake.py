@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.local.lease import KEEP_ALIVE_S, LEASE_S
+from actors.replica.messages import TransferLeadership
 from fleet.records import ALIVE, key_of
 from fleet.scheduling.cold_start import RETURN_S
 from kernel.sim import Faults, World
@@ -110,6 +111,25 @@ def test_units_wait_while_most_machines_have_booted_but_not_registered(stage: St
         stage.world.run(20)
         stage.machine("a5").start()
         stage.until(*UNITS)
+    assert stage.homes() == homes
+
+
+def test_a_cold_start_is_recognized_although_the_leader_changes_before_a_lease_ends(stage: Stage) -> None:
+    homes = stage.homes()
+    _cut_power(stage)
+    for machine in stage.fleet.machines[:7]:
+        machine.start()
+    stage.wait(lambda: stage.fleet.leader() is not None)
+    stage.world.run(2)
+    leader = stage.fleet.leader()
+    successor = next(machine for machine in stage.fleet.machines if machine is not leader)
+    leader.host.raft.ask(TransferLeadership(successor.name), block=False)
+    stage.world.run(1)
+    assert stage.fleet.leader() is successor
+    assert key_of(ALIVE, "a5") in successor.host.raft.view.store.live
+    stage.world.run(15)
+    stage.machine("a5").start()
+    stage.until(*UNITS)
     assert stage.homes() == homes
 
 
