@@ -73,6 +73,20 @@ def test_a_new_version_rolls_over_all_machines_despite_a_power_cut(fleet: Fleet,
     assert victim.ssh(f"sudo ls /efi/{loader.ENTRIES}").split() == ["argosy-A-1.conf", "argosy-B-2.conf"]
 
 
+def test_an_administrator_returns_a_machine_to_its_previous_system(fleet: Fleet, system: Path) -> None:
+    machine = fleet.machines[2]
+    hashes = fleet.hashes()
+    boots = machine.boots
+    machine.ssh("printf kept | sudo tee /srv/note")
+    with fleet.page_stays_available():
+        assert "m3 will return to version " in fleet.argosy("release", "rollback", "m3")
+        fleet.watch("it refuses the release", lambda: fleet.rollout()["machines"][2]["state"] == "refused")
+        fleet.await_ready()
+    assert fleet.hashes() == [*hashes[:2], verity.read(system).root]
+    assert machine.boots == boots + 1
+    assert machine.ssh("cat /srv/note") == "kept"
+
+
 def fails_and_is_rolled_back(fleet: Fleet, system: Path, version: str) -> list[int]:
     """Roll out a bad version; returns how often the machines have rebooted, sorted."""
     hashes, boots = fleet.hashes(), [machine.boots for machine in fleet.machines]
