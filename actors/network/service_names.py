@@ -264,6 +264,13 @@ class ServiceNames(StoreClient):
             if self._all is None or key_of(SERVICES, name) not in self._all.items:
                 self._services.pop(name).stop()
 
+    def _keep_following(self, names: list[str]) -> None:
+        """Keep entries of the table up to date. A lookup may have sought them in vain while the kernel loaded them."""
+        for name in names:
+            self._sought.pop(name, None)
+            if name not in self._services:
+                self._follow(name)
+
     def _follow_networks(self) -> None:
         wanted = {network for client in self._clients.values() for network in client.networks}
         self._stale_networks |= (self._networks.keys() ^ wanted) | (self._table.networks.keys() - wanted)
@@ -300,6 +307,7 @@ class ServiceNames(StoreClient):
             scope = self._scope(services)
             if services or networks or scope != self._table.scope:
                 self._names.update(Change(scope if scope != self._table.scope else None, services, networks))
+            self._keep_following([name for name, service in services.items() if service is not None])
             self._departures.note(changed)
             self._publish_virtual_addresses()
             if self._stale_services:

@@ -333,6 +333,23 @@ def test_names_that_do_not_exist_are_followed_only_briefly(world: World) -> None
     assert len(watches) == before
 
 
+def test_a_name_that_is_given_up_while_the_kernel_loads_it_stays_up_to_date(world: World, monkeypatch) -> None:
+    site = Site(world)
+    site.run(db=on("m1"))
+    names = site.names["a1"]
+    nft = site.networks["a1"].nft
+    with monkeypatch.context() as patch:
+        delay_s = service_names.ABSENT_S + 1
+        patch.setattr(site.networks["a1"], "nft", lambda *call: world.call_later(delay_s, lambda: nft(*call)))
+        for _ in range(2):
+            names.look_up("db")
+            world.run(1)
+    site.wait(lambda: "db" in names.table.services)
+    assert names.table.services["db"].serving
+    site.do("unit.stop", "db")
+    site.wait(lambda: not names.table.services["db"].serving)
+
+
 def test_a_packet_for_an_address_makes_a_machine_follow_its_service(world: World) -> None:
     site = Site(world)
     site.run(db=on("m1"))
