@@ -209,17 +209,24 @@ def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
     """Whether the file of a unit that is placed on a machine names a secret, or an image of a login's registry."""
+    prefix = key_of(PLACES, agent) + b"/"
+    machine = _machine(store, agent)
+    if name != CLIENT_KEY:
+        # Unpacking and parsing take long, so the files that spell the name out come first.
+        for key, item in store.live.containing(prefix, prefix_end(prefix), name.encode()):
+            if name in _claims(key[len(prefix) :].decode(), item.value, machine).secrets:
+                return True
     if ingress_rights.uses_secret(store, agent, name) or storage_keys.serves_with(store, agent, name):
         return True
     if name == CLIENT_KEY:
         return volume_rights.is_client(store, agent)
-    prefix = key_of(PLACES, agent) + b"/"
-    machine = _machine(store, agent)
     placed = {key[len(prefix) :].decode(): item.value for key, item in store.range(prefix, prefix_end(prefix))}
-    # Reading a file for the first time takes long, so those that spell the name out come first.
-    for word in (name.encode(), b"Secret", b"Image"):
-        if any(name in _claims(unit, value, machine).secrets for unit, value in placed.items() if word in value):
-            return True
+    if any(
+        name in _claims(unit, value, machine).secrets
+        for unit, value in placed.items()
+        if b"Secret" in value or b"Image" in value  # reading a file for the first time takes long
+    ):
+        return True
     if not secrets.is_login(name):
         return False
     return _receives_image(store, agent, name) or any(

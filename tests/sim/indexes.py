@@ -164,7 +164,7 @@ class _SecondTroubleIndex(TroubleIndex):
 
 
 def _troubles(index: TroubleIndex) -> object:
-    while index._step():
+    while index._step(records=200):
         pass
     entries = (entry for kind in Kind for entry in index.ledger.oldest(kind, index.ledger.count(kind)))
     return {entry.id: set(entry.keys) for entry in entries}, index.examiner.routed

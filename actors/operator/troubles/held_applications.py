@@ -31,7 +31,7 @@ async def held_applications(call: Call, examiner: Examiner) -> list[Trouble]:
         trouble = of_application(name, record, newest, seen)
         if trouble is not None:
             found.append(trouble)
-        await pace.count(1 + sum(len(part.runs) for part in seen.values()))
+        await pace.rows(1 + sum(len(part.runs) for part in seen.values()))
     return found
 
 

@@ -34,6 +34,7 @@ from fleet.scheduling.members import keep
 from fleet.troubles import units
 from fleet.troubles.ledger import Entry, Ledger
 from fleet.troubles.trouble import Trouble
+from kernel.time_share import TimeShare
 from kernel.turns import Turns
 
 from ...replica.window import scan
@@ -45,6 +46,9 @@ from .examiner import Examiner
 #: Records that are examined in one turn, and seconds between two looks at the progress.
 TURN_KEYS = 200
 POLL_S = 0.01
+#: Records in each step of the work that goes on in the background. A record may have a file to parse, and a new leader
+#: examines all of them just when a failover needs it.
+_BACKGROUND_KEYS = 10
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
 _FOLLOWED = (*EVIDENCE, ALIVE, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, REHEARSALS, TIMERS, SECRETS)
@@ -87,7 +91,7 @@ class TroubleIndex:
     async def catch_up(self, turns: Turns, seconds: float) -> bool:
         """Wait until the ledger is up to date; if that takes longer, return False while the work goes on."""
         deadline = turns.now() + seconds
-        if not self._is_working and self._step():
+        if not self._is_working and self._step(TURN_KEYS):
             self._is_working = True
             turns.start_task(self._work(turns))
         while self._is_working and turns.now() < deadline:
@@ -95,19 +99,20 @@ class TroubleIndex:
         return self._is_complete and not self._is_working
 
     async def _work(self, turns: Turns) -> None:
+        share = TimeShare(turns, pause_s=0.0)
         try:
-            await turns.sleep(0)
-            while self._step():
-                await turns.sleep(0)
+            await share.pause()
+            while self._step(min(_BACKGROUND_KEYS, TURN_KEYS)):
+                await share.after_step()
         finally:
             self._is_working = False
 
-    def _step(self) -> bool:
-        """Do the work of one turn; returns whether more may be left."""
+    def _step(self, records: int) -> bool:
+        """Examine up to so many records, and return whether more may be left."""
         now = self._fleet.wall()
         if self._pass is None:
             self._pass = self._all_keys()
-        for _ in range(TURN_KEYS):
+        for _ in range(records):
             if self._changed:
                 self._spread(*self._changed.popitem(last=False))
             elif self._due:
