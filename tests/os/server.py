@@ -90,7 +90,8 @@ class Server(Fleet):
         project.mkdir(exist_ok=True)
         (project / "compose.yaml").write_text(json.dumps({"services": {"web": web}, "volumes": _VOLUMES}))
         compose = str(docker_compose.program())
-        done = self.attempt("app", "deploy", str(project), f"--route=web={_NAME}", ARGOSY_COMPOSE=compose)
+        options = ("--name=notes", f"--route=web={_NAME}")  # Each part deploys from another folder.
+        done = self.attempt("app", "deploy", str(project), *options, ARGOSY_COMPOSE=compose)
         output_of(done)
         return done
 
