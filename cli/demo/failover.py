@@ -22,6 +22,7 @@ from . import engine as containers
 from . import route
 from .application import APIS, LBS, example_folder, lb_ports, submit
 from .etcd import DemoEtcd, EtcdFailed
+from .signals import interrupt_on_signals
 from .stage import MACHINES, STEP_S, DemoFailed, Stage, failed, play
 from .traffic import Traffic, fetch
 
@@ -31,6 +32,7 @@ def run(folder: Path, offset: int, once: bool, engine: str = "", store: str = ""
 
     With the ``store`` etcd, one of the demo's own keeps the cluster's log.
     """
+    interrupt_on_signals()
     try:
         if local_cluster.cluster_of(folder) and any(map(local_cluster.host_pid, local_cluster.homes(folder))):
             raise DemoFailed(f"a cluster runs in {folder}; stop it with 'argosy down', or use another --dir")

@@ -20,6 +20,7 @@ from actors.operator.verbs import unit as unit_verbs
 from ..provision import local_cluster
 from ..session import ClientSession
 from .application import APIS, LBS, lb_ports, submit
+from .signals import interrupt_on_signals
 from .stage import MACHINES, STEP_S, DemoFailed, Stage, play
 from .traffic import Traffic
 
@@ -35,6 +36,7 @@ KEY = f"{RELEASES}/release.key"
 
 def run(folder: Path, offset: int, once: bool) -> int:
     """Run the demo; returns the exit status."""
+    interrupt_on_signals()
 
     def create() -> None:
         _remove_earlier_demo(folder)

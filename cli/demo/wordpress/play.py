@@ -6,14 +6,12 @@ import fcntl
 import os
 import shlex
 import shutil
-import signal
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPException
 from pathlib import Path
-from typing import NoReturn
 
 from fleet.apps.project import ProjectError
 
@@ -25,6 +23,7 @@ from .. import base_images
 from ..lab import cluster as lab
 from ..lab.forwarding import forward
 from ..lab.network import LabError, in_network
+from ..signals import ignore_signals, interrupt_on_signals
 from ..stage import STEP_S, DemoFailed, Stage, failed
 from .blog import HOST, USER, Post
 from .steps import SERVICES, Steps, packages_of
@@ -33,13 +32,11 @@ from .steps import SERVICES, Steps, packages_of
 PORT = local_cluster.INGRESS_HTTPS + 1
 #: The folder below ``--dir`` that belongs to the demo.
 FOLDER = "wordpress-demo"
-_ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def run(folder: Path, offset: int, once: bool) -> int:
     """Play the demo; returns the exit status."""
-    for number in _ENDING:
-        signal.signal(number, _interrupt)
+    interrupt_on_signals()
     is_played = False
     try:
         _check()
@@ -62,17 +59,6 @@ def run(folder: Path, offset: int, once: bool) -> int:
         return 0 if is_played else 130
     print("all steps passed; everything is stopped")
     return 0
-
-
-def _interrupt(*_: object) -> NoReturn:
-    _ignore_signals()
-    raise KeyboardInterrupt
-
-
-def _ignore_signals() -> None:
-    """Nothing may interrupt the removal, nor the programs that it runs."""
-    for number in _ENDING:
-        signal.signal(number, signal.SIG_IGN)
 
 
 def _check() -> None:
@@ -115,7 +101,7 @@ def _cluster(folder: Path) -> Iterator[lab.Cluster]:
             print(f"the logs of the machines are in {folder}")
         raise
     finally:
-        _ignore_signals()
+        ignore_signals()
         cluster.remove()
         _remove_files(folder)
         with suppress(OSError):  # it has logs

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from ...test_tidy import ROOT
+from ...waiting import PATIENCE_S, wait_until
 from ...wheels import build_wheel, install
-from ..cluster import Cluster, alive, environment, port_offset, processes_of, run_argosy, running
+from ..cluster import Cluster, alive, argosy_command, environment, port_offset, processes_of, run_argosy, running
 from ..engine import missing
 
 CLUSTER = "my demo"
@@ -83,6 +85,22 @@ def test_machines_update_themselves_and_roll_back_a_broken_version(installed: Pa
     assert "rolled back by itself; no other machine began" in done.stdout
     assert processes_of(tmp_path / CLUSTER) == []
     assert (tmp_path / CLUSTER / "notes").exists()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("demo", "number"), [("demo", signal.SIGTERM), ("demo-update", signal.SIGHUP)])
+def test_a_demo_that_a_signal_ends_stops_its_cluster(demo: str, number: int, tmp_path: Path) -> None:
+    with port_offset(3) as offset:
+        command = ["env", "--default-signal", argosy_command(), demo, "--dir", CLUSTER, "--port-offset", str(offset)]
+        with subprocess.Popen(command, cwd=tmp_path, env=environment(tmp_path)) as process:
+            try:
+                wait_until("the hosts", lambda: len(processes_of(tmp_path / CLUSTER)) >= 3)
+                process.send_signal(number)
+                process.wait(PATIENCE_S)
+                assert processes_of(tmp_path / CLUSTER) == []
+            finally:
+                process.kill()
+                run_argosy(tmp_path, "down", "--dir", CLUSTER)
 
 
 def files_below(folder: Path) -> dict[Path, tuple[bytes, bool]]:
