@@ -77,7 +77,7 @@ class Effort:
     updated_fleet: tuple[int, int] = (1_000, 100_000)  # machines and units
     compose_fleet: tuple[int, int, int] = (100, 10_000, 50)  # machines, containers and applications
     cores_compose: tuple[int, int, int] = (1_000, 100_000, 500)  # the same in virtual time
-    cores_day: tuple[int, int, int] = (390, 30_000, 6_000)  # the same with small applications
+    cores_day: tuple[int, int, int] = (195, 15_000, 3_000)  # the same with small applications, within an hour
     cores_plain: tuple[int, int] = (5_000, 1_000_000)  # machines and units in virtual time
     replicas: int = 200  # of a service that is updated in virtual time
     ingresses: int = 300  # machines that all run one
