@@ -9,7 +9,7 @@ from brain.leases import LeaseKeeper
 from fleet.apps import release
 from fleet.apps.records import Phase
 from fleet.deploy import health
-from fleet.scheduling import placement
+from fleet.scheduling import site_brake
 from kernel.sim import World
 
 from .. import progress
@@ -66,7 +66,7 @@ def long_turns_extend_leases(patch):
 
 
 def lost_units_are_not_moved(patch):
-    patch.setattr(placement, "brake", lambda lost, _: lost > 0)
+    patch.setattr(site_brake, "brake", lambda lost, _: lost > 0)
 
 
 #: With all kinds of faults, these take dozens of seeds to find.  Only `make soak` has the time for that.
