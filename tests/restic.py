@@ -29,9 +29,13 @@ esac
 
 
 @functools.cache
-def wrapper_folder() -> Path:
-    """A directory with the wrapper, for the beginning of ``PATH``.  It is empty if restic is not installed."""
-    words = {"restic": shutil.which("restic", path=os.defpath) or "", "python": sys.executable, "script": __file__}
+def wrapper_folder(program: Path | None = None) -> Path:
+    """Return a directory for the beginning of ``PATH``, with a wrapper of ``program`` or of the installed restic.
+
+    It is empty if there is neither.
+    """
+    wrapped = program or shutil.which("restic", path=os.defpath) or ""
+    words = {"restic": str(wrapped), "python": sys.executable, "script": __file__}
     text = _WRAPPER.format_map({name: shlex.quote(word) for name, word in words.items()})
     folder = Path(__file__).parents[1] / ".cache" / f"restic-{hashlib.sha256(text.encode()).hexdigest()[:12]}"
     folder.mkdir(parents=True, exist_ok=True)

@@ -23,6 +23,7 @@ from runners.restic import layout
 from runners.volumes import restic
 from runners.volumes.paths import VolumeLocator
 from tests import conda
+from tests.restic import wrapper_folder
 
 from .writers import COUNTER, is_paused, python
 
@@ -90,11 +91,10 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine
 
 
 @pytest.fixture(params=["Debian's", "current"])
-def each_restic(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+def each_restic(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
     if request.param == "current":
-        (tmp_path / "bin").mkdir()
-        (tmp_path / "bin/restic").symlink_to(conda.program("restic", "restic>=0.18", "restic"))
-        monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=":")
+        current = conda.program("restic", "restic>=0.18", "restic")
+        monkeypatch.setenv("PATH", str(wrapper_folder(current)), prepend=":")
     return request.param
 
 
