@@ -360,7 +360,7 @@ def test_every_machine_is_counted_in_exactly_one_state(world: World, tmp_path: P
     def over() -> bool:
         for machine in stage.fleet.machines:
             if machine.alive:
-                lines = [line for line in _page_of(machine).splitlines() if line.startswith("argosy_update_state{")]
+                lines = _lines_of(machine, "argosy_update_state")
                 ones = [line for line in lines if float(line.split()[-1]) == 1]
                 assert len(ones) == 1 and len(lines) > 10, lines
                 seen.add(ones[0].split('"')[1])
@@ -368,6 +368,12 @@ def test_every_machine_is_counted_in_exactly_one_state(world: World, tmp_path: P
 
     stage.wait(over, 300)
     assert {"idle", "wait-permit", "draining", "trial"} <= seen
+
+
+def _lines_of(machine: Any, metric: str) -> list[str]:
+    """Render only one metric, which costs much less than the whole page."""
+    samples = [sample for sample in machine.host.system.metrics() if sample.name == metric]
+    return [line for line in Exporter(lambda: samples).render().decode().splitlines() if line.startswith(metric + "{")]
 
 
 def _page_of(machine: Any) -> str:
