@@ -19,6 +19,8 @@ from .targets import Target
 
 #: The name in the last line of a run that has reached all of its tests.
 COMPLETE = "(complete)"
+#: The tests that have passed in the run which this one resumes.
+PASSED = pytest.StashKey[set[str]]()
 _TIMEOUTS = (Timeout, TimeoutError, ClientTimeout, subprocess.TimeoutExpired)
 #: A test has the worst outcome of its setup, call and teardown.
 _OUTCOMES = ("passed", "skipped", "timeout", "failed")
@@ -83,25 +85,23 @@ def add_options(parser: pytest.Parser) -> None:
 def pytest_sessionstart(session: pytest.Session) -> None:
     config = session.config
     if hasattr(config, "workerinput"):
-        config.pluginmanager.register(Meter(set(config.workerinput.get("passed", ()))))
+        config.stash[PASSED] = set(config.workerinput.get("passed", ()))
+        config.pluginmanager.register(Meter())
     elif not config.option.collectonly and (config.option.results or hasattr(config, "cache")):
         path = config.option.results or config.cache.mkdir("results") / "last.jsonl"
         recorder = Recorder(path.absolute(), config.option.resume)
         config.pluginmanager.register(recorder)
         if not config.pluginmanager.has_plugin("dsession"):
-            config.pluginmanager.register(Meter(recorder.passed))
+            config.stash[PASSED] = recorder.passed
+            config.pluginmanager.register(Meter())
 
 
 class Meter:
     """Runs where the tests do, and adds to their reports what only that process knows."""
 
-    def __init__(self, passed: set[str]) -> None:
-        self._passed = passed
+    def __init__(self) -> None:
         self._clock = CpuClock()
         self._began = self._shared_s = 0.0
-
-    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        items[:] = [item for item in items if item.nodeid not in self._passed]
 
     def pytest_runtest_logstart(self) -> None:
         self._began, self._shared_s = self._clock.seconds(), 0.0

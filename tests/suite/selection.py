@@ -8,7 +8,7 @@ from pathlib import PurePath
 
 import pytest
 
-from . import durations
+from . import durations, results
 from .durations import Duration
 from .targets import REAL, Target, is_promise, target_of
 
@@ -93,6 +93,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if item.get_closest_marker("boots") is None]
     if config.option.area is not None:
         items[:] = [item for item in items if is_in_area(item.nodeid, config.option.area)]
+    items[:] = _unfinished(items, config.stash.get(results.PASSED, set()))
     groups: dict[str, list[pytest.Item]] = defaultdict(list)
     sharers = config.stash[SHARERS] = _sharers(items)
     items.sort(key=lambda item: sharers.index(_file(item)) if _file(item) in sharers else -1)
@@ -126,6 +127,15 @@ def expected_s(tests: Iterable[str], measured: dict[str, Duration]) -> float:
         else measured.get(test, Duration()).wall_s / 10
         for test in tests
     )
+
+
+def _unfinished(items: list[pytest.Item], passed: set[str]) -> list[pytest.Item]:
+    """Leave out the tests that have passed.
+
+    The tests of a file that share a fixture may build on each other, so they are left out only if all have passed.
+    """
+    unfinished_files = {_file(item) for item in items if _group(item) and item.nodeid not in passed}
+    return [item for item in items if item.nodeid not in passed or (_group(item) and _file(item) in unfinished_files)]
 
 
 def _group(item: pytest.Item) -> str:

@@ -47,6 +47,24 @@ def test_not_refused_and_late():
     finally:
         late()
 """
+STORY = """
+import pathlib, pytest
+
+@pytest.fixture(scope="module")
+def steps():
+    return []
+
+def test_install(steps):
+    steps.append("installed")
+
+def test_deploy(steps):
+    assert steps == ["installed"]
+    pathlib.Path("mended").unlink()
+
+@pytest.mark.thorough
+def test_of_another_target(steps):
+    steps.clear()
+"""
 FILE = "tests/real/test_it.py"
 
 
@@ -97,6 +115,16 @@ def test_an_interrupted_run_goes_on_with_the_tests_that_have_not_passed() -> Non
     Path("mended").touch()
     for _ in range(2):
         assert [result.outcome for result in run(0, "--resume", "-n1").values()] == ["passed"] * 6
+
+
+@pytest.mark.thorough
+def test_tests_that_share_a_fixture_are_resumed_together() -> None:
+    Path(FILE).write_text(STORY)
+    assert run(1, "-m", "not thorough")["deploy"].outcome == "failed"
+    Path("mended").touch()
+    resumed = run(0, "--resume", "-m", "not thorough")
+    assert resumed["deploy"].outcome == "passed"
+    assert run(0, "--resume", "-m", "not thorough") == resumed
 
 
 def test_a_timeout_is_repeated_and_named(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
