@@ -18,7 +18,6 @@ import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
@@ -34,6 +33,7 @@ from .leftovers import leftovers
 
 pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600)]
 SUITES = {"alpha": "bookworm", "bravo": "trixie", "charlie": "bookworm"}
+DOMAIN = "blog.example.com"
 HOLD_LOCK = (
     "import fcntl, sys; fcntl.lockf(lock := open(sys.argv[1], 'w'), fcntl.LOCK_EX); print(flush=True); sys.stdin.read()"
 )
@@ -64,7 +64,7 @@ class Story:
 
     def blogs(self) -> list[blog.Blog]:
         trust = ssl.create_default_context(cadata=self.site.ok("certificate", "authority"))
-        return [blog.Blog(machine.address, trust) for machine in self.site.machines.values()]
+        return [blog.Blog(machine.address, trust, host=DOMAIN) for machine in self.site.machines.values()]
 
     def await_post(self) -> None:
         assert self.serves_post is not None, "the deployment has failed"
@@ -78,7 +78,7 @@ def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
     if reason := missing("pipx"):
         pytest.skip(reason)
     folder = tmp_path_factory.mktemp("tutorial")
-    with stock_site(folder, SUITES) as site, patch.object(blog, "HOST", "blog.example.com"):
+    with stock_site(folder, SUITES) as site:
         yield Story(site, site.install_client(tutorial("pipx install")))
 
 
