@@ -59,6 +59,8 @@ def test_a_shop_keeps_its_protection_and_its_data_throughout_its_life(shop):
     wait_until("the published port", lambda: "first" in shop.on_ports())
     shop.run(0, "backup", str(site.folder / "repository"), "--keep", "2")
     shop.deploy("--route", f"web=shop.test,tls=none,allow={site.client.address}/32", "--omit", "extra")
+    # A release is live before the services that it drops are destroyed.
+    wait_until("the omitted service has stopped", lambda: "extra" not in shop.containers())
     shop.write("second")
     shop.expect("second")
 
