@@ -91,8 +91,13 @@ def _slowness(tests: list[results.Result], known: dict[str, Duration]) -> float:
 
 
 def _own(result: results.Result, slowness: float) -> Duration:
-    """Return a test's own cost.  A new test first runs before each merge, and that cost may then move it."""
+    """Return a test's own cost.  A new test first runs before each merge, and that cost may then move it.
+
+    A real test never moves back by itself: its own cost leaves out the cluster that the merge check would have to start.
+    """
     cpu_s = round((result.cpu_s - result.shared_cpu_s) / slowness, 1)
+    if result.target is Target.THOROUGH and result.test.startswith(REAL):
+        cpu_s = max(cpu_s, REAL_CPU_S)
     target = target_of(result.test, cpu_s, is_marked_thorough=result.target is Target.THOROUGH)
     return Duration(result.wall_s, cpu_s, target)
 

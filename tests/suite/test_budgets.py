@@ -12,7 +12,7 @@ from . import durations, staleness
 from .budgets import BUDGETS_S, recorded_s, unrecorded_files
 from .promises import CLAIMS
 from .results import COMPLETE, Result
-from .targets import Target
+from .targets import Target, target_of
 
 PROOF = f"tests/{CLAIMS['keeps it running']}"
 MERGED = [
@@ -64,6 +64,14 @@ def test_a_test_that_is_gone_counts_until_its_target_has_run_without_it(tmp_path
     after(tmp_path, {"test-area": THOROUGH})
     assert after(tmp_path, {"test": [*MERGED, END]})["make test-all"] == 23 + 100
     assert after(tmp_path, {"test": [*MERGED, END], "test-thorough": [END]})["make test-all"] == 23
+
+
+def test_a_real_test_does_not_enter_the_merge_check_because_it_was_quick_once(tmp_path: Path) -> None:
+    test = f"{PROOF}_and_more"
+    for cpu_s in (5, 0.01, 0.01):
+        after(tmp_path, {"test-thorough": [Result(test, "passed", 1, cpu_s, target=Target.THOROUGH), END]})
+        recorded = durations.read(tmp_path / "table").get(test, durations.Duration())
+        assert target_of(test, recorded.cpu_s) is Target.THOROUGH
 
 
 def test_a_whole_run_names_the_expensive_tests_without_a_row(tmp_path: Path) -> None:
