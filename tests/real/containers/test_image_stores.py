@@ -178,7 +178,8 @@ def test_a_command_ships_its_own_image_when_another_job_takes_a_tag(
     monkeypatch.setattr("cli.images.project.DefaultPlatform.applied", lambda _, wanted: wanted)
     fix_images(None, units_of(read_folder(tmp_path, "ci")).files, "ci", dry_run=True)
     tags = run("images", "--format={{.Repository}}").stdout
-    run("image", "prune", "--all", "--force")  # This includes the intermediate images of the builds.
+    with closing(engine.client()) as client:
+        client.prune_images({"dangling": False})  # This includes the intermediate images of the builds.
     assert jobs == ["own", "own"] and not thefts and "argosy-build" not in tags
 
 
