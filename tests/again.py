@@ -32,6 +32,15 @@ def objection(results: dict[str, Result]) -> str:
     return "" if 0 < len(failed) <= REPEATED_MAX else f"{len(failed)} tests timed out"
 
 
+def steps_to(test: str, results: dict[str, Result]) -> list[str]:
+    """List the earlier tests of its file that a test may build on, and then the test itself."""
+    if not results[test].is_grouped:
+        return [test]
+    file = test.partition("::")[0]
+    steps = [name for name, result in results.items() if result.is_grouped and name.startswith(f"{file}::")]
+    return steps[: steps.index(test) + 1]
+
+
 def repeat(names: list[str], root: Path = ROOT) -> int:
     """Run tests one after the other; returns the exit status.  As in CI, one that is skipped has failed."""
     command = [sys.executable, "-m", "pytest", "--results=build/again.jsonl", *names]
@@ -47,7 +56,8 @@ def main(record: Path = ROOT / "build/test.jsonl", root: Path = ROOT) -> int:
         return 1
     names = [one.test for one in results.values() if one.outcome == "timeout"]
     print(f"\nrepeating alone what timed out: {' '.join(names)}\n", flush=True)
-    status = repeat(names, root)
+    steps = dict.fromkeys(step for name in names for step in steps_to(name, results))
+    status = repeat(list(steps), root)
     if status == 0:
         print("\nflaky: timed out once, passed alone; fix next:", *names, sep="\n  ", flush=True)
     return status

@@ -38,6 +38,8 @@ class Result(msgspec.Struct, omit_defaults=True):
     commit: str = ""
     #: The make target that the test belongs to, whichever command ran it.
     target: Target = Target.QUICK
+    #: Whether it takes turns with other tests on one worker, and so may build on them.
+    is_grouped: bool = False
 
 
 def read(path: Path) -> dict[str, Result]:
@@ -123,6 +125,7 @@ class Meter:
         report = yield
         report.cpu_s = round(self._clock.seconds() - self._began, 3), round(self._shared_s, 3)
         report.target = _target(item).value
+        report.is_grouped = item.get_closest_marker("xdist_group") is not None
         report.is_timeout = call.excinfo is not None and is_timeout(call.excinfo.value)
         return report
 
@@ -155,6 +158,7 @@ class Recorder:
         result.wall_s = round(result.wall_s + report.duration, 3)
         result.cpu_s, result.shared_cpu_s = getattr(report, "cpu_s", (0.0, 0.0))  # a crashed worker reports none
         result.target = Target(getattr(report, "target", Target.QUICK))
+        result.is_grouped = getattr(report, "is_grouped", False)
         if report.failed:
             text = "\n".join([report.longreprtext, *map("\n".join, report.sections), ""])
             result.failure += text.encode(errors="replace").decode()

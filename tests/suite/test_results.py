@@ -49,6 +49,10 @@ def test_not_refused_and_late():
 """
 STORY = """
 import pathlib, pytest
+from tests.waiting import wait_until
+
+def test_on_its_own():
+    pathlib.Path("once").touch(exist_ok=False)
 
 @pytest.fixture(scope="module")
 def steps():
@@ -59,7 +63,11 @@ def test_install(steps):
 
 def test_deploy(steps):
     assert steps == ["installed"]
+    wait_until("the file", pathlib.Path("mended").exists, 0)
     pathlib.Path("mended").unlink()
+
+def test_remove(steps):
+    assert steps.pop() == "installed"
 
 @pytest.mark.thorough
 def test_of_another_target(steps):
@@ -120,15 +128,17 @@ def test_an_interrupted_run_goes_on_with_the_tests_that_have_not_passed() -> Non
 @pytest.mark.thorough
 def test_tests_that_share_a_fixture_are_resumed_together() -> None:
     Path(FILE).write_text(STORY)
-    assert run(1, "-m", "not thorough")["deploy"].outcome == "failed"
+    assert run(1, "-m", "not thorough")["deploy"].outcome == "timeout"
     Path("mended").touch()
     resumed = run(0, "--resume", "-m", "not thorough")
     assert resumed["deploy"].outcome == "passed"
     assert run(0, "--resume", "-m", "not thorough") == resumed
 
 
-def test_a_timeout_is_repeated_and_named(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    run(1, f"{FILE}::test_late")
+def test_a_timeout_is_repeated_after_its_earlier_steps(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    Path(FILE).write_text(STORY)
+    run(1, "-n1", "--dist=loadgroup", "-m", "not thorough")
     Path("mended").touch()
     assert again.main(tmp_path / "run.jsonl", tmp_path) == 0
-    assert capfd.readouterr().out.endswith(f"fix next:\n  {FILE}::test_late\n")
+    assert capfd.readouterr().out.endswith(f"fix next:\n  {FILE}::test_deploy\n")
+    assert list(read(Path("build/again.jsonl"))) == [f"{FILE}::test_install", f"{FILE}::test_deploy", COMPLETE]
