@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from ..real.stock.customers import uploaded_numbers
 from ..real.stock.shop import readme
 from ..waiting import wait_until
 from .stack.cluster import DATA, LOOK_S, RECOVERY_S, Stack
@@ -58,7 +59,7 @@ def test_a_clone_has_the_data_and_changes_only_its_own(stack: Stack) -> None:
     deleted = stack.guest.ok(*database, "psql", "-Upostgres", "-qAtc", "delete from orders returning number")
     assert str(order.number) in deleted.split()
     files = ("docker", "exec", stack.container(stack.guest, "files", "trial"), "/busybox", "sh", "-ec")
-    assert str(upload.number) in stack.guest.ok(*files, "cat /uploads/*-*; rm /uploads/*").split()
+    assert upload.number in uploaded_numbers(stack.guest.ok(*files, "cat /uploads/*-*; rm /uploads/*"))
     stack.site.ok("app", "remove", "trial")
     wait_until("one device", lambda: len(stack.guest.ok("ls", "/sys/bus/rbd/devices").split()) == 1, look_s=LOOK_S)
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Collection
 from typing import Any
 
-from ...real.stock.customers import Customers, Receipt, psql
+from ...real.stock.customers import Customers, Receipt, psql, uploaded_numbers
 from ...real.stock.guest import Guest
 from ...real.stock.machine import StockMachine
 from ...real.stock.shop import Story
@@ -106,14 +106,18 @@ class Stack:
         assert orders and uploads
         rows = set(map(int, self.sql("table orders").split()))
         assert 0 in rows, "the order from before the replication"
-        assert [one for one in orders if one.number not in rows] == []
+        _assert_stored(orders, rows)
         assert self.sql("select verify_heapam('orders'); select bt_index_check('orders_pkey', true)") == ""
-        lines = set(self.shell(self.guest, "files", "cat /uploads/*-*").split())
-        assert [one for one in uploads if str(one.number) not in lines] == []
+        _assert_stored(uploads, uploaded_numbers(self.shell(self.guest, "files", "cat /uploads/*-*")))
 
 
 def report(what: str, seconds: float) -> None:
     print(f"{what} after {seconds:.1f} s, at a load average of {os.getloadavg()[0]:.1f}")
+
+
+def _assert_stored(receipts: list[Receipt], numbers: set[int]) -> None:
+    lost = [receipt for receipt in receipts if receipt.number not in numbers]
+    assert not lost, f"acknowledged, but not stored: {lost}"
 
 
 def _await_receipt(what: str, receipts: list[Receipt], machines: Collection[str], since: float) -> Receipt:

@@ -47,6 +47,11 @@ def psql(address: str) -> list[str]:
     return [str(program), "-XqAt", "--set=ON_ERROR_STOP=1", connection]
 
 
+def uploaded_numbers(files: str) -> set[int]:
+    """Parse the uploaded files.  An append that was never acknowledged may have left zero bytes before any line."""
+    return {int(line) for line in files.replace("\0", "\n").split()}
+
+
 class Customers:
     """An order is a row in PostgreSQL, and an upload is a line in a file of the shared volume."""
 
