@@ -8,8 +8,8 @@ from . import durations
 from .durations import Duration
 from .targets import REAL, Target
 
-#: Seconds as in the table of durations; a 2 GHz Xeon takes 1.5 to 1.8 times as long.
-BUDGETS_S = {"make test": 270, ".ci/run": 2330, "make test-all": 16500}
+#: Seconds as in the table of durations; a 2 GHz Xeon takes up to 1.8 times as long.
+BUDGETS_S = {"make test": 270, ".ci/run": 2530, "make test-all": 16750}
 
 
 def recorded_s(measured: dict[str, Duration]) -> dict[str, float]:

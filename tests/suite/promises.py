@@ -156,6 +156,7 @@ GUARANTEES = {
         "real/security/test_auth.py::test_anonymous_callers_cannot_change_users_or_roles"
     ),
     "roles limit tokens": "real/security/test_access.py::test_a_token_opens_fleets_api_as_its_role_allows",
+    "no page shows a secret": "real/security/test_secret_leaks.py::test_no_page_shows_a_secret",
     "only a unit's user reads its secrets": (
         "real/security/test_secrets.py::test_a_process_gets_secrets_that_only_its_user_can_read"
     ),

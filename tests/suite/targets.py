@@ -33,6 +33,8 @@ RULES = (
     "tests/sim/journeys/test_journeys.py",
     "tests/sim/rehearsals/",
     "tests/sim/security/test_authorized_writes.py",
+    "tests/sim/updates/test_bad_updates.py::test_a_bad_release_is_rolled_back_on_its_canary[containers]",
+    "tests/sim/updates/test_bad_updates.py::test_bad_packages_harm_one_machine[containers]",
     "tests/suite/",
     "tests/test_tidy.py",
     "tests/test_manual.py",
@@ -42,6 +44,7 @@ RULES = (
     "tests/test_fuzz.py",
     "tests/brain/test_command_literals.py",
     "tests/brain/test_previous_version.py",
+    "tests/cli/test_typed_answers.py",
     "tests/metrics/test_catalogue.py",
 )
 #: All that `make test` collects: the layers below the actors, and on real components the store, a failover and a Compose
