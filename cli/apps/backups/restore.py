@@ -24,6 +24,8 @@ A crash or a power cut leaves this behind:
   ``half_restored``, so that it cannot be deployed or started. One that the cluster does not have yet gets no mark.
 - In step 7, once the release is stored: restored data, and a release that the leader continues. If the release fails,
   the data stays restored.
+- After step 8, before the service has exited: a restore that is over. The next run changes nothing. It succeeds if the
+  release is live, and otherwise fails, also after ``--data-only``, because nothing else records the outcome.
 
 The service then runs again, on another voter if its machine is lost. If the release has begun, it only waits for it.
 Otherwise it begins at step 1, and copies every volume again, even one that was switched. But if the request has had no

@@ -366,9 +366,18 @@ def test_a_run_that_comes_late_or_twice_replaces_no_data(case: Case) -> None:
     data = case.shell.fleet.data["a1"]
     data.update(dict.fromkeys(data, b"newer"))
     case.run()
+    case.run()  # Its machine was lost after the request was deleted, and before it had reported the success.
+    case.await_running_with(b"newer")
+
+
+def test_a_repeated_run_does_not_report_the_success_of_an_earlier_restore(case: Case) -> None:
+    case.back_up(FILES)
+    case.request()
+    case.run()
+    case.request()
+    case.shell.ask(verbs.END.name, {"name": "shop"})
     with pytest.raises(Failed, match="is over"):
         case.run()
-    case.await_running_with(b"newer")
 
 
 def test_a_resumed_restore_that_fails_admits_that_data_was_replaced(case: Case) -> None:

@@ -15,9 +15,9 @@ from brain import commands
 from fleet.apps import partial_restores
 from fleet.apps.backups import storage
 from fleet.apps.backups.manifest import Inventory
-from fleet.apps.backups.tasks import RESTORES, RESUME_S, RestoreRecord
+from fleet.apps.backups.tasks import RESTORES, RESUME_S, RestoreRecord, restore_unit
 from fleet.apps.project import scoped
-from fleet.apps.records import APPS, AppRecord, Contents
+from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, release_key
 from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import names as image_names
 from fleet.records import (
@@ -88,7 +88,8 @@ async def _request(call: Call, name: str) -> tuple[RestoreRecord, commands.Compa
     key = key_of(RESTORES, name)
     item = await call.read(lambda store: store.live.get(key))
     if item is None:
-        raise Missing(f"the restore of {name} is over; 'argosy app restore {name}' begins another")
+        advice = f"check 'argosy app status {name}' before you begin another with 'argosy app restore {name}'"
+        raise Missing(f"the restore of {name} is over, and may have replaced data; {advice}")
     return RestoreRecord.load(item.value), commands.modified_at(key, item.mod)
 
 
@@ -109,12 +110,35 @@ async def renew(call: Call, args: AppArguments) -> tuple[RestoreRecord, int]:
     A restore that has been silent for too long is refused, since it would replace data that was written meanwhile.
     """
     name = args.name
-    request, guard = await _request(call, name)
+    try:
+        request, guard = await _request(call, name)
+    except Missing:
+        finished = _finished_restore(call.fleet, name)
+        if finished is None:
+            raise
+        return finished
     release = _own_release(call.fleet, name, request)
     if not release and call.wall() - request.seen > RESUME_S:
         raise Failed(f"the restore was interrupted for more than {RESUME_S / 60:g} minutes, so it is not resumed")
     await _commit(call, name, [guard], [_put(name, replace(request, seen=round(call.wall(), 3)))])
     return request, release
+
+
+def _finished_restore(fleet: FleetMirror, name: str) -> tuple[RestoreRecord, int] | None:
+    """Return the answer of :func:`renew` after step 8, or None if this restore has left no release.
+
+    A release that was stored before the service was launched belongs to an earlier restore.
+    """
+    record = fleet.find(AppRecord, APPS, name)
+    launch = fleet.items(UNITS).get(key_of(UNITS, restore_unit(name)))
+    if record is None or launch is None:
+        return None
+    newest = record.releases[-1]
+    contents = fleet.items(RELEASES).get(release_key(name, newest.number))
+    if not newest.backup or contents is None or contents.create < launch.mod:
+        return None
+    request = RestoreRecord(backup=newest.backup, who=newest.who, after_release=newest.number - 1, seen=newest.began)
+    return request, newest.number
 
 
 def _own_release(fleet: FleetMirror, name: str, request: RestoreRecord) -> int:
