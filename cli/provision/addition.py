@@ -122,9 +122,12 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         upgraded = [target for target in targets if wanted.package and target.is_member and target.has_argosy]
         packages = {target: _package_of(target, wanted) for target in targets if target not in upgraded}
         _on_all([partial(_install, target, wanted, packages.get(target)) for target in targets])
+        remotes_by_trial = {Trial(target.remote): target.remote for target in upgraded}
+        repaired = []
         if wanted.package and upgraded:
-            reinstall(session, [Trial(one.remote) for one in upgraded], wanted.package, partial(click.echo, err=True))
+            repaired = reinstall(session, list(remotes_by_trial), wanted.package, partial(click.echo, err=True))
         _start(session, targets, wanted, context)
+        _on_all([partial(_await_lease, remotes_by_trial[trial], trial, session.timeout) for trial in repaired])
         _remember_addresses(session, targets, wanted, context)
     return [target.facts.name for target in targets]
 
@@ -360,6 +363,11 @@ def _await_ready(session: ClientSession, target: Target) -> None:
         ssh_install.await_ready(target.remote, is_ready, session.timeout)
     except AddError as late:
         raise AddError(f"{silence}{late}") from None
+
+
+def _await_lease(remote: Remote, trial: Trial, seconds: float) -> None:
+    """Wait until a repaired host renews its lease. The cluster may list it as ready under that of its predecessor."""
+    ssh_install.await_ready(remote, lambda: trial.inspect().holds_lease, seconds)
 
 
 def _on_all(steps: Sequence[Callable[[], None]]) -> None:

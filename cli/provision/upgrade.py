@@ -369,19 +369,25 @@ class Upgrade:
             time.sleep(AGAIN_S)
 
 
-def reinstall(session: ClientSession, trials: Sequence[Trial], package: Path, report: Callable[[str], None]) -> None:
-    """For ``machine add --package``: repair the machines whose hosts do not work, then upgrade the others."""
+def reinstall(
+    session: ClientSession, trials: Sequence[Trial], package: Path, report: Callable[[str], None]
+) -> list[Trial]:
+    """For ``machine add --package``: repair the machines whose hosts do not work, then upgrade the others.
+
+    Return those that were repaired. Their hosts are not awaited here, because there may be no quorum yet.
+    """
     upgrade = Upgrade(session, report)
     members = [upgrade.inspect(trial, lambda _: package) for trial in trials]
-    for member in members:
-        if not member.installed.holds_lease:
-            upgrade.repair(member)
+    broken = [member for member in members if not member.installed.holds_lease]
+    for member in broken:
+        upgrade.repair(member)
     if working := [member for member in members if member.installed.holds_lease and not member.is_current]:
         due = upgrade.plan(working, needs_rollback=False)
         for risk in upgrade.risks(due):
             report(f"warning: {risk}")
         for member in due:
             upgrade.run(member)
+    return [member.trial for member in broken]
 
 
 def _runs_well(row: UnitRow) -> bool:

@@ -101,6 +101,21 @@ def test_an_installation_that_a_power_cut_has_interrupted_is_completed() -> None
     assert "--configure" in remote.commands[1] and remote.commands[-1] == remote.commands[0]
 
 
+def test_a_repaired_host_is_awaited_although_its_old_record_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+    member = target(found=ALL | {"joined", "installed"})
+    trial = Mock()
+    trial.inspect.return_value.holds_lease = False
+    monkeypatch.setattr(addition, "_probe", lambda *_: [member])
+    monkeypatch.setattr(addition, "Trial", lambda _: trial)
+    monkeypatch.setattr(addition, "reinstall", lambda _session, trials, *_: trials)
+    session = mock_session(timeout=-1, context=None, try_call=Mock(return_value=[MACHINE]))
+    wanted = replace(WANTED, package=Path("a.deb"))
+    with pytest.raises(AddError, match="has not joined"):
+        addition.add_machines(session, [], wanted)
+    trial.inspect.return_value.holds_lease = True
+    assert addition.add_machines(session, [], wanted) == [member.facts.name]
+
+
 def test_a_slow_first_host_is_awaited_and_a_closed_port_is_named() -> None:
     silent = UnreachableError("no answer in time")
     session = mock_session(timeout=600, try_call=Mock(side_effect=[silent, [MACHINE], silent]))
