@@ -13,7 +13,7 @@ from pathlib import Path
 
 from fleet.container.arguments import EngineNetwork
 
-from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavailable, Missing, Refused
+from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavailable, Refused
 
 _LABEL = "argosy.stand-in"
 _NOTE = "engine-networks"
@@ -36,7 +36,7 @@ class StandIns:
         if not network.stands_in:
             return network.name
         name = f"argosy-{self._cluster[:8]}-{network.name}"
-        if self._exists(name):
+        if exists(self._engine, name):
             return name
         # of two machines that create it at once, one fails, because the engine allows no two networks the same bridge
         options = {"com.docker.network.bridge.name": f"br-{hashlib.sha256(name.encode()).hexdigest()[:12]}"}
@@ -44,16 +44,9 @@ class StandIns:
         try:
             self._engine.call(CHANGE_S_MAX, lambda client: client.create_network(name, check_duplicate=True, **wanted))
         except Refused as error:
-            if not self._exists(name):
+            if not exists(self._engine, name):
                 raise NotCreated(str(error), error.status) from None
         return name
-
-    def _exists(self, name: str) -> bool:
-        try:
-            self._engine.call(QUERY_S_MAX, lambda client: client.inspect_network(name))
-        except Missing:
-            return False
-        return True
 
     def note_use(self, base: Path) -> None:
         """Leave a note for :func:`remove_all` in a machine's directory."""
@@ -97,6 +90,12 @@ def remove_all(base: Path) -> None:
                     stand_ins.remove(name)
                 time.sleep(PAUSE_S)
         (base / _NOTE).unlink()
+
+
+def exists(engine: Engine, name: str) -> bool:
+    """Return whether the engine has a network. Unlike an inspection, a listing does not describe all its containers."""
+    similar = engine.call(QUERY_S_MAX, lambda client: client.networks(names=[name]))
+    return any(network["Name"] == name for network in similar)
 
 
 def connect(engine: Engine, container: str, network: str, aliases: tuple[str, ...]) -> None:

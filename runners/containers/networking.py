@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 from fleet.container import connection, mounts, pods
 from fleet.container.arguments import EngineNetwork, Networking
 from fleet.network.port import NetworkError
+from fleet.network.records import ENGINE_NETWORK
 
 from ..network.programs import run_program
 from . import engine_networks, routes
@@ -30,6 +31,8 @@ T = TypeVar("T")
 #: Seconds that a container waits for its pod, and that a pod waits for the containers of its previous run to stop.
 POD_WAIT_S = 30.0
 PAUSE_S = 0.25
+#: Seconds that a container waits for the host to recreate the engine's part of the private network.
+NETWORK_WAIT_S = 120.0
 #: Attempts to create a network of the engine.
 CREATE_TRIES_MAX = 8
 _RESOLV_CONF = "/etc/resolv.conf"
@@ -73,6 +76,8 @@ class Connector:
         labels = dict(body["Labels"])
         body = {**body, "HostConfig": options, "Labels": labels}
         resolv_conf = ""
+        if wanted.address:
+            await self._await_private_network(check)
         if wanted.is_sealed:
             labels[SEAL] = await self._start_holder(body.get("Hostname", ""))
             if labels[SEAL]:
@@ -100,6 +105,15 @@ class Connector:
             access = "ro" if options.get("ReadonlyRootfs") else "rw"  # as for the engine's own file
             options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, [access])]
         return body
+
+    async def _await_private_network(self, check: Callable[[], None]) -> None:
+        """Wait for the host's periodic repair if the network is gone. ``docker system prune`` deletes an idle one."""
+        deadline = time.monotonic() + NETWORK_WAIT_S
+        while not await self._call(partial(engine_networks.exists, self._engine, ENGINE_NETWORK)):
+            if time.monotonic() > deadline:
+                raise Refused(f"the engine has no network {ENGINE_NETWORK}; run 'argosy network check'", 0)
+            check()
+            await asyncio.sleep(PAUSE_S)
 
     async def _start_holder(self, host_name: str) -> str:
         """The id of the container that holds the sealed namespace; empty in a pod, and without any network."""

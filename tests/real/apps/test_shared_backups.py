@@ -126,6 +126,14 @@ def test_a_power_cut_repeats_no_backup_and_no_restore(site, keep):
     assert not [key for key in problems(site) if "restore" in key]
 
 
+def test_a_service_starts_right_after_its_network_was_pruned(site, keep):
+    for _ in range(3):  # In a single round, the periodic repair may come before the start.
+        keep.run(0, "stop")
+        wait_until("the loss", lambda: "argosy" in site[1].ok("docker", "network", "prune", "--force"))
+        keep.run(0, "start")
+        assert keep.read("app", "cat /data/rows") == "production"
+
+
 def test_a_stopped_service_keeps_its_volume_and_never_starts_on_an_empty_one(site, keep):
     def containers(label: str) -> str:
         return site[1].ok("docker", "ps", "-aq", f"--filter=label={label}=keep-app.service")
