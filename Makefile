@@ -88,7 +88,7 @@ debian-demo:
 
 debian-quick:
 	@deploy/debian-packages haproxy etcd-server etcd-client docker.io busybox-static iproute2 iptables nftables conntrack \
-		wireguard-tools wireguard-go systemd curl openssl openssh-client mount procps gcc libc6-dev musl-tools $(if $(CI),,|| true)
+		wireguard-tools wireguard-go systemd curl openssl openssh-client mount procps gcc libc6-dev musl-tools tzdata $(if $(CI),,|| true)
 	@command -v docker >/dev/null || deploy/debian-packages docker-cli $(if $(CI),,|| true)
 
 debian-test: debian-quick
