@@ -127,6 +127,7 @@ def test_a_power_cut_repeats_no_backup_and_no_restore(site, keep):
 
 
 def test_a_service_starts_right_after_its_network_was_pruned(site, keep):
+    site.argosy("app", "stop", "jobs")  # Unless an earlier test has removed it, it keeps the network in use.
     for _ in range(3):  # In a single round, the periodic repair may come before the start.
         keep.run(0, "stop")
         wait_until("the loss", lambda: "argosy" in site[1].ok("docker", "network", "prune", "--force"))
