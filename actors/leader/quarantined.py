@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fleet.records import Desired
-from fleet.scheduling.placement import Candidate
+from fleet.scheduling._machine_condition import is_sound
 from fleet.updates.probes import MachineProbe
 
 from .decisions import Pass
@@ -25,8 +25,4 @@ def leave_quarantined(turn: Pass) -> None:
         turn.waiting.add(unit)  # Its failure would not cause a pass.
         is_down = MachineProbe.NETWORK in quarantine.probes or not view.is_well(unit)
         if is_down and machine in view.states(unit) and not too_many_down(view, unit):
-            relocate(turn, spec, machine, _is_sound, "an update has failed on its machine", "constraint")
-
-
-def _is_sound(machine: Candidate) -> bool:
-    return not machine.is_quarantined
+            relocate(turn, spec, machine, is_sound, "an update has failed on its machine", "constraint")

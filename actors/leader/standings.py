@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from heapq import nsmallest
 
 from fleet.records import Desired
-from fleet.scheduling.impairments import lacks_engine
+from fleet.scheduling._machine_condition import takes_databases
 from fleet.unitfile.spec import UnitSpec
 from fleet.updates.order import Burden, Standing
 from fleet.volumes import databases
@@ -47,11 +47,10 @@ def standings(view: View) -> dict[str, Standing]:
         units = (here & with_volumes).union(nsmallest(_UNITS_MAX, here))
         services = [view.specs[unit] for unit in units if _is_service(view, unit)]
         movable = [spec for spec in services if not spec.machine_id and not state.volumes.fixed(spec)]
-        has_storage = bool(state.volumes.replicated) and not known.cannot_mount
         found[machine] = Standing(
             burden=max(map(_burden, services), default=Burden.NOTHING),
             movable=max(map(_burden, movable), default=Burden.NOTHING),
-            takes_databases=has_storage and known.has_engine and not lacks_engine(known) and not known.draining,
+            takes_databases=bool(state.volumes.replicated) and takes_databases(known),
         )
     return found
 

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from ..container import devices
 from ..ingress.records import UNIT as _INGRESS
-from ..machine_verdict import is_engine_down
 from ..network import attachments
 from ..sizes import format_size
 from ..storage.daemons import STORAGE_UNITS
@@ -19,11 +18,10 @@ from ..unitfile.native import needs_systemd
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import Volumes
 from . import globs, platforms
+from ._machine_condition import condition_refusal
 from ._placement_state import Candidate, Placements, template_of
 from .host_ports import HostPort, first_conflict, fixed_ports
 
-#: The reason for refusing a machine with a full or failing disk. It takes only the units whose data it has.
-CANNOT_WRITE = "it cannot write to its disk"
 #: The reason for refusing a machine without a container engine for a container.
 NO_ENGINE = "it has no engine for containers"
 #: The advice if that applies to every machine.
@@ -56,24 +54,6 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         or _expected_refusal(spec, machine, state)
         or _pod_refusal(spec, machine, state)
     )
-
-
-def condition_refusal(spec: UnitSpec, machine: Candidate, state: Placements, is_here: bool = False) -> str:
-    """Return the reason if a machine's present condition, such as a drain or a fault, keeps a unit away."""
-    if machine.draining and not is_here and not (machine.admits_ingress and spec.name.full == _INGRESS):
-        if state.now >= machine.drain_deadline or not state.volumes.was_stopped(spec, machine.id, machine.drain_since):
-            return "it is being drained"
-    if machine.cannot_write and not is_here and not state.volumes.is_home(spec, machine.id):
-        return CANNOT_WRITE
-    if machine.is_stalled and not is_here and not state.volumes.is_home(spec, machine.id):
-        return "its host process is stalled"
-    if machine.shuts_down and not is_here and not state.volumes.is_home(spec, machine.id):
-        return "it is shutting down"
-    if spec.container is not None and is_engine_down(machine.has_engine, machine.engine_version) and not is_here:
-        return "its engine for containers does not answer"
-    if machine.cannot_mount and state.volumes.mounts(spec) and not state.volumes.is_home(spec, machine.id):
-        return f"it cannot mount replicated volumes: {machine.cannot_mount}"
-    return ""
 
 
 def lasting_refusal(spec: UnitSpec, machine: Candidate, volumes: Volumes) -> str:

@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from ..records import PlannedMove
 from ..unitfile.spec import UnitSpec
+from ._machine_condition import CANNOT_WRITE, takes_moves
 from ._placement_rules import (
-    CANNOT_WRITE,
     NO_ENGINE,
     NO_ENGINE_ANYWHERE,
     is_pinned_elsewhere,
@@ -207,7 +207,7 @@ def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove |
             most -= 1
         yield relief
     stuck: set[tuple[str, str]] = set()
-    eligible = [machine for machine, candidate in state.machines.items() if _takes_moves(candidate)]
+    eligible = [machine for machine, candidate in state.machines.items() if takes_moves(candidate)]
     order = sorted([(len(state.on.get(machine, ())), machine) for machine in eligible])
     for _ in range(most):
         move: PlannedMove | None = None
@@ -256,11 +256,7 @@ def _next_machine(spec: UnitSpec, source: str, state: Placements) -> str:
     state.remove(spec.name.full, source)
     target = choose(spec, state).machine
     state.place(spec.name.full, source)
-    return target if target and target != source and _takes_moves(state.machines[target]) else ""
-
-
-def _takes_moves(machine: Candidate) -> bool:
-    return not machine.draining and not machine.is_quarantined
+    return target if target and target != source and takes_moves(state.machines[target]) else ""
 
 
 def _candidate_moves(

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from ..network import attachments
 from ..unitfile.spec import UnitSpec
-from ._placement_rules import condition_refusal, ingress_refusal, platform_refusal, refusal, room_refusal, rules_refusal
+from ._machine_condition import condition_refusal
+from ._placement_rules import ingress_refusal, platform_refusal, refusal, room_refusal, rules_refusal
 from ._placement_state import Candidate, Placements
 from .footprints import service_of
 from .ranking import Ranking

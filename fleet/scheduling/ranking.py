@@ -11,8 +11,8 @@ from collections.abc import Set as AbstractSet
 from heapq import heappop, heappush
 from typing import Final
 
-from ..network.attachments import joins_bridge
 from ..unitfile.spec import UnitSpec
+from ._machine_condition import is_avoided, is_sound
 from ._placement_rules import sibling_count
 from ._placement_state import MACHINE_KEY, SITE_KEY, Candidate, Figure, Placements, add_count, reserved_share
 from .criteria import CROWDED, FIRST_START, FITS, TIGHT, TOO_SMALL, Occasion, Outage, Rank
@@ -104,7 +104,7 @@ class Ranking:
         return Rank(
             is_quarantined=candidate.is_quarantined,
             has_failed=machine in self._failed,
-            is_avoided=self._is_avoided(candidate),
+            is_avoided=is_avoided(self._spec, candidate),
             missed_affinity=self._missed_affinity(candidate),
             spread=replicas if self._must_spread else self._replicas_near(machine),
             changes_architecture=bool(self._architecture) and candidate.architecture != self._architecture,
@@ -125,7 +125,7 @@ class Ranking:
     def is_sound(self, machine: str) -> bool:
         """Return whether neither failures nor a lack of memory count against a machine."""
         candidate = self._state.machines[machine]
-        if candidate.is_quarantined or machine in self._failed or self._is_avoided(candidate):
+        if not is_sound(candidate) or machine in self._failed or is_avoided(self._spec, candidate):
             return False
         return self._fit_of_use(candidate) == FITS and self._fit_of_claims(candidate) == FITS
 
@@ -141,13 +141,6 @@ class Ranking:
 
     def _is_outdated(self, machine: Candidate) -> bool:
         return self._is_evacuee and self._state.update not in machine.updates
-
-    def _is_avoided(self, machine: Candidate) -> bool:
-        if machine.awaits_reboot and self._spec.type == "oneshot":
-            return True
-        if machine.lacks_tunnels and joins_bridge(self._spec):
-            return True
-        return machine.flapping or (machine.engine_is_slow and self._spec.container is not None)
 
     def _missed_affinity(self, machine: Candidate) -> int:
         """Add up the weights of the positive affinities that do not hold, and of the negative ones that do."""

@@ -8,6 +8,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from ..scheduling import placement
+from ..scheduling._machine_condition import keeps_block_volumes
 from ..scheduling.criteria import Occasion, Outage
 from ..scheduling.placement import Placements
 from ..unitfile.spec import UnitSpec
@@ -55,7 +56,7 @@ def is_busy(group: Group, state: Placements) -> bool:
 def can_stay(machine: str, state: Placements) -> bool:
     """Whether a machine remains a home."""
     known = state.machines.get(machine)
-    return known is not None and not (known.draining or known.shuts_down or known.cannot_mount)
+    return known is not None and keeps_block_volumes(known)
 
 
 def choose(group: Group, state: Placements) -> str:
