@@ -15,8 +15,7 @@ PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
 # Tests that run beside each other: enough to keep two cores busy.  More would only add idle clusters.
 LANES ?= 5
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
-MERGE_CHECK := promise or not thorough
-QUICK := ($(MERGE_CHECK)) and not slow
+MERGE_CHECK := --target=test --target=test-slow
 QUICK_PLACES = $$($(BIN)/python -m tests.suite.targets)
 # Each test's result is written to build/TARGET.jsonl at once.  RESUME=1 leaves out those that have passed there.
 RESUME ?=
@@ -175,13 +174,13 @@ test-setup:
 test: LANES = 3
 test:
 	@$(MAKE) --no-print-directory --silent -j2 debian-quick $(QUICK_READY)
-	$(PYTEST) $(SUITE) -m '$(QUICK)' $(QUICK_PLACES)
+	$(PYTEST) $(SUITE) --target=$@ $(QUICK_PLACES)
 
 # The rest of the merge check: the simulations, the command line, and the real tests of the other promises.
 # Two lanes run Ceph, which leaves time for only one more.
 test-slow: LANES = 3
 test-slow: test-setup
-	$(PYTEST) $(SUITE) -m slow
+	$(PYTEST) $(SUITE) --target=$@
 
 test-area: test-setup
 	@test -n "$(AREA)" || { echo "name a folder of tests, such as: make test-area AREA=ingress" >&2; exit 2; }
@@ -190,7 +189,7 @@ test-area: test-setup
 # The part of the merge check that starts no cluster.  These tests seldom wait, so three lanes fill two cores.
 test-fast: LANES = 3
 test-fast: $(COLLECTED)
-	$(PYTEST) $(SUITE) -m '$(MERGE_CHECK)' --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
+	$(PYTEST) $(SUITE) $(MERGE_CHECK) --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
 
 # Every test once.  Those of the merge check have run uncompiled before each merge, so here they run compiled.
 test-all: export PYTEST_ADDOPTS := --maxfail=0 $(PYTEST_ADDOPTS)
@@ -199,22 +198,20 @@ test-all:
 	$(MAKE) --keep-going -j1 test-thorough test-compiled
 
 test-thorough: test-setup
-	$(PYTEST) $(SUITE) -m 'not ($(MERGE_CHECK))'
+	$(PYTEST) $(SUITE) --target=$@
 
 test-compiled: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest --collect-only >/dev/null || true
-	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest $(SUITE) -m '$(MERGE_CHECK)'
+	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest $(SUITE) $(MERGE_CHECK)
 
 # The merge check with Debian 13's Python, Ceph, Docker and HAProxy, in a root below .cache.
 test-debian13: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.debian_root $(if $(TESTS),\
 		sh -ec 'make test-setup; PYTHONHASHSEED=0 exec $(VENV)/bin/python -m pytest "$$@"' sh $(TESTS),.ci/run)
 
-# Take over the durations of the last runs: they order the tests, make the slow ones `thorough`, and count
-# against the budgets.
+# Take over the durations of the last runs: they order the tests, and count against the budget of `make test`.
 durations: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test-slow.jsonl build/test.jsonl
-	$(BIN)/python -m tests.suite.budgets
 
 # Whole machines; tests/README.md describes the parts.
 test-os: $(if $(filter update rollback fleet network,$(OS)),debian-qemu,debian-test) $(INSTALLED_TEST)

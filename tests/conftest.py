@@ -10,7 +10,7 @@ import hypothesis
 import pytest
 
 from . import skips
-from .suite import results, selection, staleness
+from .suite import results, selection
 
 #: With Python's defaults, the simulator spends a fifth of its time in the garbage collector.
 GC_THRESHOLDS = (100_000, 10, 10)
@@ -24,7 +24,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for plugin in (skips, results, selection, staleness):
+    for plugin in (skips, results, selection):
         config.pluginmanager.register(plugin)
     if config.option.maxfail is None and not skips.is_ci():
         config.option.maxfail = FAILURES_MAX

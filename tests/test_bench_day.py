@@ -15,7 +15,7 @@ from tests.sim.large import large_rules
 from tests.test_bench_cores import CHARGES, still_timeline
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It checks a benchmark, which no user runs.")
 def test_a_tiny_fleet_meets_the_goals_of_the_day_and_a_lost_lease_is_counted(tmp_path, monkeypatch):
     monkeypatch.setattr(day, "_OFF_S", 6.0)
     monkeypatch.setattr(day, "_BOOTS_S", 10.0)

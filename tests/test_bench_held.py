@@ -66,7 +66,7 @@ def start(fleet):
     fleet.timeline.run(15.0)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It checks a benchmark, which no user runs.")
 def test_the_generated_records_are_those_of_a_simulated_start(tmp_path):
     layout = Layout(SIZE.machines, ingresses=SIZE.ingresses)
     with closing(Fleet(Timeline(lambda: 0.0), layout, Charges(), tmp_path, print)) as fleet:

@@ -12,8 +12,10 @@ from bench.real_files import main
 
 from . import docker_compose
 
+thorough = pytest.mark.thorough("It checks a benchmark, which no user runs.")
 
-@pytest.mark.thorough
+
+@thorough
 def test_the_report_counts_what_options_achieve_and_names_the_rest(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv("ARGOSY_COMPOSE", str(docker_compose.program()))
     projects = {
@@ -30,7 +32,7 @@ def test_the_report_counts_what_options_achieve_and_names_the_rest(tmp_path: Pat
     assert "| shop | `--route web=web.example.com,port=80 --adopt-path /opt/shop` |  |" in lines
 
 
-@pytest.mark.thorough
+@thorough
 def test_each_project_is_judged_with_its_own_options_whatever_its_folder_is_called(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv("ARGOSY_COMPOSE", str(docker_compose.program()))
     projects = {

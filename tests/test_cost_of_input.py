@@ -87,7 +87,7 @@ REPEATED: dict[str, tuple[str, bytes]] = {
 
 
 @pytest.mark.parametrize("what", REPEATED)
-@pytest.mark.thorough
+@pytest.mark.thorough("It parses very large inputs.")
 def test_repetition_costs_a_bounded_number_of_steps(what: str) -> None:
     """What strangers may repeat is limited in number, or cheap."""
     target, data = REPEATED[what]

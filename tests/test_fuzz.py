@@ -16,7 +16,9 @@ from .fuzz.inputs import run
 from .fuzz.targets import REGRESSIONS, TARGETS
 
 
-@pytest.mark.parametrize("inputs", [40, pytest.param(200, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize(
+    "inputs", [40, pytest.param(200, marks=pytest.mark.thorough("Fewer inputs run before each merge."))]
+)
 @pytest.mark.parametrize("target", TARGETS)
 def test_garbage_is_refused(target: str, inputs: int) -> None:
     """Everything that reads what strangers send says what is wrong, and nothing else comes out."""

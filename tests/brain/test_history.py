@@ -186,7 +186,7 @@ for saved, log in pickle.load(sys.stdin.buffer):
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("It takes too long for `make test`.")
 @pytest.mark.parametrize(("bytes_max", "revisions_max"), [(2000, 1_000_000), (10**9, 12)])
 def test_a_member_that_is_rolled_back_applies_the_log_in_the_same_way(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bytes_max: int, revisions_max: int

@@ -186,7 +186,7 @@ def test_completed_writes_survive_a_power_cut(seed: int) -> None:
     live(random.Random(seed), 8, fresh=False)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("It takes too long for `make test`.")
 def test_installed_snapshots_survive_power_cuts_too() -> None:
     """The same with snapshots that replace the log, as a leader sends them to one far behind."""
     for seed in range(200):

@@ -43,7 +43,9 @@ def applied(source: Path) -> list[str]:
     [
         PREVIOUS,
         *(
-            pytest.param(one, marks=pytest.mark.thorough)
+            pytest.param(
+                one, marks=pytest.mark.thorough("The previous release and the first one run before each merge.")
+            )
             for one in (FORMAT_0_7, FORMAT_0_6, FORMAT_0_5, FORMAT_0_4, FORMAT_0_3, FORMAT_0_2)
         ),
         LAST_OF_0_1,

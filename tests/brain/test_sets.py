@@ -148,7 +148,16 @@ def check_counts(store: Store) -> None:
     assert len(store.live) == len(set(store.live)) == len(packed) + len(store.live.loose)
 
 
-@pytest.mark.parametrize("seed", [3, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(4, 12))])
+@pytest.mark.parametrize(
+    "seed",
+    [
+        3,
+        *(
+            pytest.param(seed, marks=pytest.mark.thorough("The first seed runs before each merge."))
+            for seed in range(4, 12)
+        ),
+    ],
+)
 def test_a_packed_store_behaves_like_one_that_is_not(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     if seed % 4 > 1:  # commands come between more of a snapshot's keys
         monkeypatch.setattr(image, "ROWS_PER_RECORD", 40)

@@ -44,7 +44,7 @@ def test_other_entries_stay_as_they_are(command: list[object]) -> None:
     assert shortened(proposal(command)) == proposal(command)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("It takes too long for `make test`.")
 @pytest.mark.parametrize("commit", [FORMAT_0_1, FORMAT_0_2, BEFORE_SETS], ids=["0.1.0", "0.2.0", "before sets"])
 def test_data_goes_to_an_earlier_version_and_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, commit: str) -> None:
     monkeypatch.setattr(keyspace, "PLAIN_SAVED_MAX", 0)

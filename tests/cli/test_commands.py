@@ -133,7 +133,6 @@ def test_a_deployment_loads_little_and_has_compose_read_the_project_twice(tmp_pa
     assert not (libraries | of_hosts).intersection(words)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("file", "text"),
     [

@@ -13,7 +13,6 @@ from cli.files import imports
 from ..mock_session import mock_session
 from ..test_tidy import ROOT
 
-pytestmark = pytest.mark.thorough
 WITHOUT_LINUX = """
 import importlib, re, sys
 for module, pattern in {

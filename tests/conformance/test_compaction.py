@@ -16,8 +16,6 @@ from ..waiting import wait_until
 from .environment import etcd_under_test
 from .members import Member, b64
 
-pytestmark = pytest.mark.thorough
-
 COMPACTED = "required revision has been compacted"
 
 

@@ -22,7 +22,7 @@ from fleet.files.archive import ARCHIVE_BYTES_MAX
 from .. import docker_compose
 from ..fleet.compose.projects import created, lines, notes
 
-pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("compose")]
+pytestmark = [pytest.mark.xdist_group("compose")]
 SHOP = """
 services:
   web:

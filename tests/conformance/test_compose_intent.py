@@ -32,7 +32,6 @@ def with_secret(name: str, variable: str = "TOKEN") -> str:
     return f"services: {{{name}: {{image: a, secrets: [{name}]}}}}\nsecrets: {{{name}: {{environment: {variable}}}}}\n"
 
 
-@pytest.mark.thorough
 def test_each_included_project_has_its_own_variables_for_secrets(tmp_path: Path) -> None:
     files = {
         "compose.yaml": "include: [db/compose.yaml, {path: '${QUEUE}/compose.yaml', env_file: queue.env}]",
@@ -51,7 +50,6 @@ def test_each_included_project_has_its_own_variables_for_secrets(tmp_path: Path)
         read_compose(write(tmp_path, {"queue.env": ""}), "shop")
 
 
-@pytest.mark.thorough
 def test_a_forgotten_profile_and_a_timeout_in_months_get_warnings(tmp_path: Path) -> None:
     text = """
 services:

@@ -8,8 +8,6 @@ from .differential import ACCEPTED, Accepted, ask_both, example
 from .requests import V3
 from .servers import Pair
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.mark.parametrize("rule", [rule for rule in ACCEPTED if rule.example], ids=lambda rule: rule.reason[:40])
 def test_every_accepted_difference_still_exists(pair: Pair, pair_v3: Pair, rule: Accepted) -> None:

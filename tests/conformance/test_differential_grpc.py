@@ -10,8 +10,6 @@ from ..real.api.test_grpc import b64, client, watching
 from ..waiting import PATIENCE_S
 from .servers import Pair, Server
 
-pytestmark = pytest.mark.thorough
-
 
 def _conversation(server: Server) -> list[Any]:
     """The messages of a stream, with the revisions of their headers counted from its start."""

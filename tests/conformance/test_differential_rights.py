@@ -16,8 +16,6 @@ from ..real.peers import b64, prefix
 from .environment import etcd_under_test
 from .servers import ANSWER_S, Server, running
 
-pytestmark = pytest.mark.thorough
-
 #: Keys that the user may read and write, only read, only write, and not touch.
 MINE, READ, WRITE, OTHER = (b64(f"{folder}/k") for folder in ("mine", "read", "write", "other"))
 #: Leases with a key of the user, and with another one besides.

@@ -11,9 +11,6 @@ from .differential import FUZZ, outside, play_v2, put_v2, same, weighted
 from .requests import V2
 from .servers import Pair
 
-pytestmark = pytest.mark.thorough
-
-
 #: Paths below the example's folder, chosen so that files and directories collide.
 _PATHS = (
     "/a",

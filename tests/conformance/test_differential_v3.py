@@ -13,9 +13,6 @@ from .differential import ALL_KEYS, FUZZ, play_v3, put_v3, same, weighted
 from .requests import V3, Key, Lease, Rev, camel
 from .servers import Pair
 
-pytestmark = pytest.mark.thorough
-
-
 _SUFFIXES = (b"a", b"a", b"b", b"b", b"c", b"a/b", b"d\0", b"\xff\xfe")
 _KEY = st.sampled_from(_SUFFIXES).map(Key)
 _REV = st.sampled_from((0, 1, 1, 2, 3, 4, 5, 99)).map(Rev)

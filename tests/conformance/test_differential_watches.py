@@ -17,8 +17,6 @@ from .lines import lines
 from .requests import FORM, V2, V3, Key, Lease, Rev, World
 from .servers import Pair
 
-pytestmark = pytest.mark.thorough
-
 
 def _told_alike(pair: Pair, kind: type[V2 | V3], request: str, tell: Callable[[World], dict[str, Any]]) -> None:
     """Run ``tell`` on both servers at the same time, and fail if the results differ."""

@@ -13,10 +13,7 @@ import pytest
 
 from cli.units.files import read_file
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd: apt-get install systemd"),
-]
+pytestmark = [pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd: apt-get install systemd")]
 FILES = {"a-b-c": "a-b-c", "a-b-c@i": "a-b-c@", "a-b-c@j": "a-b-c@", "a--b-": "a--b-"}
 STEMS = [prefix + tail for prefix in ("a-b-c", "a-b-", "a-b", "a-", "a--") for tail in ("", "@", "@i")]
 

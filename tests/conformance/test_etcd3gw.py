@@ -11,15 +11,11 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-import pytest
-
 from cli.provision import local_cluster
 
 from ..real.cluster import port_offset, request
 from ..waiting import wait_until
 from . import environment, suite
-
-pytestmark = pytest.mark.thorough
 
 SUITE = "etcd3gw.tests"
 TESTS = 39

@@ -17,8 +17,6 @@ from .etcdctl import COMMAND_S, Etcdctl, both, differing
 from .lines import lines
 from .servers import Pair, Server, debian_program
 
-pytestmark = pytest.mark.thorough
-
 #: Commands by scenario; a line is ``[stdin |] arguments``.
 SCENARIOS: dict[str, str] = {
     "set and get": """

@@ -18,7 +18,6 @@ from .etcdctl import Etcdctl3, both, differing
 from .lines import lines
 from .servers import Pair
 
-pytestmark = pytest.mark.thorough
 #: Commands by scenario; a line is ``[stdin |] words``, with ``\\n`` for a new line of standard input.
 SCENARIOS: dict[str, str] = {
     "put and get": """

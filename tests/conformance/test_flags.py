@@ -24,8 +24,6 @@ from .environment import etcd_under_test
 from .members import SLOW_S, Member, ask, b64, initial_cluster
 from .servers import debian_program
 
-pytestmark = pytest.mark.thorough
-
 TOO_MANY, TOO_LARGE = "too many operations in txn request", "request is too large"
 
 

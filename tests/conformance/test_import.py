@@ -20,8 +20,6 @@ from .environment import etcd_under_test
 from .members import SLOW_S, Member, ask, b64, initial_cluster
 from .servers import Stream, debian_program
 
-pytestmark = pytest.mark.thorough
-
 LEASE = 0x7000_0000_0000_0001
 PASSWORD = "pässword"
 

@@ -11,8 +11,6 @@ import pytest
 from . import environment, suite
 from .python_etcd import PLUGIN, SUITE, TESTS, ports_are_free
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.mark.skipif(sys.version_info >= (3, 12), reason="the suite calls assertEquals, which Python 3.12 removed")
 def test_python_etcd_cannot_tell_us_from_etcd(tmp_path: Path) -> None:

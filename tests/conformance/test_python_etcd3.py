@@ -7,13 +7,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from . import environment, suite
 from .servers import debian_program
 from .test_etcd3gw import running
-
-pytestmark = pytest.mark.thorough
 
 TESTS = 75
 #: Tests that also fail against a real etcd 3.4, or that need something outside the API, with the reason.

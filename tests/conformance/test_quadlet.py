@@ -23,7 +23,6 @@ from fleet.unitfile import dialect, parser
 
 from ..fleet.container.requests import start
 
-pytestmark = pytest.mark.thorough
 _PREFIX = Path(__file__).parents[2] / ".cache/conda/podman"
 FILES = 100
 SERVICE = '[Service]\nEnvironment=ONE=1 "TWO=a b" DIR=/srv/d\nEnvironmentFile=/service.env\n'

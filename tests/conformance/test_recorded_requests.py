@@ -20,6 +20,7 @@ from .lines import lines, with_indexes
 from .requests import FORM
 from .servers import Pair, Server
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 #: ``METHOD TARGET [FIELD ...]``.
 REQUESTS = """
     GET /health
@@ -240,6 +241,7 @@ TELL_OF_MEMBERS = (
 )
 
 
+@before_merge
 @pytest.mark.parametrize("target", TELL_OF_MEMBERS)
 def test_members_and_statistics_have_etcds_shape(pair: Pair, target: str) -> None:
     """The leader is asked, because only it has some statistics; those about its followers are ignored."""
@@ -257,6 +259,7 @@ def test_members_and_statistics_have_etcds_shape(pair: Pair, target: str) -> Non
     assert not [str(d) for d in differences(*views)]
 
 
+@before_merge
 def test_a_key_with_a_ttl_of_zero(pair: Pair) -> None:
     """With ``ttl=0`` a key exists for a moment and expires with one event; each step takes an index."""
     for server in pair:

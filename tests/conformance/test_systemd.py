@@ -19,7 +19,7 @@ from ..real.cluster import Cluster, port_offset
 from ..waiting import wait_until
 from .systemd import Systemd, missing
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 #: Seconds for which a unit must not change to count as settled. The first applies under systemd, and to a state that
 #: matches systemd's; the second to any other state, which a busy machine may just be slow to leave.

@@ -21,7 +21,7 @@ from fleet.unitfile.syntax import UnitFileError
 from ..fleet.unitfile.generated import NAMES, Generator
 from .systemd import Systemd, missing
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 SEEDS = range(int(os.environ.get("SYNTAX_SEEDS", "400")))
 #: Prints its arguments and its environment as the kernel has them, each followed by a separator.

@@ -6,13 +6,9 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-import pytest
-
 from gateway.v3.messages import MESSAGES, SERVICES, STREAMED, STREAMS, Enum, Many, Small, Unsigned
 
 from .. import real_etcd
-
-pytestmark = pytest.mark.thorough
 
 _FILES = ("etcdserverpb/rpc", "mvccpb/kv", "authpb/auth", "v3lock", "v3election")
 _SCALARS = {"bytes": bytes, "string": str, "bool": bool, "int64": int, "uint64": Unsigned, "uint32": Small}

@@ -10,10 +10,7 @@ import pytest
 
 SCRIPT = Path(__file__).parents[2] / "deploy/debian-packages"
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("apt-get"), reason="needs root and apt"),
-]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("apt-get"), reason="needs root and apt")]
 
 
 @pytest.fixture

@@ -30,7 +30,7 @@ from .dashboards import INTERNALS, SITES, filled, queries_of
 from .prometheus import RULES, Vector
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 EXAMPLE = examples.folder() / "monitoring"
 SERVICES = yaml.safe_load((EXAMPLE / "compose.yaml").read_text())["services"]

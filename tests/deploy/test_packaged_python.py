@@ -55,7 +55,6 @@ def unpack_python(sources: list[downloads.Source], folder: Path) -> Path:
     return folder / f"bin/python{runtime.PYTHON}"
 
 
-@pytest.mark.thorough
 def test_it_lacks_nothing_that_the_source_uses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(CACHE_HOME))
     program, architecture = package.own_program(), subprocess.getoutput("dpkg --print-architecture")

@@ -29,6 +29,7 @@ from ..waiting import PATIENCE_S, wait_until
 from .dashboards import INTERNALS, SITES, filled, queries_of
 from .prometheus import Prometheus, QueryError, check_rules, running
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress", "Usage", "Replicated storage"]
 #: Within this many seconds of the first scrape every query has data.
@@ -73,6 +74,7 @@ def _needs(*programs: str) -> None:
         pytest.skip(f"{', '.join(missing)} missing; as root: apt-get install prometheus haproxy")
 
 
+@before_merge
 def test_promtool_accepts_configuration_and_rules() -> None:
     """The files as they are shipped, before anything runs."""
     _needs("promtool")
@@ -86,6 +88,7 @@ def _alert_rules() -> list[dict[str, Any]]:
     return [rule for group in groups for rule in group["rules"]]
 
 
+@before_merge
 def test_a_voter_that_cannot_write_raises_alerts_and_lowers_the_margin(tmp_path: Path) -> None:
     """Of three voters, ``old`` has version 0.2.0, and the disk of ``full`` fills up after ten minutes."""
     _needs("promtool")
@@ -111,6 +114,7 @@ def test_a_voter_that_cannot_write_raises_alerts_and_lowers_the_margin(tmp_path:
     check_rules(case, tmp_path)
 
 
+@before_merge
 def test_only_a_slow_disk_raises_an_alert(tmp_path: Path) -> None:
     _needs("promtool")
     buckets = {"fast": {"0.1": 999, "1": 1000, "+Inf": 1000}, "slow": {"0.1": 900, "1": 1000, "+Inf": 1000}}
@@ -127,6 +131,7 @@ def test_only_a_slow_disk_raises_an_alert(tmp_path: Path) -> None:
     check_rules({"interval": "1m", "input_series": series, "promql_expr_test": [check]}, tmp_path)
 
 
+@before_merge
 def test_only_recurring_long_turns_raise_an_alert(tmp_path: Path) -> None:
     _needs("promtool")
     series = {"once": "0.01x3 3x1 0.01x10", "often": "0.8x15"}
@@ -147,6 +152,7 @@ def test_only_recurring_long_turns_raise_an_alert(tmp_path: Path) -> None:
     check_rules(case, tmp_path)
 
 
+@before_merge
 def test_a_route_that_fails_raises_an_alert_but_one_error_on_a_quiet_route_does_not(tmp_path: Path) -> None:
     _needs("promtool")
     series = {("busy", "2xx"): "0+540x20", ("busy", "5xx"): "0+60x20", ("quiet", "2xx"): "0x20"}
@@ -177,6 +183,7 @@ def _bare(expression: str) -> list[str]:
     return [COMPARISON.sub("", side.strip()) for side in sides]
 
 
+@before_merge
 def test_every_alert_has_a_threshold_and_an_explanation() -> None:
     """One comparison ends each side; summary and description are there; no name is used twice."""
     rules = _alert_rules()
@@ -189,12 +196,14 @@ def test_every_alert_has_a_threshold_and_an_explanation() -> None:
             assert COMPARISON.search(side.strip()), f"{rule['alert']}: {side!r} ends in no comparison"
 
 
+@before_merge
 def test_the_dashboard_of_sites_uses_only_metrics_that_exist() -> None:
     """``test_monitoring_example.py`` runs its queries."""
     used = {re.sub("_(total|bucket)$", "", name) for query in queries_of(SITES) for name, _ in NAME.findall(query)}
     assert used and used <= CATALOGUE.keys()
 
 
+@before_merge
 @pytest.mark.parametrize(
     ("dashboard", "variables", "rows"),
     [(INTERNALS, ["instance"], ROWS), (SITES, [], ["Are my sites up, fast and backed up?", "Up", "Fast", "Backed up"])],
@@ -420,7 +429,6 @@ def test_the_metrics_listener_serves_no_keys(watched: Watched) -> None:
     wait_until("the problems to end", lambda: not complaints())
 
 
-@pytest.mark.thorough
 def test_a_lost_machine_is_reported(watched: Watched) -> None:
     """Alerts fire, and the failover of its unit is timed. It runs last, because the machine stays off."""
     cluster, prometheus = watched.cluster, watched.prometheus

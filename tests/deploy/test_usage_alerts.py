@@ -19,7 +19,6 @@ ALERTS = {
 SHARES = {"short": "0.99x60", "calm": "0.5x60", "spike": "0.5x56 0.99x3"}
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool missing; as root: apt-get install prometheus")
 def test_only_a_lasting_shortage_raises_alerts(tmp_path: Path) -> None:
     series = [

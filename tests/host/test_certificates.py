@@ -23,6 +23,7 @@ from transport.identity import IdentityFolder
 
 from ..transport.test_tls import _handshake
 
+thorough = pytest.mark.thorough("It repeats the renewal for months and years.")
 DAY = datetime.timedelta(days=1)
 
 
@@ -84,7 +85,7 @@ class Years:
             assert ca.is_valid(one.certificates, other.certificate, self.now), (one.folder, other.folder, self.now)
 
 
-@pytest.mark.thorough
+@thorough
 @pytest.mark.parametrize("years", [11.0, 1.1, 8.5, 9.2])
 def test_links_are_opened_for_eleven_years(tmp_path: Path, years: float) -> None:
     """Every pair trusts each other at every step; at the end, today, they speak TLS with contexts of the first day."""
@@ -103,7 +104,7 @@ def test_links_are_opened_for_eleven_years(tmp_path: Path, years: float) -> None
     assert not cluster.hosts["agent"].keys
 
 
-@pytest.mark.thorough
+@thorough
 def test_a_host_that_was_off_for_ten_months_finds_its_cluster(tmp_path: Path) -> None:
     """Whenever that was: a new authority signs nothing before all certificates without it have ended."""
     cluster = Years(tmp_path, 11 * 365)

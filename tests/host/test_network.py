@@ -60,7 +60,6 @@ def test_a_key_lasts_and_damaged_files_are_replaced(tmp_path: Path) -> None:
     assert overlay().saved_plan() is None
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 def test_an_engine_in_another_network_namespace_is_sent_nothing(tmp_path: Path) -> None:
     """Its bridge would appear in a namespace that the host was not given."""

@@ -52,7 +52,6 @@ def test_the_hash_tree_is_read_as_veritysetup_wrote_it(small: Path, tmp_path: Pa
             verity.read(tmp_path / "short")
 
 
-@pytest.mark.thorough
 def test_a_change_near_the_start_of_a_system_leaves_most_chunks_the_same(small: Path, tmp_path: Path) -> None:
     changed = systems.make(tmp_path / "changed.squashfs", {**FILES, "bin/new": b"shifts the rest" * 20_000})
     old, new = (store.scan(system)[0] for system in (small, changed))

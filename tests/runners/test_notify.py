@@ -30,6 +30,7 @@ from runners.notify.port import HostSender
 from .. import pki
 from ..recipients import TOKEN, Webhook, mailbox, webhook
 
+thorough = pytest.mark.thorough("It starts a process for each message; the other tests send them in this one.")
 pytestmark = pytest.mark.filterwarnings(
     "ignore:Session.login_data:DeprecationWarning",  # in aiosmtpd
     "ignore:'imghdr':DeprecationWarning",  # in apprise
@@ -263,7 +264,7 @@ def sent(url: str, seconds: float = 120.0) -> Outcome:
     return outcomes.get(timeout=seconds + 120)
 
 
-@pytest.mark.thorough
+@thorough
 def test_the_process_trusts_the_authorities_of_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     root = pki.make("Root", has_key_usage=False)
     server = pki.make("server", x509.IPAddress(ip_address("127.0.0.1")), issuer=root)
@@ -282,7 +283,7 @@ def test_the_process_trusts_the_authorities_of_the_machine(tmp_path: Path, monke
     assert hook.titles == [box.mails[0]["Subject"]] == [HELLO.title]
 
 
-@pytest.mark.thorough
+@thorough
 def test_the_process_is_ended_if_an_answer_never_does(hook: Webhook) -> None:
     hook.status = 0
     assert sent(hook.url, 2.0) == Outcome("no answer within 2 s", may_have_arrived=True)

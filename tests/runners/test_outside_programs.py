@@ -53,7 +53,7 @@ def test_a_volume_has_no_feature_that_only_the_newest_e2fsprogs_knows(tmp_path: 
     assert sorted(features) == sorted(FEATURES.split(",")[1:])
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It downloads the programs of another Debian.")
 def test_old_and_new_e2fsprogs_check_each_others_volumes(tmp_path: Path) -> None:
     """Debian 11 has version 1.46, like Ubuntu 22.04."""
     root = unpacked("old-e2fsprogs", "e2fsprogs", "libext2fs2", suite="bullseye")

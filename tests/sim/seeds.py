@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+FURTHER_SEED = pytest.mark.thorough("The first seeds of this scenario run before each merge.")
+
 
 def first_of_soak() -> int:
     """Where the new seeds of ``make soak`` begin; 0 in other runs."""
@@ -20,11 +22,11 @@ def repeats(few: int, many: int) -> int:
 
 
 def few_of(seeds: Sequence[int], count: int, found: Iterable[int] = ()) -> list[Any]:
-    """``make test`` runs the first ``count``, and ``make test-all`` an eighth and those that have ``found`` a bug.
+    """The merge check runs the first ``count``, and ``make test-all`` an eighth and those that have ``found`` a bug.
 
-    ``make soak`` runs the whole list, shifted by its first seed.
+    No scenario is left without a seed, even if ``count`` is 0.  ``make soak`` runs the whole list, shifted by its first seed.
     """
     if first := first_of_soak():
         return [pytest.param(first + seed, marks=pytest.mark.soak) for seed in seeds]
     kept = dict.fromkeys([*seeds[: max(count + 1, len(seeds) // 8)], *found])
-    return [pytest.param(seed, marks=[pytest.mark.thorough] * (at >= count)) for at, seed in enumerate(kept)]
+    return [pytest.param(seed, marks=[FURTHER_SEED] * (at >= max(count, 1))) for at, seed in enumerate(kept)]

@@ -15,7 +15,6 @@ from transport.client import ClientTimeout
 
 from ..waiting import Timeout
 from .cpu import CpuClock
-from .targets import Target
 
 #: The name in the last line of a run that has reached all of its tests.
 COMPLETE = "(complete)"
@@ -31,13 +30,9 @@ class Result(msgspec.Struct, omit_defaults=True):
     outcome: str
     wall_s: float = 0.0
     cpu_s: float = 0.0
-    #: The part of ``cpu_s`` that went into setting up fixtures which other tests share.
-    shared_cpu_s: float = 0.0
     failure: str = ""
     #: What was tested, as ``git describe`` names it.
     commit: str = ""
-    #: The make target that the test belongs to, whichever command ran it.
-    target: Target = Target.QUICK
     #: Whether it takes turns with other tests on one worker, and so may build on them.
     is_grouped: bool = False
 
@@ -60,14 +55,6 @@ def is_timeout(error: BaseException) -> bool:
             return False
         earlier = earlier.__context__
     return isinstance(error, _TIMEOUTS)
-
-
-def _target(item: pytest.Item) -> Target:
-    """Read the test's target from the marks that `selection.py` has added."""
-    if item.get_closest_marker("slow"):
-        return Target.SLOW
-    is_thorough = item.get_closest_marker("thorough") and not item.get_closest_marker("promise")
-    return Target.THOROUGH if is_thorough else Target.QUICK
 
 
 def _commit() -> str:
@@ -103,28 +90,17 @@ class Meter:
 
     def __init__(self) -> None:
         self._clock = CpuClock()
-        self._began = self._shared_s = 0.0
+        self._began = 0.0
 
     def pytest_runtest_logstart(self) -> None:
-        self._began, self._shared_s = self._clock.seconds(), 0.0
-
-    @pytest.hookimpl(wrapper=True)
-    def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[Any]) -> Generator[None, object, object]:
-        if fixturedef.scope == "function":
-            return (yield)
-        began = self._clock.seconds() - self._shared_s
-        try:
-            return (yield)
-        finally:
-            self._shared_s = self._clock.seconds() - began
+        self._began = self._clock.seconds()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(
         self, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> Generator[None, Any, pytest.TestReport]:
         report = yield
-        report.cpu_s = round(self._clock.seconds() - self._began, 3), round(self._shared_s, 3)
-        report.target = _target(item).value
+        report.cpu_s = round(self._clock.seconds() - self._began, 3)
         report.is_grouped = item.get_closest_marker("xdist_group") is not None
         report.is_timeout = call.excinfo is not None and is_timeout(call.excinfo.value)
         return report
@@ -156,8 +132,7 @@ class Recorder:
         outcome = "timeout" if report.failed and getattr(report, "is_timeout", False) else report.outcome
         result.outcome = max(result.outcome, outcome, key=_OUTCOMES.index)
         result.wall_s = round(result.wall_s + report.duration, 3)
-        result.cpu_s, result.shared_cpu_s = getattr(report, "cpu_s", (0.0, 0.0))  # a crashed worker reports none
-        result.target = Target(getattr(report, "target", Target.QUICK))
+        result.cpu_s = getattr(report, "cpu_s", 0.0)  # a crashed worker reports none
         result.is_grouped = getattr(report, "is_grouped", False)
         if report.failed:
             text = "\n".join([report.longreprtext, *map("\n".join, report.sections), ""])

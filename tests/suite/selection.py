@@ -10,19 +10,10 @@ import pytest
 
 from . import durations, results
 from .durations import Duration
-from .targets import REAL, Target, is_promise, target_of
+from .targets import MARKS, REAL, Target, target_of
 
-#: Too few of the tests that share a cluster there are quick to be worth its start: all of them are ``thorough``.
-THOROUGH_CLUSTERS = (
-    "tests/deploy/test_prometheus.py",
-    "tests/real/containers/test_container_health.py",
-    "tests/real/membership/test_agents.py",
-    "tests/real/security/test_identity.py",
-    "tests/real/units/lifecycle/",
-    "tests/real/units/test_sessions.py",
-)
-#: Files whose tests in one target take turns on one cluster, in this order.  Their `thorough` tests may change a cluster
-#: for good, so a file gets its own when one of those is selected.
+#: Files whose tests in one target take turns on one cluster, in this order.  Their tests outside the merge check may
+#: change a cluster for good, so a file gets its own when one of those is selected.
 SHARING_FILES = (
     "tests/real/api/test_fleet_api.py",
     "tests/real/api/test_grpc.py",
@@ -58,32 +49,14 @@ _CEPH_LANES = {
 
 def add_options(parser: pytest.Parser) -> None:
     parser.addoption("--area", help="only the tests in folders of this name, and in files with this word in their name")
+    parser.addoption("--target", type=Target, action="append", help="only the tests of this make target; repeatable")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "promise: listed in tests/suite/promises.py; runs before each merge")
-    config.addinivalue_line(
-        "markers", "slow: runs before each merge, but in `make test-slow`; see tests/suite/targets.py"
-    )
+    for name, target in MARKS.items():
+        config.addinivalue_line("markers", f"{name}(reason): runs in `make {target}`; see tests/README.md")
     config.addinivalue_line("markers", "soak: `make soak` runs it with new seeds, or with more repetitions")
     config.option.loadscopereorder = False  # xdist would start with the groups that have the most tests
-
-
-@pytest.hookimpl(tryfirst=True, specname="pytest_collection_modifyitems")
-def pytest_mark_items(items: list[pytest.Item]) -> None:
-    """Add the marks before ``-m`` reads them."""
-    measured = durations.read()
-    for item in items:
-        is_marked = item.get_closest_marker("thorough") is not None
-        has_thorough_cluster = item.nodeid.startswith(THOROUGH_CLUSTERS) and bool(_group(item))
-        cpu_s = measured.get(item.nodeid, Duration()).cpu_s
-        target = target_of(item.nodeid, cpu_s, is_marked or has_thorough_cluster)
-        if is_promise(item.nodeid):
-            item.add_marker("promise")
-        if target is Target.SLOW:
-            item.add_marker("slow")
-        elif target is Target.THOROUGH:
-            item.add_marker("thorough")
 
 
 @pytest.hookimpl(trylast=True)
@@ -91,6 +64,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Keep tests that share a cluster on one worker, and start with the longest groups."""
     if "boots" not in config.option.markexpr:
         items[:] = [item for item in items if item.get_closest_marker("boots") is None]
+    if config.option.target:
+        items[:] = [item for item in items if _target(item) in config.option.target]
     if config.option.area is not None:
         items[:] = [item for item in items if is_in_area(item.nodeid, config.option.area)]
     items[:] = _unfinished(items, config.stash.get(results.PASSED, set()))
@@ -129,6 +104,16 @@ def expected_s(tests: Iterable[str], measured: dict[str, Duration]) -> float:
     )
 
 
+def _target(item: pytest.Item) -> Target:
+    """Return a test's target.  A mark counts only with a reason, and the closest one decides."""
+    marked = None
+    for node in item.listchain():
+        for mark in node.own_markers:  # The marks of parameters follow those of the function.
+            if mark.name in MARKS and (mark.args or mark.kwargs):
+                marked = MARKS[mark.name]
+    return target_of(item.nodeid, marked)
+
+
 def _unfinished(items: list[pytest.Item], passed: set[str]) -> list[pytest.Item]:
     """Leave out the tests that have passed.
 
@@ -153,7 +138,7 @@ def _group(item: pytest.Item) -> str:
 
 def _sharers(items: list[pytest.Item]) -> list[str]:
     users = [item for item in items if _uses_cluster(item)]
-    thorough = [item for item in users if item.get_closest_marker("thorough") and not is_promise(item.nodeid)]
+    thorough = [item for item in users if _target(item) is Target.THOROUGH]
     files = {_file(item) for item in users} - {_file(item) for item in thorough}
     return [file for file in SHARING_FILES if file in files]
 

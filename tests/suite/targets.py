@@ -16,39 +16,12 @@ class Target(StrEnum):
     THOROUGH = "test-thorough"
 
 
+#: The marks that assign a test to a target.  Each takes the reason as its argument.
+MARKS = {"slow": Target.SLOW, "thorough": Target.THOROUGH}
 #: Directories whose tests start real processes.
 REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
-#: A real test that costs this much CPU time runs before a merge only if it proves a promise.
-REAL_CPU_S = 0.3
-#: Any other test runs before a merge if it costs less than this.
-CHEAP_CPU_S = 1.0
-#: In `QUICK_PLACES`, it runs in `make test` if it costs less than this.
-QUICK_CPU_S = 0.5
-
-#: Tests that hold the whole source to a rule, or that guard production from a release: they run before a merge whatever
-#: they cost.
-RULES = (
-    "tests/interface/",
-    "tests/sim/journeys/test_coverage.py",
-    "tests/sim/journeys/test_journeys.py",
-    "tests/sim/rehearsals/",
-    "tests/sim/security/test_authorized_writes.py",
-    "tests/sim/updates/test_bad_updates.py::test_a_bad_release_is_rolled_back_on_its_canary[containers]",
-    "tests/sim/updates/test_bad_updates.py::test_bad_packages_harm_one_machine[containers]",
-    "tests/suite/",
-    "tests/test_tidy.py",
-    "tests/test_manual.py",
-    "tests/test_compiled_modules.py",
-    "tests/test_wheel.py",
-    "tests/test_skips.py",
-    "tests/test_fuzz.py",
-    "tests/brain/test_command_literals.py",
-    "tests/brain/test_previous_version.py",
-    "tests/cli/test_typed_answers.py",
-    "tests/metrics/test_catalogue.py",
-)
-#: All that `make test` collects: the layers below the actors, and on real components the store, a failover and a Compose
-#: application. Their tests may need only the packages of the make target `debian-quick`.
+#: All that `make test` collects: the layers below the actors, a sample of the simulator, and on real components the store,
+#: a failover and a Compose application. Their tests may need only the packages of the make target `debian-quick`.
 QUICK_PLACES = (
     "tests/actors/",
     "tests/brain/",
@@ -61,9 +34,18 @@ QUICK_PLACES = (
     "tests/real/faults/test_actor_kill.py",
     "tests/real/faults/test_kill.py",
     "tests/real/faults/test_power.py",
-    "tests/sim/scheduling/",
-    "tests/sim/store/",
-    "tests/suite/test_budgets.py",
+    "tests/sim/scheduling/test_bulk.py",
+    "tests/sim/scheduling/test_churn.py",
+    "tests/sim/scheduling/test_control_loop.py",
+    "tests/sim/scheduling/test_partition_policy.py",
+    "tests/sim/scheduling/test_placement.py",
+    "tests/sim/scheduling/test_standby.py",
+    "tests/sim/store/test_distance.py",
+    "tests/sim/store/test_linearizability.py",
+    "tests/sim/store/test_sets.py",
+    "tests/sim/store/test_shared_writes.py",
+    "tests/sim/store/test_unwatched_writes.py",
+    "tests/suite/test_durations.py",
     "tests/test_manual.py",
     "tests/test_tidy.py",
     "tests/transport/",
@@ -79,17 +61,14 @@ def is_promise(test: str) -> bool:
     return bool(PROOFS & names_of(test))
 
 
-def target_of(test: str, cpu_s: float, is_marked_thorough: bool = False) -> Target:
-    """Choose the target of a test from its recorded CPU time, which is zero for a new one."""
+def target_of(test: str, marked: Target | None = None) -> Target:
+    """Choose the target of a test: by the list of promises, then by its mark, and then by its folder."""
     if not is_promise(test):
-        limit_s = REAL_CPU_S if test.startswith(REAL) else CHEAP_CPU_S
-        if is_marked_thorough or (cpu_s >= limit_s and not test.startswith(RULES)):
+        if marked is not None:
+            return marked
+        if test.startswith(REAL):
             return Target.THOROUGH
-    if not test.startswith(QUICK_PLACES):
-        return Target.SLOW
-    if cpu_s < QUICK_CPU_S or is_promise(test) or test.startswith(RULES):
-        return Target.QUICK
-    return Target.SLOW
+    return Target.QUICK if test.startswith(QUICK_PLACES) else Target.SLOW
 
 
 if __name__ == "__main__":

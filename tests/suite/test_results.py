@@ -51,6 +51,8 @@ STORY = """
 import pathlib, pytest
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow("It is short.")
+
 def test_on_its_own():
     pathlib.Path("once").touch(exist_ok=False)
 
@@ -69,7 +71,7 @@ def test_deploy(steps):
 def test_remove(steps):
     assert steps.pop() == "installed"
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It ends the story.")
 def test_of_another_target(steps):
     steps.clear()
 """
@@ -117,7 +119,6 @@ def test_only_a_local_run_stops_after_a_few_failures(
     assert [result.outcome for result in run(1).values()].count("failed") == failures
 
 
-@pytest.mark.thorough
 def test_an_interrupted_run_goes_on_with_the_tests_that_have_not_passed() -> None:
     assert list(run(1, "--exitfirst")) == ["works", "late"]
     Path("mended").touch()
@@ -125,19 +126,18 @@ def test_an_interrupted_run_goes_on_with_the_tests_that_have_not_passed() -> Non
         assert [result.outcome for result in run(0, "--resume", "-n1").values()] == ["passed"] * 6
 
 
-@pytest.mark.thorough
 def test_tests_that_share_a_fixture_are_resumed_together() -> None:
     Path(FILE).write_text(STORY)
-    assert run(1, "-m", "not thorough")["deploy"].outcome == "timeout"
+    assert run(1, "--target=test-slow")["deploy"].outcome == "timeout"
     Path("mended").touch()
-    resumed = run(0, "--resume", "-m", "not thorough")
+    resumed = run(0, "--resume", "--target=test-slow")
     assert resumed["deploy"].outcome == "passed"
-    assert run(0, "--resume", "-m", "not thorough") == resumed
+    assert run(0, "--resume", "--target=test-slow") == resumed
 
 
 def test_a_timeout_is_repeated_after_its_earlier_steps(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     Path(FILE).write_text(STORY)
-    run(1, "-n1", "--dist=loadgroup", "-m", "not thorough")
+    run(1, "-n1", "--dist=loadgroup", "--target=test-slow")
     Path("mended").touch()
     assert again.main(tmp_path / "run.jsonl", tmp_path) == 0
     assert capfd.readouterr().out.endswith(f"fix next:\n  {FILE}::test_deploy\n")

@@ -112,6 +112,7 @@ plain = st.recursive(
 )
 
 
+@pytest.mark.slow("It takes too long for `make test`.")
 @given(plain)
 def test_plain_data_comes_back_as_it_was(value: Any) -> None:
     """By both decoders, for everything that messages and commands are made of."""

@@ -26,6 +26,7 @@ from ..waiting import PATIENCE_S, wait_until
 from .nets import LOOPBACK, Cluster
 from .test_client import Listener, credentials
 
+thorough = pytest.mark.thorough("It needs an SSH server and a real cluster.")
 #: The options of the key for CI in docs/guides/ci.md.
 FORWARD_ONLY = 'restrict,port-forwarding,permitopen="{}",permitlisten="1",command="false"'
 FORWARDER = """import select, socket, sys
@@ -112,7 +113,7 @@ def test_a_closed_port_is_reached_through_the_program_ssh(
             assert client.ask("hello", PATIENCE_S) == ["client", "hello"]
 
 
-@pytest.mark.thorough
+@thorough
 def test_a_closed_port_is_reached_with_a_key_that_can_only_forward(server: Server, cluster: Cluster) -> None:
     client, large = server.client(cluster), "x" * 500_000
     assert client.ask("hello", PATIENCE_S) == ["client", "hello"]
@@ -123,7 +124,7 @@ def test_a_closed_port_is_reached_with_a_key_that_can_only_forward(server: Serve
     assert subprocess.run(["ssh", "server", "true"], stdin=subprocess.DEVNULL, check=False).returncode == 1
 
 
-@pytest.mark.thorough
+@thorough
 @pytest.mark.parametrize("first", ["works", "fails", "is slow"])
 def test_three_closed_ports_cause_no_abandoned_login(
     server: Server, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, first: str
@@ -151,14 +152,14 @@ def test_three_closed_ports_cause_no_abandoned_login(
             assert len(server.runs()) == (1 if first == "works" else 2)
 
 
-@pytest.mark.thorough
+@thorough
 def test_an_open_port_needs_no_ssh(server: Server, cluster: Cluster) -> None:
     client = server.client(cluster, server.host.endpoint)
     assert client.ask("hello", PATIENCE_S) == ["client", "hello"] and not server.runs()
     client.close()
 
 
-@pytest.mark.thorough
+@thorough
 def test_a_tunnel_that_has_ended_is_opened_again(server: Server, cluster: Cluster) -> None:
     client = server.client(cluster)
     client.ask("hello", PATIENCE_S)
@@ -168,20 +169,20 @@ def test_a_tunnel_that_has_ended_is_opened_again(server: Server, cluster: Cluste
     client.close()
 
 
-@pytest.mark.thorough
+@thorough
 def test_a_login_does_not_replace_the_certificates(server: Server, strangers: Cluster) -> None:
     with pytest.raises(UnreachableError, match="ssh server: its certificate is not signed by the context's authority"):
         server.client(strangers).ask("hello", PATIENCE_S)
 
 
-@pytest.mark.thorough
+@thorough
 def test_a_refusal_to_forward_is_named(server: Server, cluster: Cluster) -> None:
     with pytest.raises(UnreachableError, match=f"ssh server: .*prohibited.*{server.closed}: connection refused"):
         server.client(cluster, address=server.closed).ask("hello", PATIENCE_S)
 
 
 @pytest.mark.parametrize("has_terminal", [False, True])
-@pytest.mark.thorough
+@thorough
 def test_a_changed_host_key_is_refused_and_ssh_may_prompt_only_at_a_terminal(
     server: Server, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, has_terminal: bool
 ) -> None:

@@ -180,7 +180,7 @@ def test_compaction_by_revisions_keeps_their_number(monkeypatch: pytest.MonkeyPa
         assert members.store.compact_revision == 16
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("It takes too long for `make test`.")
 @pytest.mark.parametrize("leads", [False, True])
 def test_long_transactions_are_allowed_while_no_member_has_the_previous_version(
     leads: bool, monkeypatch: pytest.MonkeyPatch

@@ -18,6 +18,8 @@ from kernel.ports import DiskError
 
 from .peers import Cluster, HeldDisk
 
+slow = pytest.mark.slow("It takes too long for `make test`.")
+
 
 def revision(cluster: Cluster, name: str, linearizable: bool = True) -> Any:
     """The future of a read."""
@@ -139,6 +141,7 @@ def behind(cluster: Cluster, leader: str) -> str:
     return away
 
 
+@slow
 @pytest.mark.parametrize("when", ["before it comes", "when it is there"])
 def test_a_member_without_space_for_a_snapshot_keeps_answering(when: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Status and plain reads; it recovers without a restart once there is space."""
@@ -239,7 +242,7 @@ def test_a_snapshot_that_failed_for_lack_of_space_stays_due(monkeypatch: pytest.
         assert cluster.peer(leader).snapshots.index
 
 
-@pytest.mark.thorough
+@slow
 def test_the_log_is_kept_for_a_follower_that_receives_a_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     """Else a slow one is given the next as soon as it has this one, for ever."""
     monkeypatch.setattr(snapshot, "CHUNK_BYTES", 200)

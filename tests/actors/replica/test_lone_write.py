@@ -11,6 +11,8 @@ from transport.codec import decode, unpack
 
 from .peers import Cluster, HeldDisk
 
+slow = pytest.mark.slow("It takes too long for `make test`.")
+
 
 def _raft_messages(cluster: Cluster) -> list[tuple[str, str, int]]:
     """Records the messages between peers from now on, without heartbeats."""
@@ -86,7 +88,6 @@ def _streaming() -> tuple[Cluster, str, list[str]]:
     return cluster, leader, sorted(set("abc") - {leader})
 
 
-@pytest.mark.thorough
 def test_in_a_stream_a_write_takes_two_messages_and_the_rest_follows_in_batches() -> None:
     cluster, leader, followers = _streaming()
     seen = _raft_messages(cluster)
@@ -97,7 +98,7 @@ def test_in_a_stream_a_write_takes_two_messages_and_the_rest_follows_in_batches(
     assert all(cluster.value(name) == [b"199"] for name in followers)
 
 
-@pytest.mark.thorough
+@slow
 def test_idle_followers_apply_a_stream_in_bulk_and_a_reader_waits_for_one_batch_at_most() -> None:
     cluster, leader, followers = _streaming()
     applied: dict[str, set[int]] = {name: set() for name in followers}
@@ -116,7 +117,7 @@ def test_idle_followers_apply_a_stream_in_bulk_and_a_reader_waits_for_one_batch_
     assert [[item.value for _, item in read.value[1]] for read in reads] == [[b"99"], [b"99"]]
 
 
-@pytest.mark.thorough
+@slow
 @pytest.mark.parametrize("use", ["read", "query", "write"])
 def test_nothing_is_held_back_from_a_follower_with_clients(use: str) -> None:
     cluster, leader, followers = _streaming()
@@ -135,7 +136,7 @@ def test_nothing_is_held_back_from_a_follower_with_clients(use: str) -> None:
         assert all(cluster.value(name) == [b"%d" % number] for name in followers)
 
 
-@pytest.mark.thorough
+@slow
 @pytest.mark.parametrize("lost", [0, 1])
 def test_the_loss_of_a_follower_delays_a_stream_by_one_batch(lost: int) -> None:
     cluster, leader, followers = _streaming()
@@ -146,7 +147,6 @@ def test_the_loss_of_a_follower_delays_a_stream_by_one_batch(lost: int) -> None:
     assert cluster.world.now - began < BATCH_S + 20 * 0.0005
 
 
-@pytest.mark.thorough
 def test_a_slow_disk_of_the_leader_delays_a_stream_by_one_batch() -> None:
     cluster, leader, _ = _streaming()
     HeldDisk(cluster, leader)

@@ -30,6 +30,7 @@ from transport.errors import RemoteError
 from ...real.console.running import call, send
 from ...waiting import PATIENCE_S, wait_until
 
+thorough = pytest.mark.thorough("It needs lsof or a browser; the other tests check the same guards.")
 RESTART = json.dumps({"verb": "unit.restart", "arguments": {"units": ["web"]}}).encode()
 
 
@@ -202,7 +203,7 @@ def test_only_the_view_is_taken_from_a_link(link: str, fragment: str) -> None:
     assert fragment_of(link) == fragment
 
 
-@pytest.mark.thorough
+@thorough
 @pytest.mark.skipif(not shutil.which("lsof"), reason="apt-get install lsof")
 def test_on_macos_lsof_names_the_owner_of_the_clients_end(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(peers, "IS_MACOS", True)
@@ -236,7 +237,7 @@ def test_a_token_admits_one_browser_of_another_user(host: OldHost) -> None:
         assert host.executed == ["unit.restart"]
 
 
-@pytest.mark.thorough
+@thorough
 def test_the_page_exchanges_the_token_and_survives_a_reload(host: OldHost) -> None:
     from ...browser import chromium
 

@@ -65,7 +65,7 @@ def test_only_the_pinned_content_is_used(source: downloads.Source, tmp_path: Pat
     downloads.fetch([source], pytest.fail)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It downloads a wheel.")
 def test_pip_fetches_the_pinned_wheel_of_another_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in {"XDG_CACHE_HOME": tmp_path / "cache", "PIP_NO_INDEX": 1, "PIP_FIND_LINKS": tmp_path}.items():
         monkeypatch.setenv(name, str(value))

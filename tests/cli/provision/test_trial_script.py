@@ -12,7 +12,7 @@ from runners.machine.priority import HOST_NICE
 
 from ...test_tidy import ROOT
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.thorough("The script waits in real time.")
 #: A package is the text of its host.
 STAND_INS = """
 systemctl() {

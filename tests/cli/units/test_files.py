@@ -58,7 +58,6 @@ def test_a_suffix_may_be_in_upper_case() -> None:
     assert resolve(["./web.SERVICE"])[0].name == "web.service"
 
 
-@pytest.mark.thorough
 def test_the_locale_does_not_matter() -> None:
     write("café/web.service", text=SERVICE + "[X-é]\nA=1\n")
     variables = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}

@@ -80,6 +80,7 @@ class Play:
         raise AssertionError(self.record)
 
 
+@pytest.mark.slow("It takes too long for `make test`.")
 @given(st.integers(1, 12), st.integers(1, 5), st.integers(0, 3), st.floats(0, 20))
 def test_a_good_version_reaches_all_targets_within_the_parallelism(
     count: int, parallel: int, canary: int, monitor: float

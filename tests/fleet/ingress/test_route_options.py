@@ -112,7 +112,7 @@ print(version.VERSION, endpoints.is_valid(endpoint), sum(map(len, table.servers(
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("It takes too long for `make test`.")
 def test_the_previous_release_finds_no_server_in_a_protected_instance(tmp_path: Path) -> None:
     source = install_previous(tmp_path, FORMAT_0_3)
     for option, servers in (("", 3), (",allow=::1", 0)):

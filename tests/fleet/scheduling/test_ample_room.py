@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import pytest
+
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Candidate, Placements
 from fleet.scheduling.reserve import Evacuation, has_ample_room, stranded
@@ -38,6 +40,7 @@ def _cluster(rng):
     return state
 
 
+@pytest.mark.slow("It takes too long for `make test`.")
 def test_a_unit_with_ample_room_is_never_stranded():
     outcomes = Counter()
     for seed in range(150):

@@ -20,6 +20,7 @@ from hypothesis import strategies as st
 from fleet.unitfile import calendar
 from fleet.unitfile.calendar import Calendar, Span, parse
 
+thorough = pytest.mark.thorough("It generates many expressions; the examples run before each merge.")
 BERLIN = ZoneInfo("Europe/Berlin")
 LORD_HOWE = ZoneInfo("Australia/Lord_Howe")
 
@@ -427,7 +428,7 @@ def wall_of(moment: float, zone: timezone | ZoneInfo) -> datetime:
 
 @given(text=expressions(), moment=moments(), zone=zones)
 @settings(deadline=None, max_examples=400)
-@pytest.mark.thorough
+@thorough
 def test_the_next_elapse_is_later_and_matches(text: str, moment: float, zone: timezone | ZoneInfo) -> None:
     event = parse(text)
     found = event.next_after(moment, zone)
@@ -438,7 +439,7 @@ def test_the_next_elapse_is_later_and_matches(text: str, moment: float, zone: ti
 
 @given(text=expressions(), moment=moments(), zone=zones, seed=st.integers(0, 2**32))
 @settings(deadline=None, max_examples=400)
-@pytest.mark.thorough
+@thorough
 def test_no_elapse_is_skipped(text: str, moment: float, zone: timezone | ZoneInfo, seed: int) -> None:
     """Whole seconds: every one near both ends, and a sample of the rest."""
     event = parse(text)
@@ -459,7 +460,7 @@ def test_no_elapse_is_skipped(text: str, moment: float, zone: timezone | ZoneInf
 
 @given(text=expressions(), moment=moments())
 @settings(deadline=None, max_examples=200)
-@pytest.mark.thorough
+@thorough
 def test_an_earlier_moment_never_gives_a_later_elapse(text: str, moment: float) -> None:
     event = parse(text)
     found = event.next_after(moment, UTC)
@@ -471,7 +472,7 @@ def test_an_earlier_moment_never_gives_a_later_elapse(text: str, moment: float) 
 
 @given(text=expressions())
 @settings(deadline=None, max_examples=300)
-@pytest.mark.thorough
+@thorough
 def test_the_normalized_form_is_equivalent(text: str) -> None:
     event = parse(text)
     assert parse(event.normalized()) == event
@@ -669,6 +670,7 @@ BASES = [
 ]
 
 
+@pytest.mark.slow("It takes too long for `make test`.")
 @needs_systemd
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
 def test_elapses_match_systemd(zone: str) -> None:

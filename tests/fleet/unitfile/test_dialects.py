@@ -19,6 +19,7 @@ from ...previous import BEFORE_DIALECTS, unpack_previous
 from .generated import Generator
 from .meanings import meaning
 
+slow = pytest.mark.slow("It takes too long for `make test`.")
 UNIT = "web.service"
 MINIMAL = "[Service]\nExecStart=/bin/true\n"
 SAME = (
@@ -171,12 +172,12 @@ def assert_same_meanings(source: Path, files: list[tuple[str, str]]) -> None:
     assert not changed, f"{len(changed)} files have changed their meaning, such as {changed[:: len(changed) // 8 + 1]}"
 
 
-@pytest.mark.thorough
+@slow
 def test_generated_files_keep_their_meaning(earlier: Path) -> None:
     assert_same_meanings(earlier, [("a@b-c.service", Generator(seed).service("/bin/a", "/e")) for seed in range(600)])
 
 
-@pytest.mark.thorough
+@slow
 def test_every_key_keeps_its_meaning(earlier: Path) -> None:
     files = []
     for suffix, section, key in ask(earlier, Path(__file__).with_name("meanings.py"), "keys"):
@@ -189,14 +190,14 @@ def test_every_key_keeps_its_meaning(earlier: Path) -> None:
     assert_same_meanings(earlier, files)
 
 
-@pytest.mark.thorough
+@slow
 def test_environment_files_keep_their_meaning(earlier: Path) -> None:
     texts = [start + Generator(seed).environment_file() for seed in range(1000) for start in ("", "\ufeff")]
     program = "import json, sys, fleet.environment as e; print(json.dumps([*map(e.parse, json.load(sys.stdin))]))"
     assert [environment.read_legacy(text.encode()).values for text in texts] == ask(earlier, "-c", program, given=texts)
 
 
-@pytest.mark.thorough
+@slow
 def test_the_marker_changes_nothing_for_the_earlier_version(earlier: Path) -> None:
     """A machine that rolls back still runs its units."""
     texts = [SAME, DIFFERENT, MINIMAL.rstrip(), MINIMAL + "User=web \\"]

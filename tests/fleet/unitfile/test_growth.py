@@ -28,6 +28,7 @@ from fleet.unitfile.syntax import UnitFileError
 
 from ...work import TOLERANCE, Compared, growth, work
 
+thorough = pytest.mark.thorough("It parses very large files.")
 SERVICE = "[Service]\nType=oneshot\nExecStart=/bin/true\n"
 CONTAINER = "[Container]\nImage=box\n"
 TIMER = "[Timer]\nOnActiveSec=1\n"
@@ -151,7 +152,7 @@ def is_accepted(unit: str, text: str) -> bool:
     return not parser.verify(unit, text)[0]
 
 
-@pytest.mark.thorough
+@thorough
 def test_the_keys_with_lists_are_found(list_keys: ListKeys) -> None:
     """Each list of a spec is grown by some key, unless it cannot be long."""
     grown = set().union(*list_keys.values())
@@ -168,7 +169,7 @@ def test_the_keys_with_lists_are_found(list_keys: ListKeys) -> None:
     assert {".container.publish", ".container.environment", ".container.secrets", ".calendars"} <= grown
 
 
-@pytest.mark.thorough
+@thorough
 @pytest.mark.usefixtures("compared_words")
 @pytest.mark.parametrize("section", [*keys.KEYS, "Timer", "Container"])
 def test_ten_times_the_entries_cost_ten_times_the_work(section: str, list_keys: ListKeys) -> None:
@@ -192,7 +193,7 @@ def test_ten_times_the_entries_cost_ten_times_the_work(section: str, list_keys: 
         check(one)
 
 
-@pytest.mark.thorough
+@thorough
 def test_every_list_has_a_limit(list_keys: ListKeys) -> None:
     for one in list_keys:
         newer = "[Unit]\nCollectMode=inactive\n" * (one.key == "Environment")  # files of 0.2.0 may have more

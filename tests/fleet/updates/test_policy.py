@@ -24,6 +24,7 @@ def changes(text: str, day: str, hours: int = 16) -> list[str]:
     return found
 
 
+@pytest.mark.slow("It takes too long for `make test`.")
 @pytest.mark.parametrize(
     ("text", "day", "expected"),
     [

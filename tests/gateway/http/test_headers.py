@@ -18,6 +18,7 @@ _VALUES = st.from_regex(rb"([!-~]([ -~]{0,300}[!-~])?)?", fullmatch=True)
 _FIELDS = st.lists(st.tuples(_NAMES, _VALUES), max_size=5)
 
 
+@pytest.mark.slow("It takes too long for `make test`.")
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(_FIELDS, st.booleans(), st.sampled_from([None, 0, 100, 4096])), max_size=20))
 def test_headers_are_those_that_were_sent(requests: list[tuple[Headers, bool, int | None]]) -> None:

@@ -86,6 +86,7 @@ def test_a_unit_is_created_started_stopped_replaced_and_destroyed(fleet: Fleet) 
     assert [fleet.ask(method, f"/units/{name}")[0] for method in ("DELETE", "GET")] == [404, 404]
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_invalid_requests_are_refused_and_change_nothing(fleet: Fleet) -> None:
     """Errors have fleet's format and status codes."""
     wrong = [
@@ -158,7 +159,6 @@ def test_patched_metadata_affects_placement(fleet: Fleet) -> None:
     wait_until("it left", lambda: not fleet.states())
 
 
-@pytest.mark.thorough
 def test_listings_are_paginated_and_equal_on_every_host(fleet: Fleet, cluster: Cluster) -> None:
     """Pages have a hundred entries; fleetctl's discovery document is served."""
     files = []

@@ -25,6 +25,7 @@ from gateway.v3.messages import BY_PATH, MESSAGES, SERVICES, STREAMED, STREAMS, 
 from ...waiting import wait_until
 from ..cluster import Cluster, request
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 #: Seconds for one call.
 CALL_S = 10.0
 Stub = Callable[..., Any]
@@ -113,6 +114,7 @@ def watching(
         listener.join(CALL_S)
 
 
+@before_merge
 def test_grpc_is_served_on_its_own_port_and_on_the_http_port(cluster: Cluster) -> None:
     """Both ports of every machine serve the same keyspace."""
     for number in (1, 2, 3):
@@ -124,6 +126,7 @@ def test_grpc_is_served_on_its_own_port_and_on_the_http_port(cluster: Cluster) -
         assert answer["node"]["value"] == f"by {cluster.client_port(number)}"
 
 
+@before_merge
 def test_health_and_metrics(cluster: Cluster) -> None:
     """The standard health service, and the counters that etcd's dashboards ask for."""
     with client(f"127.0.0.1:{grpc_port(cluster, 1)}") as one:
@@ -140,6 +143,7 @@ def test_health_and_metrics(cluster: Cluster) -> None:
     )
 
 
+@before_merge
 def test_a_refusal_has_its_code_and_changes_nothing(cluster: Cluster) -> None:
     """Codes and messages are etcd's, also for an oversized request and an unknown method."""
     with client(f"127.0.0.1:{grpc_port(cluster, 2)}") as one:
@@ -199,6 +203,7 @@ def test_a_refused_stream_keeps_the_connection_open(cluster: Cluster) -> None:
         one.put("/k", "2")
 
 
+@before_merge
 def test_a_stream_carries_several_watches_until_it_is_canceled(cluster: Cluster) -> None:
     """Watches are created and canceled one by one; an invalid one is canceled; a half-close ends none."""
     with client(f"127.0.0.1:{grpc_port(cluster, 3)}") as one, client(f"127.0.0.1:{grpc_port(cluster, 1)}") as other:
@@ -228,6 +233,7 @@ def watches(cluster: Cluster, number: int) -> int:
     return int(float(next(line for line in page.splitlines() if line.startswith("argosy_http_watches ")).split()[1]))
 
 
+@before_merge
 def test_a_lock_is_given_up_when_its_waiter_hangs_up(cluster: Cluster) -> None:
     """A call that waits is canceled by its deadline, and leaves no claim."""
     with client(f"127.0.0.1:{grpc_port(cluster, 1)}") as one:
@@ -256,6 +262,7 @@ def test_large_answers_and_keepalives(cluster: Cluster) -> None:
         one.call("etcdserverpb.KV", "DeleteRange")({"key": b64("/large/"), "range_end": b64("/large0")}, timeout=CALL_S)
 
 
+@before_merge
 def test_the_grpc_listener_reopens_when_its_actor_restarts(cluster: Cluster) -> None:
     """A pending call fails, and the next one is answered."""
     with client(f"127.0.0.1:{grpc_port(cluster, 1)}") as one:
@@ -288,6 +295,7 @@ def test_the_http_port_falls_back_to_http1(cluster: Cluster) -> None:
         assert raw.recv(4096).startswith(b"HTTP/1.1 400")
 
 
+@before_merge
 def test_grpc_has_every_method_of_the_json_gateway() -> None:
     """Both APIs have the same methods, field numbers are unique, and unions name existing fields."""
     from gateway.v3.request import ALIASES, PATHS

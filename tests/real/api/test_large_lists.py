@@ -16,8 +16,6 @@ from gateway.grpc.protobuf import CLASSES
 from ...waiting import PATIENCE_S
 from ..peers import Peers, prefix, running, undisturbed
 
-pytestmark = pytest.mark.thorough
-
 KEYS, VALUE = 20_000, b"x" * 5_000
 RANGE = {"key": b"/big/", "range_end": b"/big0"}
 

@@ -17,6 +17,7 @@ from ...browser import chromium, open_tab
 from ...waiting import wait_until
 from ..cluster import Cluster, request, running
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 pytestmark = pytest.mark.usefixtures("own_network")
 
 TIMERS = ("running", "stopped")
@@ -56,6 +57,7 @@ def get(cluster: Cluster, path: str, **headers: str) -> Answer:
         connection.close()
 
 
+@before_merge
 def test_the_page_is_self_contained(cluster: Cluster) -> None:
     """Every resource that it references is served, and none is inline or from another host."""
     page = get(cluster, "/")
@@ -69,6 +71,7 @@ def test_the_page_is_self_contained(cluster: Cluster) -> None:
     assert "style=" not in page.text and "<script>" not in page.text
 
 
+@before_merge
 def test_the_page_shows_the_state_of_the_cluster(shown: Cluster) -> None:
     """It lists machines and units, those in trouble first, and is stable while nothing happens."""
     overview = wait_until("a stable overview", lambda: _overview(shown))
@@ -89,6 +92,7 @@ def _overview(cluster: Cluster) -> Any:
     return overview if settled else None
 
 
+@before_merge
 def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
     """The details of one unit, and events from a revision on."""
     why = get(shown, "/ui/v1/unit?name=homeless.service").json()
@@ -99,6 +103,7 @@ def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
     assert get(shown, f"/ui/v1/events?since={past['revision']}").json()["rows"] == []
 
 
+@before_merge
 @pytest.mark.parametrize(
     ("path", "status", "told"),
     [

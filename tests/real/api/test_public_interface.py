@@ -51,6 +51,7 @@ def test_every_recorded_route_is_served(host: Cluster) -> None:
     assert not missing, "\n".join(missing)
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 @pytest.mark.parametrize(
     "route", ["GET /unknown", "GET /v2/stats/unknown", "PUT /fleet/v1/state/NAME", "GET /v2/auth/groups/NAME"]
 )

@@ -19,6 +19,7 @@ from ...answers import Answer
 from ...waiting import wait_until
 from ..cluster import Cluster, request
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 TRANSCRIPT = json.loads((Path(__file__).parents[1] / "data" / "v2-transcript.json").read_text())
 #: The index of the first write of the recording.
 RECORDED_FIRST = 4
@@ -155,6 +156,7 @@ def _shows(read: Callable[[], Answer], node: dict[str, Any]) -> bool:
     return reply.status == 200 and reply.json()["node"] == node
 
 
+@before_merge
 def test_a_write_on_one_host_is_read_on_the_others(cluster: Cluster) -> None:
     """A write to host 1 is visible on hosts 2 and 3, with the same indexes."""
     written = _put(cluster, 1, "/message", "hello").json()["node"]
@@ -163,6 +165,7 @@ def test_a_write_on_one_host_is_read_on_the_others(cluster: Cluster) -> None:
         wait_until(f"the key on host {number}", partial(_shows, read, written))
 
 
+@before_merge
 def test_quorum_read_sees_every_acknowledged_write(cluster: Cluster) -> None:
     """``quorum=true`` on another host never misses a write that was acknowledged before it."""
     for number in range(30):
@@ -171,6 +174,7 @@ def test_quorum_read_sees_every_acknowledged_write(cluster: Cluster) -> None:
         assert reply.json()["node"]["value"] == str(number)
 
 
+@before_merge
 def test_wait_fires_on_another_host(cluster: Cluster, poll: Any) -> None:
     """A long poll on host 3 returns the change that is made on host 1, and ends."""
     _put(cluster, 1, "/waited", "before")
@@ -182,6 +186,7 @@ def test_wait_fires_on_another_host(cluster: Cluster, poll: Any) -> None:
     assert (waiting.status, len(waiting.lines)) == (200, 1)
 
 
+@before_merge
 def test_wait_index_reads_history(cluster: Cluster, poll: Any) -> None:
     """``waitIndex`` in the past answers at once with the first change at or after it."""
     first = _put(cluster, 1, "/history", "1").json()["node"]["modifiedIndex"]
@@ -192,6 +197,7 @@ def test_wait_index_reads_history(cluster: Cluster, poll: Any) -> None:
     assert poll(2, f"/v2/keys/history?wait=true&waitIndex={second + 1}").first()["node"]["value"] == "3"
 
 
+@before_merge
 def test_recursive_stream_sees_every_change_once_and_in_order(cluster: Cluster, poll: Any) -> None:
     """A stream of a directory, opened on host 2, carries the changes made on all hosts."""
     start = _put(cluster, 1, "/stream/start", "x").index
@@ -208,6 +214,7 @@ def test_recursive_stream_sees_every_change_once_and_in_order(cluster: Cluster, 
     assert indexes == sorted(set(indexes))
 
 
+@before_merge
 def test_recursive_and_sorted(cluster: Cluster) -> None:
     """Directories list one level, or everything below; sorted listings are in the order of keys."""
     for key in ("b", "a", "c/d/e", "_hidden"):
@@ -224,6 +231,7 @@ def test_recursive_and_sorted(cluster: Cluster) -> None:
     }
 
 
+@before_merge
 def test_ttl_ends_a_key_everywhere(cluster: Cluster, poll: Any) -> None:
     """A TTL counts down, the key expires on every host, and watchers are notified."""
     node = _put(cluster, 1, "/short", "x", ttl="1").json()["node"]
@@ -236,6 +244,7 @@ def test_ttl_ends_a_key_everywhere(cluster: Cluster, poll: Any) -> None:
         assert (gone.status, gone.json()["errorCode"]) == (404, 100)
 
 
+@before_merge
 def test_ttl_can_be_renewed_without_waking_watchers(cluster: Cluster, poll: Any) -> None:
     """``refresh=true`` extends the TTL without an event; removing the TTL keeps the key."""
     index = _put(cluster, 1, "/lived", "x", ttl="100").json()["node"]["modifiedIndex"]
@@ -250,6 +259,7 @@ def test_ttl_can_be_renewed_without_waking_watchers(cluster: Cluster, poll: Any)
     assert event["node"]["value"] == "y", "the refresh must not be the event"
 
 
+@before_merge
 def test_prev_exist(cluster: Cluster) -> None:
     """``prevExist`` makes a write a creation or an update, and nothing else."""
     create = {"value": "1", "prevExist": "false"}

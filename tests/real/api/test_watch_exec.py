@@ -59,14 +59,12 @@ def test_the_command_runs_for_each_change(cluster: Cluster, tmp_path: Path, rout
     assert "exited with 3" in said
 
 
-@pytest.mark.thorough
 def test_the_command_gets_the_revision(cluster: Cluster) -> None:
     revision = str(cluster.json("kv", "put", "/revised", "x")["revision"])
     watch = ("kv", "watch-exec", "--revision", revision, "--count", "1", "/revised")
     assert cluster.ok(*watch, "--", "printenv", "ETCD_WATCH_REVISION").split() == [revision]
 
 
-@pytest.mark.thorough
 def test_watch_exec_ends_when_asked_to(cluster: Cluster) -> None:
     """It ends after the given number of changes, and reports a command that does not exist."""
     first = cluster.json("kv", "put", "/counted", "x")["revision"]

@@ -139,7 +139,6 @@ async def _watched(peers: Peers) -> dict[int, list[list[tuple[int, str]]]]:
             transport.close()
 
 
-@pytest.mark.thorough
 def test_ten_thousand_watchers_get_all_their_events(tmp_path: Path) -> None:
     """Half of them v2 streams and half v3 watches: each event once, in order, the same for all."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -320,7 +319,6 @@ def _assert_whole(flood: Flood, reader: Reader) -> None:
     ], str(flood)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("api", ["v3", "v2"])
 def test_a_slow_reader_slows_nobody(flood: Flood, api: str) -> None:
     """The fast readers get every event, in order, while the slow ones have read none."""
@@ -329,14 +327,12 @@ def test_a_slow_reader_slows_nobody(flood: Flood, api: str) -> None:
     _assert_whole(flood, reader)
 
 
-@pytest.mark.thorough
 def test_a_slow_reader_costs_a_bounded_buffer(flood: Flood) -> None:
     """While it does not read: a few MB, compared with a peer that serves no watcher."""
     (served_before, other_before), (served, other) = flood.memory
     assert (served - served_before) - (other - other_before) < 30, str(flood)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("api", ["v3", "v2"])
 def test_a_slow_reader_catches_up_or_gets_an_error(flood: Flood, api: str) -> None:
     """It gets all that it missed in order, or a prefix of it and then an error that it lagged."""
@@ -346,7 +342,6 @@ def test_a_slow_reader_catches_up_or_gets_an_error(flood: Flood, api: str) -> No
     _assert_whole(flood, reader)
 
 
-@pytest.mark.thorough
 def test_catching_up_takes_a_bounded_amount_of_memory(flood: Flood) -> None:
     """What was missed is handed over piece by piece, not as one message of 100 MB."""
     assert flood.peak_mb(flood.served) - flood.peak_mb(flood.other) < 64, str(flood)

@@ -80,7 +80,6 @@ def test_a_target_is_told_of_an_outage_while_the_heartbeat_goes_on(shop: Project
         site.ok("notify", "remove", "json")
 
 
-@pytest.mark.thorough
 def test_the_console_shows_windows_and_obstacles_as_app_status_does(shop: Project) -> None:
     site = shop.site
     site.ok("app", "maintenance", "on", "shop")
@@ -116,7 +115,6 @@ def test_the_console_shows_windows_and_obstacles_as_app_status_does(shop: Projec
     site.ok("app", "maintenance", "off", "shop")
 
 
-@pytest.mark.thorough
 def test_a_message_has_the_error_of_restic_and_a_site_that_only_seems_to_run(shop: Project) -> None:
     site = shop.site
     repository = site.folder / "backups"
@@ -137,7 +135,6 @@ def test_a_message_has_the_error_of_restic_and_a_site_that_only_seems_to_run(sho
     assert "the ingress of h1 cannot connect" in text and "Reason: exit status 1; restic: " in text, text
 
 
-@pytest.mark.thorough
 def test_a_site_that_answers_only_errors_behind_a_passing_check_is_reported(shop: Project) -> None:
     site = shop.site
     (site.folder / "broken.cfg").write_text(BROKEN_SITE)
@@ -160,7 +157,6 @@ def test_a_site_that_answers_only_errors_behind_a_passing_check_is_reported(shop
     site.ok("unit", "destroy", "broken")
 
 
-@pytest.mark.thorough
 def test_the_doctor_warns_of_an_own_proxy_until_any_remedy_is_applied(shop: Project) -> None:
     site = shop.site
     folder = site.folder

@@ -105,7 +105,6 @@ def restart_docker(site: Site) -> None:
     wait_until("Docker answers", lambda: not machine.run("docker", "ps").returncode)
 
 
-@pytest.mark.thorough
 def test_each_application_reaches_its_own_database_in_a_shared_network(site: Site) -> None:
     script = "for name in db db db db db db db db tasks.db db.proxy; do probe get $name 80; done"
     for name in ("one", "two"):
@@ -117,7 +116,6 @@ def test_each_application_reaches_its_own_database_in_a_shared_network(site: Sit
     assert "shared-names/proxy" in site.argosy("doctor", "--json").stdout
 
 
-@pytest.mark.thorough
 def test_a_clone_does_not_show_the_log_of_a_removed_application(site: Site) -> None:
     payroll = Project(site, "mailer", "payroll")
     payroll.deploy()
@@ -138,7 +136,6 @@ def test_a_clone_does_not_show_the_log_of_a_removed_application(site: Site) -> N
     as_operator("app", "remove", "payroll")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("clone", ["old", "new"])
 def test_restarting_containers_opens_no_seal_while_the_host_is_stopped(site: Site, relay: Relay, clone: str) -> None:
     if clone == "new":
@@ -157,7 +154,6 @@ def test_restarting_containers_opens_no_seal_while_the_host_is_stopped(site: Sit
     app(site, "remove", clone)
 
 
-@pytest.mark.thorough
 def test_a_container_is_replaced_when_its_holder_is_restarted(site: Site, relay: Relay) -> None:
     app(site, "clone", "shop", "copy")
     for count in (2, 1):  # both containers, and then only the holder
@@ -169,7 +165,6 @@ def test_a_container_is_replaced_when_its_holder_is_restarted(site: Site, relay:
     app(site, "remove", "copy")
 
 
-@pytest.mark.thorough
 def test_restarting_docker_opens_no_seal_while_the_host_is_stopped(site: Site, relay: Relay) -> None:
     app(site, "clone", "shop", "last")
     containers = [*holder_and_container(site, "last"), site.container("shop-web")[1]]

@@ -26,7 +26,7 @@ from .project import RELEASE_S, Project
 from .stock_images import NGINX, REDIS
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 RESTORE = "restore.tally.service"
 

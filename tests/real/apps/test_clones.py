@@ -19,7 +19,7 @@ from .billing import app, clone_under_load, deploy, remove_clone, sql
 from .project import Project
 from .stock_images import POSTGRES
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 @pytest.fixture(scope="module")

@@ -25,7 +25,7 @@ from ..network.site import ENGINE, Site, missing, running_site
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 BOX = r"""
 FROM busybox-files

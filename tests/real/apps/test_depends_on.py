@@ -16,7 +16,7 @@ from . import stock_images
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 MIGRATIONS = "PGPASSWORD=journal psql -h 127.0.0.1 -U postgres -Atc 'select count(*) from runs'"
 

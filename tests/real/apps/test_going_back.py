@@ -49,7 +49,6 @@ def cancel_removal(site: Site) -> str:
     return said
 
 
-@pytest.mark.thorough
 def test_a_rollback_and_a_restore_keep_passwords_ports_and_paths_closed(tmp_path):
     with site_with(tmp_path, agents=0) as site:
         site.ok("--timeout", "150", "ingress", "enable")

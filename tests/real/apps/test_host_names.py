@@ -20,7 +20,7 @@ from .differential.views import compose_on
 from .project import RELEASE_S, Project
 from .stock_images import RABBITMQ
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]
 
 _AWAIT = "until amqp-declare-queue -d -q orders >/dev/null 2>&1; do sleep 1; done"
 _PUBLISH = f"{_AWAIT}; seq 100 | amqp-publish --persistent --line-buffered -r orders"

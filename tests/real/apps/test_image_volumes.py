@@ -21,7 +21,7 @@ from .project import Project
 from .stock_images import POSTGRES, REDIS
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 #: Release 0.3.0, which deletes the volumes of images.
 BEFORE_IMAGE_VOLUMES = "c8fd82025db503599e21ea61a23a426e63353b37"

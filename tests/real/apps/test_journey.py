@@ -51,7 +51,6 @@ def shop(tmp_path):
         yield Shop(site)
 
 
-@pytest.mark.thorough
 def test_a_shop_keeps_its_protection_and_its_data_throughout_its_life(shop):
     site = shop.site
     shop.deploy()

@@ -14,7 +14,7 @@ from ..network.site import missing, running_site
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 
 def test_labels_are_adopted_with_their_passwords_which_belong_to_the_release(tmp_path: Path) -> None:

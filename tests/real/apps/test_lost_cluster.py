@@ -18,7 +18,7 @@ from .project import RELEASE_S, Project
 from .stock_images import NGINX, REDIS
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 MANUAL = Path(__file__).parents[3] / "docs/guides/recovery.md"
 QUEUE_IMAGE = replace(REDIS, name="queue:1", folders=("data", "spool"))

@@ -17,7 +17,7 @@ from .billing import app, sql
 from .project import Project
 from .stock_images import POSTGRES
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
 
 ACCESS = "stat -c %a:%u"
 REQUEST = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=db -keyout server.key -out server.crt"

@@ -18,7 +18,7 @@ from .project import RELEASE_S
 from .stock_images import POSTGRES
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 GUIDE = ROOT / "docs/guides/point-in-time-recovery.md"
 WITH_PGBACKREST = replace(POSTGRES, packages=f"{POSTGRES.packages} pgbackrest")

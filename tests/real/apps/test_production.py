@@ -21,7 +21,7 @@ from ..network.site import missing, running_site
 from . import stock_images
 from .project import RELEASE_S
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]
 #: Stands in for the README's build.  The bridge and the database's port are common in published files.
 WEB = f"""image: {MUSL}
     command: [sh, -c, "echo open > /www/index.html; exec httpd -f -p 8080 -h /www"]

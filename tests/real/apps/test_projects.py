@@ -23,7 +23,7 @@ from . import stock_images
 from .project import RELEASE_S, Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 PASSWORD = "a\"b$c%n'"
 SCHEMA = "probe get db 80 /cgi-bin/schema"

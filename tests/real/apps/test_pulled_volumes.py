@@ -14,7 +14,7 @@ from ..registry import Registry
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 
 def test_they_are_found_and_stay_when_the_image_cannot_be_examined(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from .project import Project
 from .stock_images import POSTGRES, Image
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(900), pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 SERVERS = Image("servers:1", "pdns-backend-pgsql fossil")
 SCHEMA = "/usr/share/pdns-backend-pgsql/schema/schema.pgsql.sql"

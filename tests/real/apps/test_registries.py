@@ -19,7 +19,7 @@ from ..network.site import Site, missing, running_site
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 SERVICE = "init: true, command: sleep 99999, restart: unless-stopped, deploy: {update_config: {monitor: 1s}}"
 
 

@@ -19,7 +19,7 @@ from .project import RELEASE_S, Project
 from .stock_images import REDIS
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 #: user::rwx, user:33:rwx, group::r-x, mask::rwx, other::---, as the kernel stores it.
 ACL = struct.pack("<I" + "HHi" * 5, 2, 1, 7, -1, 2, 7, 33, 4, 5, -1, 16, 7, -1, 32, 0, -1)

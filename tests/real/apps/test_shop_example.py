@@ -24,7 +24,7 @@ from .project import RELEASE_S, Project
 from .stock_images import DJANGO, NGINX, POSTGRES, REDIS
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 VARIABLES = {"DB_PASSWORD": "password-of-the-database", "SECRET_KEY": "key-of-django", "DOMAIN": "shop.test"}
 #: Each transaction of pgbench adds the same amount to all three.

@@ -12,7 +12,7 @@ from ..network.site import missing, running_site
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 UNIT = "cache-box.service"
 COMPOSE = "services:\n  box: {{image: '{}/box:2', command: sleep 1000, restart: always, stop_grace_period: 1s}}\n"
 

@@ -16,7 +16,7 @@ from ..network.site import missing, running_site
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 CONTAINERS = [f"forge-{service}-1" for service in ("db", "files", "web", "tool")]
 

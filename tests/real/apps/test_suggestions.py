@@ -27,7 +27,7 @@ from ..backups import databases
 from ..engine import BUSYBOX, missing, running_engine
 from .stock_images import DJANGO, POSTGRES, REDIS, Image, load
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(900), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(bool(missing()), reason=missing())]
 #: The suggested timeout, after which the engine counts a check as failed.
 TIMEOUT_S = 10
 MARIADB = replace(databases.MARIADB.image, packages="mariadb-server mariadb-client")

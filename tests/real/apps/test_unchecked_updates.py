@@ -20,7 +20,6 @@ def cluster(tmp_path_factory):
         yield made
 
 
-@pytest.mark.thorough
 def test_services_that_share_a_network_are_cloned_and_backed_up(cluster):
     site, registry = cluster
     shop = Project(site, "pod", "shop", REGISTRY=registry.host)
@@ -32,7 +31,6 @@ def test_services_that_share_a_network_are_cloned_and_backed_up(cluster):
     assert "is verified" in said and "pod" not in said
 
 
-@pytest.mark.thorough
 def test_a_page_that_fails_only_on_the_real_data_stops_an_update(cluster):
     app = WebApp(*cluster, "blog", has_data=True)
     app.publish(page=STRICT_PAGE)
@@ -41,7 +39,6 @@ def test_a_page_that_fails_only_on_the_real_data_stops_an_update(cluster):
     assert app.live_version() == 1
 
 
-@pytest.mark.thorough
 def test_visitors_get_the_maintenance_page_exactly_while_the_commands_say_so(cluster):
     site, _ = cluster
     app = WebApp(*cluster, "news")
@@ -58,7 +55,6 @@ def test_visitors_get_the_maintenance_page_exactly_while_the_commands_say_so(clu
     assert "second" in visit()
 
 
-@pytest.mark.thorough
 def test_a_file_of_settings_renames_a_route_and_keeps_the_image(cluster):
     site, _ = cluster
     app, file = WebApp(*cluster, "wiki"), site.folder / "cluster.yaml"

@@ -25,7 +25,6 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("restic"),
 SNAPSHOTS = 300
 
 
-@pytest.mark.thorough
 def test_a_listing_outlasts_the_commands_timeout_and_serves_the_whole_rebuild(tmp_path: Path, capsys) -> None:
     distant.back_up_and_lose(tmp_path)
     own = set(os.listdir(tmp_path / "repository/snapshots"))

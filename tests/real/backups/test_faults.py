@@ -24,7 +24,6 @@ from ..units.test_volumes import OWN_STATE
 from .databases import POSTGRES, VOLUME, running_bank
 
 pytestmark = [
-    pytest.mark.thorough,
     pytest.mark.timeout(600),
     needs_root,
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),

@@ -12,7 +12,6 @@ from .. import engine
 from .databases import POSTGRES, VOLUME, Bank, running_bank
 
 pytestmark = [
-    pytest.mark.thorough,
     pytest.mark.timeout(500),
     pytest.mark.skipif(bool(engine.missing()), reason=engine.missing()),
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),

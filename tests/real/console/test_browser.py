@@ -20,7 +20,7 @@ from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running
 from .running import audit, console, granted
 
-pytestmark = [pytest.mark.thorough, pytest.mark.usefixtures("own_network")]
+pytestmark = [pytest.mark.usefixtures("own_network")]
 MARKUP = "<img src=/ui/probe.svg onerror=alert(1)><i id=probe>"
 SERVICE = "[Service]\nExecStart=/bin/sh -c 'echo {}; exec sleep 10000'\n[X-Argosy]\n" + STAYS + "\nUpdate=monitor 1s\n"
 

@@ -20,7 +20,7 @@ from ..disks import filled, small_disk
 from ..units.test_service_settings import needs_groups
 from .running import console
 
-pytestmark = [pytest.mark.thorough, pytest.mark.usefixtures("own_network")]
+pytestmark = [pytest.mark.usefixtures("own_network")]
 CLICKS_MAX = 3
 HOUR_S = 3600
 #: Sets the wall clock of every host an hour ahead, from the moment that the file ``later`` exists.

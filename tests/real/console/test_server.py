@@ -17,7 +17,6 @@ from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, argosy_command, environment
 from .running import audit, call, console, granted, send
 
-pytestmark = pytest.mark.thorough
 TALKS = f'[Service]\nUser=nobody\nExecStart=/bin/sh -c "echo hello; exec sleep 1000"\n[X-Argosy]\n{STAYS}\n'
 NOBODY = 65534
 

@@ -20,7 +20,7 @@ from ..ingress.clients import get, needs_haproxy
 from ..ingress.test_cluster import ports
 from .running import console
 
-pytestmark = [pytest.mark.thorough, pytest.mark.usefixtures("own_network")]
+pytestmark = [pytest.mark.usefixtures("own_network")]
 
 MARKUP = "<img src=x onerror=alert(1)><a href=//example.invalid>x</a>"
 TALKER = f"""[Unit]

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from contextlib import closing
 
-import pytest
-
 from fleet.workloads import Empty, Lost, Started
 from runners.containers import anchors, engine_volumes
 
@@ -15,7 +13,7 @@ from . import test_containers
 from .test_containers import WAITING, Host, all_containers, engine, host, make_host
 
 __all__ = ["engine", "host", "make_host"]
-pytestmark = [*test_containers.pytestmark, pytest.mark.thorough]
+pytestmark = [*test_containers.pytestmark]
 
 
 def anchored(engine: EngineHere) -> list[bool]:

@@ -119,7 +119,6 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Workstatio
         engine.end()
 
 
-@pytest.mark.thorough
 def test_hooks_subpaths_and_cdi_devices(workstation: Workstation) -> None:
     workstation.run("docker", "run", "--rm", "--network=none", "-v", "parts:/v", IMAGE, "busybox", "mkdir", "/v/one")
     report = 'echo "$$0 $$(busybox id -u) $$PWD $$DB_PASSWORD" >> /one/hooks'
@@ -167,7 +166,6 @@ def test_hooks_subpaths_and_cdi_devices(workstation: Workstation) -> None:
     assert workstation.inside("keys", "tail -n 2 /one/hooks") == "start 0 /tmp \n" * 2
 
 
-@pytest.mark.thorough
 def test_nested_host_paths_still_share_their_files_in_a_volume(workstation: Workstation, tmp_path: Path) -> None:
     outer = tmp_path / "site"
     inner = outer / "uploads"
@@ -186,7 +184,6 @@ def test_nested_host_paths_still_share_their_files_in_a_volume(workstation: Work
     workstation.argosy("app", "remove", "nested", "--volumes")
 
 
-@pytest.mark.thorough
 def test_the_subpath_of_a_replicated_volume_cannot_lead_out_of_it(workstation: Workstation, tmp_path: Path) -> None:
     (tmp_path / "inside").mkdir()
     (tmp_path / "inside/file").write_text("data")
@@ -214,7 +211,6 @@ def test_the_subpath_of_a_replicated_volume_cannot_lead_out_of_it(workstation: W
     assert (tmp_path / "inside/file").read_text() == "data"
 
 
-@pytest.mark.thorough
 def test_another_builder_ships_the_changed_code_and_gets_a_secret_from_a_variable(workstation: Workstation) -> None:
     build = {"context": ".", "secrets": ["token"], "network": "none"}
     service = {"image": None, "pull_policy": None, "build": build, "command": None, "init": True}
@@ -237,7 +233,6 @@ def test_another_builder_ships_the_changed_code_and_gets_a_secret_from_a_variabl
     assert workstation.inside("site", "/bin/busybox cat /version") == "two\n"
 
 
-@pytest.mark.thorough
 def test_a_host_path_becomes_a_local_volume_with_its_owners_and_links(workstation: Workstation, tmp_path: Path) -> None:
     (data := tmp_path / "my data.d").mkdir()
     project = workstation.write("paths", {"volumes": [f"{data}:/data", f"{tmp_path}/link:/link:ro"]})

@@ -13,7 +13,7 @@ from ..cluster import run_argosy
 from ..network import images
 from ..network.site import ENGINE, missing, running_site
 
-pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 PEERS = """
 x-peer: &peer
   image: ${IMAGE}

@@ -142,7 +142,6 @@ def test_listening_is_detected_in_containers_that_cannot_be_inspected(cluster: C
     assert not verdict(Instance("docker-run.service"), port, 0)
 
 
-@pytest.mark.thorough
 def test_the_rollout_of_a_dead_version_fails(cluster: Cluster) -> None:
     cluster.ok("unit", "start", str(file_of(cluster, "shop", HEALTHY["bridge"])))
     wait_until("it is announced", lambda: is_announced(cluster, "shop"))
@@ -152,7 +151,6 @@ def test_the_rollout_of_a_dead_version_fails(cluster: Cluster) -> None:
     assert LISTENS in cluster.ok("unit", "cat", "shop")
 
 
-@pytest.mark.thorough
 def test_health_and_history_outlive_the_host_process(cluster: Cluster) -> None:
     """Those of a container, and of a process with a shim."""
     cluster.submit("process", f"[Service]\nExecStart=/bin/sleep 1000\n[X-Argosy]\n{STAYS}\n")

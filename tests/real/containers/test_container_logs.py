@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import pytest
-
 from fleet.workloads import Ended
 
 from ...waiting import wait_until
@@ -61,7 +59,6 @@ def test_lines_that_the_engine_rotated_away_while_the_host_was_down_leave_a_mark
     assert_every_gap_has_a_marker(texts, 3000)
 
 
-@pytest.mark.thorough
 def test_a_container_that_prints_faster_than_it_is_read_loses_nothing_silently(
     make_host: Callable[..., Host], engine: EngineHere
 ) -> None:

@@ -19,7 +19,7 @@ from ...waiting import wait_until
 from ..engine import BUSYBOX, EngineHere, missing
 from .test_containers import Host, all_containers
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing() or "everything is there")]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing() or "everything is there")]
 FILES = {"etc/passwd": b"app:x:70:71::/:/bin/sh\n", "run/app/note": b"from the image\n"}
 
 

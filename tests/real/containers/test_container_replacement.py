@@ -14,7 +14,7 @@ from ...waiting import wait_until
 from ..cluster import STAYS, running
 from ..engine import IMAGE, missing, running_engine
 
-pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 def version(number: int) -> str:

@@ -13,6 +13,8 @@ from runners.containers.session import ContainerSession
 
 from ...waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
+
 
 class Stream:
     def __init__(self, end: socket.socket) -> None:

@@ -111,7 +111,6 @@ def test_a_container_outlives_its_host_process(cluster: Cluster, shared_engine: 
     assert numbers == list(range(1, len(numbers) + 1))
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("words", "service", "wanted", "result"),
     [
@@ -128,7 +127,6 @@ def test_how_a_container_ends(cluster: Cluster, words: str, service: str, wanted
     assert reaches(cluster, "ends", wanted)["result"] == result
 
 
-@pytest.mark.thorough
 def test_the_health_check_of_a_container(cluster: Cluster) -> None:
     """Notify=healthy waits for the first successful check; HealthOnFailure=kill and Restart= replace it."""
     submit(
@@ -189,7 +187,6 @@ def test_a_container_that_cannot_run_reports_why(cluster: Cluster) -> None:
         assert part in done.stderr
 
 
-@pytest.mark.thorough
 def test_a_process_may_become_a_container(cluster: Cluster, shared_engine: EngineHere) -> None:
     """And the reverse: the old one is gone before the new one runs."""
     cluster.submit("shape", "[Service]\nExecStart=/bin/sleep 999\n")
@@ -203,7 +200,6 @@ def test_a_process_may_become_a_container(cluster: Cluster, shared_engine: Engin
     assert not containers(shared_engine)
 
 
-@pytest.mark.thorough
 def test_a_unit_survives_a_restart_of_the_engine(cluster: Cluster, shared_engine: EngineHere) -> None:
     """Its containers end with it: Restart= brings the unit back when the engine is there again, once."""
     submit(cluster, "survivor", "Exec=sleep 999", service="Restart=always\nRestartSec=200ms\nStartLimitBurst=0")
@@ -221,7 +217,6 @@ def test_a_unit_survives_a_restart_of_the_engine(cluster: Cluster, shared_engine
     assert len(containers(shared_engine)) == 1
 
 
-@pytest.mark.thorough
 def test_a_session_inside_a_container(cluster: Cluster) -> None:
     """Input, separate outputs and the exit status pass through pipes; the command ends when its client is gone."""
     submit(cluster, "c", "Exec=/bin/sleep 1000\nEnvironment=A=b")
@@ -241,7 +236,6 @@ def test_a_session_inside_a_container(cluster: Cluster) -> None:
     assert done.returncode in (126, 127), done
 
 
-@pytest.mark.thorough
 def test_a_container_gets_secrets_from_the_store(cluster: Cluster, shared_engine: EngineHere) -> None:
     """Secrets arrive as files and variables, are never shown, and are removed with it; a missing one is reported."""
     run = [argosy_command(), "--context", str(cluster.context)]
@@ -270,7 +264,6 @@ def test_a_container_gets_secrets_from_the_store(cluster: Cluster, shared_engine
     assert (refused.returncode, "secret pw is not kept in the cluster" in refused.stderr) == (1, True), refused.stderr
 
 
-@pytest.mark.thorough
 def test_the_login_of_a_registry(cluster: Cluster) -> None:
     """The engine sends the login only to the registry that the image names."""
     seen: list[str] = []
@@ -328,7 +321,6 @@ def registry() -> Iterator[Registry]:
 ONCE = "Retry=3\nRetryDelay=1h\nPull=missing"
 
 
-@pytest.mark.thorough
 def test_an_update_fetches_the_image_before_it_stops_the_instance(
     cluster: Cluster, shared_engine: EngineHere, registry: Registry
 ) -> None:
@@ -351,7 +343,6 @@ def test_an_update_fetches_the_image_before_it_stops_the_instance(
     assert after["Image"] == f"{registry.host}/box:2"
 
 
-@pytest.mark.thorough
 def test_the_first_start_with_a_wrong_tag_says_why(cluster: Cluster, registry: Registry) -> None:
     """After ``unit apply``, too."""
     text = f"[Container]\nImage={registry.host}/box:wrong\n{ONCE}\n[X-Argosy]\n{STAYS}\n"
@@ -359,7 +350,6 @@ def test_the_first_start_with_a_wrong_tag_says_why(cluster: Cluster, registry: R
     assert refused.returncode == 1 and "manifest unknown" in refused.stderr, refused.stdout + refused.stderr
 
 
-@pytest.mark.thorough
 def test_a_container_has_figures(cluster: Cluster, shared_engine: EngineHere) -> None:
     """Its traffic counts only in a network namespace of its own."""
     work = "head -c 20000000 /dev/zero | tail | sleep 1000 & httpd -p 80 -h /bin; while sleep 0.1; do :; done"
@@ -386,7 +376,6 @@ def test_a_container_has_figures(cluster: Cluster, shared_engine: EngineHere) ->
     assert any("engine" in disk["uses"] for disk in cluster.json("machine", "show", "m1")["disks"])
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(not os.access("/dev/kmsg", os.R_OK), reason="the kernel's log cannot be read")
 def test_every_kill_for_memory_is_recognized(cluster: Cluster) -> None:
     """The engine misses some of those in which the container ends at once."""

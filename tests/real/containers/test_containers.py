@@ -45,6 +45,7 @@ from runners.units.labels import kill_marked
 from ...waiting import wait_until
 from ..engine import IMAGE, EngineHere, missing
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 T = TypeVar("T")
 E = TypeVar("E", bound=Event)
 #: The engine's client leaves a socket unclosed if the engine stops just before it connects.
@@ -330,6 +331,7 @@ def test_a_published_port_is_the_units_own(host: Host, engine: EngineHere) -> No
 # -- failures to start ------------------------------------------------------------------------------------
 
 
+@before_merge
 def test_an_image_that_must_not_be_pulled(host: Host) -> None:
     """Pull=never says what is missing."""
     unit = host.unit()
@@ -349,6 +351,7 @@ def test_a_missing_program(host: Host, engine: EngineHere) -> None:
     assert not all_containers(engine)
 
 
+@before_merge
 def test_a_container_name_that_is_taken(host: Host, engine: EngineHere) -> None:
     """A foreign container is not touched."""
     client = engine.client()
@@ -360,6 +363,7 @@ def test_a_container_name_that_is_taken(host: Host, engine: EngineHere) -> None:
     client.close()
 
 
+@before_merge
 def test_a_stop_while_the_image_is_pulled(host: Host) -> None:
     """The start is canceled at once, and nothing was started."""
     with socket.create_server(("127.0.0.1", 0)) as registry:  # takes the call and never answers
@@ -373,6 +377,7 @@ def test_a_stop_while_the_image_is_pulled(host: Host) -> None:
     assert not unit.seen(Started) and not unit.seen(Pulled)
 
 
+@before_merge
 def test_an_image_that_cannot_be_pulled(host: Host) -> None:
     """The reason is reported after the retries."""
     unit = host.unit()
@@ -571,7 +576,6 @@ def test_a_hanging_engine_does_not_hide_a_running_container(make_host: Callable[
 
 
 # a connection that the engine's crash cut in the middle of a request is left to the collector by the library
-@pytest.mark.thorough
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("how", [EngineHere.stop, EngineHere.crash])
 def test_exits_are_reported_after_a_restart_of_the_engine(
@@ -590,7 +594,6 @@ def test_exits_are_reported_after_a_restart_of_the_engine(
     assert len(all_containers(engine)) == 1
 
 
-@pytest.mark.thorough
 def test_an_engine_that_stays_down(host: Host, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
     """If the process is gone too, the unit is reported lost; its exit status is found later."""
     monkeypatch.setattr(EngineCalls, "patience_s", 0.5)
@@ -690,11 +693,7 @@ def test_the_guard_needs_no_engine(host: Host, tmp_path: Path, engine: EngineHer
     assert unit.await_(Ended).fenced is True
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("key", "of_image"),
-    [("StopSignal=", "usr1"), pytest.param("StopSignal=USR1", "SIGHUP", marks=pytest.mark.thorough)],
-)
+@pytest.mark.parametrize(("key", "of_image"), [("StopSignal=", "usr1"), ("StopSignal=USR1", "SIGHUP")])
 def test_the_guard_sends_the_stop_signal_of_the_unit_or_else_of_the_image(
     host: Host, tmp_path: Path, engine: EngineHere, key: str, of_image: str
 ) -> None:
@@ -716,6 +715,7 @@ def test_the_guard_sends_the_stop_signal_of_the_unit_or_else_of_the_image(
         assert unit.await_(Ended).code == 4
 
 
+@before_merge
 @pytest.mark.parametrize(
     ("name", "number"),
     [("", 15), ("SIGQUIT", 3), ("quit", 3), ("10", 10), ("SIGRTMIN+3", 37), ("RTMAX-1", 63), ("RTMIN", 34), ("NO", 15)],
@@ -741,6 +741,7 @@ def test_a_guard_that_died_is_replaced(host: Host, tmp_path: Path, monkeypatch: 
     assert unit.await_(Ended).fenced is True
 
 
+@before_merge
 def test_an_idle_guard_exits(tmp_path: Path, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
     """It exits after some time without a fenced container."""
     monkeypatch.setattr(container_guard, "IDLE_S", 0.3)
@@ -766,6 +767,7 @@ def test_a_signalled_container_counts_as_fenced_after_the_lease_is_renewed(host:
     assert unit.await_(Ended).fenced
 
 
+@before_merge
 def test_an_exit_long_after_the_guards_signal_does_not_count_as_fenced(tmp_path: Path) -> None:
     """A container that ignored SIGTERM is treated normally once the lease has long been renewed."""
     guard = container_guard.Guard("unused", str(tmp_path / "lease"), "m")

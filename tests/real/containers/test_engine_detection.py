@@ -21,7 +21,6 @@ from ..engine import IMAGE, EngineHere, missing
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 
 
-@pytest.mark.thorough
 def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> None:
     """Until then `unit why` says what is missing, and `machine show` what there is."""
     engine = EngineHere()
@@ -56,7 +55,6 @@ def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> No
         wait_until("the hang", lambda: cluster.ask("machine.show", machine="m1")["problems"] == [ENGINE_DOWN])
 
 
-@pytest.mark.thorough
 def test_the_engine_of_the_tests_keeps_the_bridge_of_another_engine() -> None:
     program = "from tests.real.engine import EngineHere; engine = EngineHere(); engine.start(); engine.end()"
     script = 'ip link add docker0 type bridge; "$@"; ip link show docker0'

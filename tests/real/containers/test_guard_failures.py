@@ -20,7 +20,7 @@ __all__ = ["engine", "host", "make_host", "pytestmark"]
 DEAF = "Exec=/bin/sleep 1000"
 
 
-@pytest.mark.parametrize("is_visible", [True, pytest.param(False, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("is_visible", [True, False])
 def test_the_host_kills_exclusive_containers_while_the_guard_is_stopped(
     host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_visible: bool
 ) -> None:

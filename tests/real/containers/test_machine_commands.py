@@ -12,7 +12,7 @@ from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, running, signal_process
 from ..engine import IMAGE, EngineHere, missing
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 WAITING = """Exec=sh -c 'trap "exit 0" TERM; trap "echo reloaded" HUP; echo up; while :; do sleep 0.1; done'"""
 
 

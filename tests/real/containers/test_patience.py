@@ -14,7 +14,6 @@ from .test_containers import WAITING, Host, engine, host, make_host, pytestmark
 __all__ = ["engine", "host", "make_host", "pytestmark"]
 
 
-@pytest.mark.thorough
 def test_a_name_that_an_unanswered_request_holds_is_waited_for(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     errors = [EngineUnavailable("timed out"), *[Refused("the name is in use", 409)] * 3]
     create = host.containers.engine.create
@@ -31,7 +30,6 @@ def test_a_name_that_an_unanswered_request_holds_is_waited_for(host: Host, monke
     assert not errors and not unit.seen(Failed)
 
 
-@pytest.mark.thorough
 def test_a_pinned_image_that_is_present_is_not_pulled_again(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a pull gives an image a digest, so the tests' own image stands in for the pinned one."""
     real = host.containers.engine

@@ -15,7 +15,7 @@ from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running
 from ..engine import IMAGE, EngineHere, missing
 
-pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 UNIT = f"[Container]\nImage={{}}\nNetwork=host\nStopSignal=KILL\n[X-Argosy]\nUpdate=monitor 1s\n{STAYS}\n"
 
 

@@ -22,7 +22,6 @@ def is_released(host: Host, kills: bool = False) -> bool:  # noqa: F811
     return answer.result(PATIENCE_S)
 
 
-@pytest.mark.thorough
 def test_only_a_container_that_has_ended_is_released(host: Host, engine: EngineHere) -> None:  # noqa: F811
     unit = host.unit()
     unit.start(WAITING)
@@ -35,7 +34,6 @@ def test_only_a_container_that_has_ended_is_released(host: Host, engine: EngineH
     wait_until("no running container", lambda: all(found["State"] != "running" for found in all_containers(engine)))
 
 
-@pytest.mark.thorough
 def test_a_start_without_an_answer_prevents_the_release(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
     def silent(*_: object) -> None:
         raise EngineUnavailable("the engine does not answer")
@@ -50,7 +48,6 @@ def test_a_start_without_an_answer_prevents_the_release(host: Host, monkeypatch:
     assert not is_released(host)
 
 
-@pytest.mark.thorough
 def test_a_release_that_kills_reaches_every_process(host: Host, engine: EngineHere) -> None:  # noqa: F811
     started = host.unit().start(WAITING)
     engine.signal(signal.SIGSTOP)
@@ -58,7 +55,6 @@ def test_a_release_that_kills_reaches_every_process(host: Host, engine: EngineHe
     wait_until("the end of the container", lambda: not is_in_container(started.pid, started.container))
 
 
-@pytest.mark.thorough
 def test_the_volumes_of_a_container_are_known_without_the_engine(host: Host, engine: EngineHere) -> None:  # noqa: F811
     """The engine lists the volumes of the image in the same field."""
     unit = host.unit()

@@ -18,7 +18,6 @@ def script(folder: Path | str) -> str:
     return f"/bin/sh -c 'trap \"touch {folder}/saved; exit\" TERM; touch {folder}/up; while :; do sleep 0.2; done'"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_host_down", [False, True], ids=["while it runs", "while its host is down"])
 def test_a_removed_agent_stops_its_units(tmp_path: Path, shared_engine: EngineHere, is_host_down: bool) -> None:
     engine, volume = ("--engine", shared_engine.url), f"kept-{is_host_down}".lower()

@@ -26,6 +26,7 @@ from ...conformance.servers import debian_program, plain_variables
 from ...waiting import wait_until
 from ..cluster import port_offset
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 PASSWORD = "a long one"
 
 

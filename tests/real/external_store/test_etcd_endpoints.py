@@ -14,6 +14,7 @@ from runners.storage.etcd import EtcdAccess, EtcdClient
 
 from .test_etcd_client import answer
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 CHANGE = EtcdChange((), ((b"/argosy/a", b"1", 0),))
 CHANGED = b'{"header": {"revision": "7"}, "succeeded": true}'
 #: Status and body of an answer, and what the error says about it.

@@ -8,14 +8,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-import pytest
-
 from ...conformance import servers, suite
 from ...waiting import wait_until
 from ..cluster import Cluster, port_offset
 from .test_external_store import hosts
-
-pytestmark = pytest.mark.thorough
 
 
 class Etcd:

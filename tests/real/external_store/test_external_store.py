@@ -68,7 +68,6 @@ def running(cluster: Cluster) -> list[dict[str, Any]]:
     return [row for row in cluster.units() if row["active"] == "active"]
 
 
-@pytest.mark.thorough
 def test_one_host_is_enough(cluster: Cluster) -> None:
     """Two of three are lost: writes go on, nothing acknowledged is lost, and the others catch up."""
     cluster.submit("s@", "[Service]\nExecStart=/bin/sleep 1000\n")
@@ -97,6 +96,7 @@ def test_one_host_is_enough(cluster: Cluster) -> None:
     cluster.destroy_all()
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_keys_are_stored_in_etcd(cluster: Cluster, store: servers.Server) -> None:
     prefix = f"/argosy/{cluster.ask('cluster.status')['name']}/keys".encode()
     cluster.http(1, "PUT", "/v2/keys/services/api", {"value": "10.0.0.1:80"})
@@ -107,7 +107,6 @@ def test_keys_are_stored_in_etcd(cluster: Cluster, store: servers.Server) -> Non
     wait_until("its end", lambda: copy not in copies(store, prefix))
 
 
-@pytest.mark.thorough
 def test_the_store_moves_while_units_run(cluster: Cluster) -> None:
     """To the hosts and back: no unit is restarted, and fences and revisions never decrease."""
     cluster.submit("steady", SLEEPS)
@@ -146,7 +145,6 @@ def test_units_outlive_a_loss_of_etcd(cluster: Cluster, store: servers.Server) -
     cluster.destroy_all()
 
 
-@pytest.mark.thorough
 def test_members_of_etcd_and_hosts_are_killed(tmp_path: Path) -> None:
     """Three members of etcd and three hosts: one of each is killed or frozen at a time, while clients write."""
     with etcd(tmp_path, 3) as store, hosts(tmp_path, store) as cluster:

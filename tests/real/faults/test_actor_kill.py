@@ -112,7 +112,6 @@ def test_make_chaos_kills_every_kind_of_actor(cluster, served, capsys):
     assert {line.split()[0] for line in table} == {row["class"] for row in actors.values()}
 
 
-@pytest.mark.thorough
 def test_make_chaos_notices_a_restarted_unit_and_a_lost_write(cluster, served):
     class Destructive(Chaos):
         def strike(self, kind, path, writer):

@@ -30,6 +30,8 @@ from runners.units.labels import kill_marked
 from ...waiting import wait_until
 from ..units.test_shim import SLEEP, Unit
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
+
 
 def test_the_processes_of_a_stopped_shim_are_killed(tmp_path: Path) -> None:
     lease = LeaseFile(tmp_path / "lease")

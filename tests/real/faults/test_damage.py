@@ -57,7 +57,6 @@ def _torn(data: bytes, tear: str) -> bytes:
     return data[:end] + kept + rest
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("tear", TEARS)
 def test_torn_tail_is_cut(cluster: Cluster, tear: str) -> None:
     """A host whose last write was torn by a power cut starts, catches up, and misses nothing."""
@@ -82,7 +81,6 @@ def _flip(data: bytes, at: int) -> bytes:
     return data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1 :]
 
 
-@pytest.mark.thorough
 def test_flipped_bit_in_the_log_refuses_to_start(cluster: Cluster) -> None:
     """Corruption in the durable part of the log stops the host, with the file and the offset in its message.
 
@@ -119,7 +117,6 @@ def test_flipped_bit_in_the_log_refuses_to_start(cluster: Cluster) -> None:
     assert cluster.http(number, "GET", "/v2/keys/flip/9?quorum=true").json()["node"]["value"] == "on"
 
 
-@pytest.mark.thorough
 def test_flipped_bit_in_a_snapshot_refuses_to_start(cluster: Cluster) -> None:
     """The same holds for a snapshot: a partial store is never loaded."""
     cluster.await_whole()

@@ -13,8 +13,6 @@ import pytest
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, run_argosy
 
-pytestmark = pytest.mark.thorough
-
 
 def examine(cluster: Cluster, *before: str) -> dict[str, Any]:
     """The report; the disks of the machine that runs the tests may be nearly full."""

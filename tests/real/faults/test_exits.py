@@ -13,8 +13,6 @@ from ...waiting import HostExited, wait_until
 from ..cluster import running, signal_process
 from ..hosts import Hosts
 
-pytestmark = pytest.mark.thorough
-
 
 def look_a_few_times() -> None:
     looks = count()

@@ -48,7 +48,6 @@ def members(folder: Path) -> Iterator[Members]:
 # -- members that stop, freeze, and are replaced -------------------------------------------------
 
 
-@pytest.mark.thorough
 def test_rolling_restart_under_load(members: Members) -> None:
     """Each member is stopped and started again: no write is lost, and no pause is long."""
     with Load(members) as load:
@@ -63,7 +62,6 @@ def test_rolling_restart_under_load(members: Members) -> None:
     load.verify()
 
 
-@pytest.mark.thorough
 def test_leader_is_killed_three_times_under_load(members: Members) -> None:
     """The current leader gets SIGKILL, repeatedly."""
     with Load(members) as load:
@@ -143,7 +141,6 @@ def _reads(members: Members, number: int, key: str, count: int, seconds: float) 
     return out
 
 
-@pytest.mark.thorough
 def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
     """No request during the pause, or right after it, gets a stale answer."""
     key = "/still"
@@ -184,7 +181,6 @@ def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
     assert waited < 1.5, "a follower waited for the old leader's answer"
 
 
-@pytest.mark.thorough
 def test_members_are_replaced_under_load(folder: Path) -> None:
     """Three new members replace the three old ones, including the leader."""
     with members_up(folder, spare=3) as members, Load(members, seconds=1.5) as load:
@@ -214,7 +210,6 @@ def test_members_are_replaced_under_load(folder: Path) -> None:
         members.assert_unbroken()
 
 
-@pytest.mark.thorough
 def test_a_removed_member_knows_it(members: Members) -> None:
     """Like etcd, it exits and says why, or it refuses requests at once with the reason."""
     leader = members.leader()
@@ -391,7 +386,6 @@ def _write_by_each_api(members: Members, number: int, seconds: float = 12.0) -> 
     return ["" if a.status in (200, 201) else a.text for a in answers]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("who", ["a follower", "the leader"])
 def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
     """The others keep working. The full member answers reads, and its writes succeed or name the disk.
@@ -432,7 +426,6 @@ def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
     _assert_one_hash(members)
 
 
-@pytest.mark.thorough
 def test_no_space_for_a_snapshot(folder: Path, disks: _Disks) -> None:
     """A member with a full disk falls so far behind that it is sent a snapshot.
 
@@ -470,7 +463,6 @@ def test_no_space_for_a_snapshot(folder: Path, disks: _Disks) -> None:
         members.assert_unbroken()
 
 
-@pytest.mark.thorough
 def test_a_start_on_a_full_disk_names_the_path(folder: Path, disks: _Disks) -> None:
     """A start without any free space fails with a message that names the file."""
     with members_up(folder, founders=1, homes={0: disks.homes()[0]}) as members:
@@ -493,7 +485,6 @@ def test_a_start_on_a_full_disk_names_the_path(folder: Path, disks: _Disks) -> N
         assert not said or str(members.home(0)) in said, said
 
 
-@pytest.mark.thorough
 def test_all_disks_are_full(cramped: Members, disks: _Disks) -> None:
     """Reads succeed, and writes fail with a message that names the disk; with space, everything works again."""
     members = cramped
@@ -581,7 +572,6 @@ def _refusal(members: Members, number: int) -> str:
     return said
 
 
-@pytest.mark.thorough
 def test_a_flipped_bit_refuses_to_start(folder: Path) -> None:
     """For a segment of the log or a snapshot, the exit status and the message name the file and the offset.
 
@@ -624,7 +614,6 @@ def test_a_flipped_bit_refuses_to_start(folder: Path) -> None:
 # -- snapshots, leases ---------------------------------------------------------------------------
 
 
-@pytest.mark.thorough
 def test_a_follower_that_was_away_gets_a_snapshot(folder: Path) -> None:
     """The others have compacted the entries that it lacks; afterwards its store equals theirs at each revision."""
     with members_up(folder, flags=["--snapshot-count", "200"]) as members:
@@ -678,7 +667,6 @@ def _grant(members: Members, member: int, first: int, count: int, ttl_s: int) ->
         connection.close()
 
 
-@pytest.mark.thorough
 def test_ten_thousand_leases_end_together(members: Members) -> None:
     """They expire at once: the leader stays, other clients are served, and all keys are deleted."""
     count = {**prefix("/leased/"), "count_only": True}

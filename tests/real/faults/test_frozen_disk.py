@@ -23,7 +23,10 @@ from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 from ...waiting import wait_until
 from ..units.test_shim import Unit
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting a file system needs root")
+pytestmark = [
+    pytest.mark.skipif(os.geteuid() != 0, reason="mounting a file system needs root"),
+    pytest.mark.slow("It checks what the simulator replaces, and needs no cluster."),
+]
 #: It keeps its shim writing to the log, and ignores SIGTERM.
 TALKER = ["/bin/sh", "-c", "trap '' TERM; while :; do echo more; sleep 0.05; done"]
 

@@ -18,8 +18,6 @@ from ...waiting import wait_until
 from ..cluster import Cluster, running
 from .exclusive import RunLog, await_moved, exclusive_units, unit_names, units_on
 
-pytestmark = pytest.mark.thorough
-
 HELD_LOOP = Path(__file__).parents[1] / "data" / "held_loop"
 #: Seconds for which a loop computes: without the stand-in, that always ends a lease.
 BUSY_S = LEASE_S + 2

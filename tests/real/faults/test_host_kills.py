@@ -22,7 +22,6 @@ from ..cluster import Cluster, alive, port_offset
 
 #: A link that is reset in the middle of its TLS handshake is left unclosed by the standard library.
 pytestmark = [
-    pytest.mark.thorough,
     pytest.mark.soak,
     pytest.mark.timeout(3600),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),

@@ -26,6 +26,7 @@ from ...waiting import wait_until
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="mounting a file system needs root"),
     pytest.mark.skipif(not shutil.which("qemu-storage-daemon"), reason="apt-get install qemu-system-common"),
+    pytest.mark.slow("It checks what the simulator replaces, and needs no cluster."),
 ]
 RUNNERS = Path(shim_file).parents[1]
 PYTHON = [sys.executable, "-I", "-S"]
@@ -101,7 +102,7 @@ def disk(tmp_path: Path) -> Iterator[Disk]:
         yield Disk(tmp_path, stack)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It waits for a real time limit.")
 def test_a_refusal_that_waits_for_its_program_does_not_delay_the_kill(disk: Disk) -> None:
     """Python before 3.11.5 holds the interpreter's lock from ``vfork`` until the child has loaded its program."""
     exclusive = disk.container("exclusive")

@@ -6,8 +6,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from runners.fence import LeaseFile
 
 from ...waiting import wait_until
@@ -93,7 +91,6 @@ def test_a_paused_host_keeps_its_service(cluster: Cluster) -> None:
     cluster.destroy("patient")
 
 
-@pytest.mark.thorough
 def test_all_hosts_are_killed_at_once(cluster: Cluster) -> None:
     """All restart by themselves with every acknowledged write, in a later term, and accept new writes."""
     cluster.await_whole()
@@ -109,7 +106,6 @@ def test_all_hosts_are_killed_at_once(cluster: Cluster) -> None:
     assert cluster.ask("cluster.status")["term"] > term
 
 
-@pytest.mark.thorough
 def test_a_restarted_host_serves_no_stale_data(cluster: Cluster) -> None:
     """The first answer of a restarted host includes every acknowledged write, even without ``quorum``.
 
@@ -157,7 +153,6 @@ def test_units_outlive_their_host_process(cluster: Cluster) -> None:
     cluster.destroy_all()
 
 
-@pytest.mark.thorough
 def test_a_unit_that_ends_while_its_host_is_away_is_restarted_once(fresh_cluster: Cluster, tmp_path: Path) -> None:
     """The restarted host learns from the shim what happened to the unit, and acts on it."""
     cluster = fresh_cluster

@@ -68,7 +68,6 @@ def hosts(tmp_path: Path) -> Iterator[Pair]:
         network.close()
 
 
-@pytest.mark.thorough
 def test_an_exclusive_unit_outlasts_a_pull_over_a_narrow_link(hosts: Pair, tmp_path: Path) -> None:
     hosts.ok("image", "push", "web:1", "--input", str(write_archive(tmp_path / "web.tar", LAYERS)))
     (tmp_path / "only.service").write_text(EXCLUSIVE)

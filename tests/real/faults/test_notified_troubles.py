@@ -21,7 +21,7 @@ from ..network.site import Site, missing, running_site
 from ..pebble import CURRENT, pebble
 
 _MISSING = missing() or ("" if shutil.which("restic") else "as root: apt-get install restic")
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 VOLUME, SLEEP = "/var/lib/shop", "/bin/sleep 9999"
 

@@ -114,7 +114,6 @@ def _leader(fleet: Fleet) -> str:
     return str(fleet.hosts.json("cluster", "status")["leader"])
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["the leader, cut off", "stopped", "the agent, cut off", "cut off", "deaf", "mute"])
 def test_units_move_and_none_runs_twice(fleet: Fleet, fault: str) -> None:
     """The copy on the unreachable machine stops before another starts; afterwards the machine is used again."""

@@ -20,7 +20,6 @@ WRITES = 5
 RESTARTS, CLUSTERS = repeats(6, 200), repeats(1, 5)
 
 
-@pytest.mark.thorough
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("part", range(CLUSTERS))

@@ -22,7 +22,7 @@ def run_log(cluster: Cluster, tmp_path: Path) -> Iterator[RunLog]:
         yield made
 
 
-@pytest.mark.parametrize("who", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("who", ["leader", "follower"])
 def test_power_cut(cluster: Cluster, run_log: RunLog, who: str) -> None:
     """The machine's units move and run once each, other units are untouched, and the machine is used again."""
     leader = cluster.leader()
@@ -45,7 +45,6 @@ def test_power_cut(cluster: Cluster, run_log: RunLog, who: str) -> None:
         run_log.assert_never_two(unit)
 
 
-@pytest.mark.thorough
 def test_host_process_is_frozen(cluster: Cluster, run_log: RunLog) -> None:
     """After SIGSTOP to a host, its shims stop its units before they start elsewhere, even if they ignore SIGTERM.
 
@@ -72,7 +71,6 @@ def test_host_process_is_frozen(cluster: Cluster, run_log: RunLog) -> None:
         assert len(runs) == 2 if unit in moved else len(runs) <= 1, runs
 
 
-@pytest.mark.thorough
 def test_all_machines_lose_power(cluster: Cluster, run_log: RunLog) -> None:
     """After all machines are back, every unit runs exactly once, and none ever ran twice."""
     for machine in cluster.names():

@@ -17,6 +17,8 @@ from ..cluster import request
 from ..disks import filled, small_disk
 from ..hosts import Hosts
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
+
 
 @contextmanager
 def _on_small_disks(folder: Path, voters: int, agents: int) -> Iterator[Hosts]:
@@ -50,7 +52,6 @@ def _metrics(hosts: Hosts, number: int) -> list[str]:
     return request(hosts.port(number), "GET", "/metrics").text.splitlines()
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("full", "other", "margin"), [(1, 2, -1), (2, 1, 0)], ids=["voter", "agent"])
 def test_a_full_disk_is_reported_everywhere_until_space_is_freed(
     pair: Hosts, full: int, other: int, margin: int
@@ -75,7 +76,6 @@ def test_a_full_disk_is_reported_everywhere_until_space_is_freed(
 
 
 @pytest.mark.parametrize("number", [1, 2], ids=["voter", "agent"])
-@pytest.mark.thorough
 def test_only_metrics_are_served_under_any_host_name(pair: Hosts, number: int) -> None:
     def status(method: str, path: str) -> int:
         connection = HTTPConnection("127.0.0.1", pair.port(number), timeout=10)
@@ -91,7 +91,6 @@ def test_only_metrics_are_served_under_any_host_name(pair: Hosts, number: int) -
     assert status("POST", "/metrics") == 403
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("number", [1, 2], ids=["voter", "agent"])
 def test_a_host_starts_again_on_a_full_disk(pair: Hosts, number: int) -> None:
     with filled(pair.folder / f"h{number}"):
@@ -104,7 +103,6 @@ def test_a_host_starts_again_on_a_full_disk(pair: Hosts, number: int) -> None:
     assert pair.running[number].poll() is None
 
 
-@pytest.mark.thorough
 def test_the_margin_follows_full_disks_until_the_log_stops(tmp_path: Path) -> None:
     """First the leader's disk, then a second one, and then so many writes that nothing can be committed."""
     with _on_small_disks(tmp_path, 3, 0) as hosts:
@@ -132,6 +130,7 @@ def test_the_margin_follows_full_disks_until_the_log_stops(tmp_path: Path) -> No
         wait_until("all to be healthy", lambda: all(_health(hosts, number) == 200 for number in (1, 2, 3)))
 
 
+@before_merge
 def test_a_disk_counts_as_full_until_it_has_more_than_the_minimum(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk", "size=16m") as folder:
         check, full = DiskCheck(folder, 4 * MIB), []
@@ -142,12 +141,14 @@ def test_a_disk_counts_as_full_until_it_has_more_than_the_minimum(tmp_path: Path
         assert (check.free_bytes, [path.name for path in folder.iterdir()]) == (9 * MIB, ["data"])
 
 
+@before_merge
 def test_a_disk_without_inodes_is_full(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk", "size=16m,nr_inodes=2") as folder:
         (folder / "last").touch()
         assert DiskCheck(folder, MIB).run().startswith("disk full")
 
 
+@before_merge
 def test_a_disk_that_was_remounted_read_only_is_a_fault(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk", "size=16m") as folder:
         subprocess.run(["mount", "-o", "remount,ro", str(folder)], check=True, timeout=10)

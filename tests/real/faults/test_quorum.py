@@ -13,6 +13,7 @@ import pytest
 from ...waiting import wait_until
 from ..cluster import Cluster, alive
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 UNIT = "[Service]\nExecStart=/bin/sleep 100000\nRestart=always\n[X-Fleet]\nMachineID={machine}\n"
 EXCLUSIVE = UNIT + "[X-Argosy]\nOnPartition=stop\n"
 
@@ -79,6 +80,7 @@ def answers(cluster: Cluster, alone: Alone) -> dict[str, Any]:
         return {name: future.result() for name, future in futures.items()}
 
 
+@before_merge
 @pytest.mark.parametrize("command", COMMANDS)
 def test_commands_that_need_a_quorum_end_with_3(answers: dict[str, Any], command: str) -> None:
     """Each prints one error message and exits with status 3."""
@@ -89,6 +91,7 @@ def test_commands_that_need_a_quorum_end_with_3(answers: dict[str, Any], command
     assert done.stdout == ""
 
 
+@before_merge
 @pytest.mark.parametrize("name", REQUESTS)
 def test_http_that_needs_a_quorum_is_503(answers: dict[str, Any], name: str) -> None:
     """The answer is etcd's error 300, within the gateway's own timeout."""

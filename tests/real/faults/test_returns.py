@@ -16,7 +16,7 @@ from ...waiting import wait_until
 from ..namespaces import Apart, missing, voters_apart
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 
 @pytest.fixture(scope="module")

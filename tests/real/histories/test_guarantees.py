@@ -16,8 +16,6 @@ from ..member_faults import FAULTS, inject
 from ..members import Machines, Members
 from .workload import Workload
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.fixture(scope="module")
 def members(etcd_machines: Machines) -> Iterator[Members]:

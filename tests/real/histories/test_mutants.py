@@ -15,8 +15,6 @@ from ..members import Machines, Members
 from . import mutants
 from .workload import Workload
 
-pytestmark = pytest.mark.thorough
-
 OF_WATCHES = {
     mutants.reversed_history: Guarantee.ORDERED,
     mutants.repeated_event: Guarantee.UNIQUE,

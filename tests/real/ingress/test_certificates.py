@@ -17,7 +17,7 @@ from ..cluster import STAYS
 from ..network.site import Site, missing, running_site
 from ..pebble import CURRENT, Pebble, pebble
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 VOTERS, AGENT = (1, 2, 3), 4
 MACHINES = (*VOTERS, AGENT)

@@ -24,7 +24,7 @@ from ..cluster import STAYS, Cluster, run_argosy, running, signal_process
 from . import backend
 from .clients import Traffic, event_stream, finish, get, hold, needs_haproxy, websocket
 
-pytestmark = [needs_haproxy, pytest.mark.thorough]
+pytestmark = [needs_haproxy]
 
 
 def unit_file(route: str, version: int = 1, more: str = "") -> str:

@@ -16,7 +16,7 @@ from ..network import clients
 from ..network.site import Site, missing, running_site
 from .test_keepalived import needs_keepalived
 
-pytestmark = [needs_keepalived, pytest.mark.thorough]
+pytestmark = [needs_keepalived]
 ADDRESS = "10.77.0.100"
 WEB = f"""\
 [Service]

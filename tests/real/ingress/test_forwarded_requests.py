@@ -114,10 +114,16 @@ def with_chromium(shop: Shop, version: str) -> int:
 
 Order = Callable[[Shop, str], int]
 each_version = pytest.mark.parametrize("version", ["1.1", "2"])
-each_client = pytest.mark.parametrize("order", [with_curl, pytest.param(with_chromium, marks=pytest.mark.thorough)])
+each_client = pytest.mark.parametrize("order", [with_curl, with_chromium])
 
 
-@pytest.fixture(scope="module", params=["installed", pytest.param("3", marks=pytest.mark.thorough)])
+@pytest.fixture(
+    scope="module",
+    params=[
+        "installed",
+        pytest.param("3", marks=pytest.mark.thorough("It repeats the test with HAProxy 3, which must be downloaded.")),
+    ],
+)
 def ingress(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[Ingress]:
     with ExitStack() as stack:
         yield Ingress(tmp_path_factory.mktemp("haproxy"), stack, version_3() if request.param == "3" else SEARCH_PATH)
@@ -154,7 +160,6 @@ def test_a_post_is_not_repeated_if_its_instance_crashes(
     assert (logged.method, logged.client, logged.instance) == ("POST", "127.0.0.1", f"127.0.0.1:{shop.server_port}")
 
 
-@pytest.mark.thorough
 @each_version
 @each_client
 def test_a_post_is_not_repeated_if_its_machine_is_lost(
@@ -169,7 +174,6 @@ def test_a_post_is_not_repeated_if_its_machine_is_lost(
     assert [one.method for one in shop.ingress.requests(route=shop.host) if one.reason].count("POST") == 1
 
 
-@pytest.mark.thorough
 @each_version
 @each_client
 def test_a_post_finishes_although_its_stopping_instance_accepts_no_more(
@@ -229,6 +233,7 @@ def test_by_default_a_client_that_has_closed_its_side_gets_its_answer(shop: Shop
         assert client.recv(12) == b"HTTP/1.1 200"
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_a_port_counts_as_open_only_after_a_check_has_connected(ingress: Ingress) -> None:
     port = unused_port()
     ingress.route("late.test")

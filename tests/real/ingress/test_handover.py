@@ -29,7 +29,13 @@ pytestmark = needs_haproxy
 ORDER = b"order" * 200_000
 
 
-@pytest.fixture(scope="module", params=["installed", pytest.param("3", marks=pytest.mark.thorough)])
+@pytest.fixture(
+    scope="module",
+    params=[
+        "installed",
+        pytest.param("3", marks=pytest.mark.thorough("It repeats the test with HAProxy 3, which must be downloaded.")),
+    ],
+)
 def search_path(request: pytest.FixtureRequest) -> str:
     return version_3() if request.param == "3" else SEARCH_PATH
 
@@ -72,7 +78,6 @@ def test_a_post_waits_for_the_next_instance_and_arrives_once(ingress: Ingress) -
     assert [haproxy.instance_of(name) for (name,) in servers] == [haproxy.HOLD, "next"]
 
 
-@pytest.mark.thorough
 def test_it_also_waits_until_that_instance_listens(ingress: Ingress) -> None:
     reply, port = waiting_post(ingress, "slow.test"), unused_port()
     ingress.servers["slow.test"] = frozenset({Server("slow", "127.0.0.1", port)})
@@ -82,7 +87,6 @@ def test_it_also_waits_until_that_instance_listens(ingress: Ingress) -> None:
     assert reply.result(PATIENCE_S).seen["name"] == "slow"
 
 
-@pytest.mark.thorough
 def test_a_held_request_outlives_reloads(ingress: Ingress) -> None:
     reply = waiting_post(ingress, "reloaded.test", ORDER)
     for number in range(3):
@@ -127,7 +131,6 @@ def test_a_paused_route_finishes_its_requests_and_forwards_each_new_one_once(
     assert sorted(ingress.backend("healthy").bodies) == [b"", ORDER, b"x"]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("limit", "value"), [("HOLD_S", 3), ("LAPSE_S", 3), ("HELD_MAX", 0)])
 def test_a_paused_request_is_forwarded_at_each_limit_without_the_host(
     tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
@@ -142,6 +145,7 @@ def test_a_paused_request_is_forwarded_at_each_limit_without_the_host(
         assert alone.backend("healthy").bodies == [b"order"]
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_a_post_that_an_instance_has_read_is_not_repeated(ingress: Ingress) -> None:
     ingress.held.add("once.test")
     ingress.route("once.test", "a", "b")
@@ -149,7 +153,6 @@ def test_a_post_that_an_instance_has_read_is_not_repeated(ingress: Ingress) -> N
     assert ingress.backend("a").bodies + ingress.backend("b").bodies == [b"order"]
 
 
-@pytest.mark.thorough
 def test_held_requests_fail_when_no_instance_is_expected_any_more(ingress: Ingress) -> None:
     reply = waiting_post(ingress, "over.test")
     ingress.held.remove("over.test")
@@ -157,7 +160,6 @@ def test_held_requests_fail_when_no_instance_is_expected_any_more(ingress: Ingre
     assert reply.result(PATIENCE_S).status == 503
 
 
-@pytest.mark.thorough
 def test_the_wait_is_bounded_without_the_host(
     tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -171,7 +173,6 @@ def test_the_wait_is_bounded_without_the_host(
         assert time.monotonic() - begun > 1
 
 
-@pytest.mark.thorough
 def test_a_full_waiting_room_refuses_further_requests(
     tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,7 +185,6 @@ def test_a_full_waiting_room_refuses_further_requests(
         assert post(alone, "full.test").status == 503
 
 
-@pytest.mark.thorough
 def test_held_requests_leave_connections_for_other_routes(
     tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -204,7 +204,6 @@ def test_held_requests_leave_connections_for_other_routes(
         assert post(alone, "well.test").status == 200
 
 
-@pytest.mark.thorough
 def test_without_lua_nothing_is_held(tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     whole = haproxy.configuration
     monkeypatch.setattr(haproxy, "configuration", lambda *given: whole(*given).replace("feature(LUA)", "0"))
@@ -217,7 +216,7 @@ def test_without_lua_nothing_is_held(tmp_path: Path, search_path: str, monkeypat
         assert post(alone, "plain.test").status == 200
 
 
-@pytest.mark.parametrize("is_reloaded", [False, pytest.param(True, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("is_reloaded", [False, True])
 @pytest.mark.parametrize("opened", [websocket, event_stream])
 def test_streams_are_not_waited_for_and_end_with_the_stop(
     ingress: Ingress, opened: Callable[[int, str], socket.socket], is_reloaded: bool
@@ -258,7 +257,6 @@ def lose(ingress: Ingress, host: str, server: Server, is_removed_first: bool) ->
     ingress.apply()
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_removed_first", [False, True])
 def test_the_instance_of_a_lost_machine_serves_if_it_answers(ingress: Ingress, is_removed_first: bool) -> None:
     host = f"kept{is_removed_first:d}.test"
@@ -268,7 +266,6 @@ def test_the_instance_of_a_lost_machine_serves_if_it_answers(ingress: Ingress, i
     assert ingress.apply().reloads == reloads
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_removed_first", [False, True])
 def test_no_request_enters_an_idle_connection_to_a_dead_machine(ingress: Ingress, is_removed_first: bool) -> None:
     """A socket with a full backlog drops new connections without an answer, as a dead machine does."""

@@ -31,7 +31,7 @@ from ...waiting import PATIENCE_S, wait_until
 from .clients import Client, Traffic, finish, get, hold, needs_haproxy, tls_socket, websocket
 from .driven import Ingress
 
-pytestmark = needs_haproxy
+pytestmark = [needs_haproxy, pytest.mark.slow("It checks against HAProxy itself, and needs no cluster.")]
 
 
 @pytest.fixture(scope="module")
@@ -269,7 +269,7 @@ def test_a_dead_instance_is_avoided_without_any_help(ingress: Ingress) -> None:
     wait_until("the checks to fail", lambda: ingress.statistics().routes["failover.test"].servers_up == 1)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It waits for a real time limit.")
 def test_requests_that_wait_for_a_lost_instance_are_ended(ingress: Ingress) -> None:
     """A socket with a full backlog drops new connections without an answer, as a lost machine does."""
     with socket.create_server(("127.0.0.1", 0), backlog=0) as silent:

@@ -38,7 +38,7 @@ from .driven import Ingress
 needs_keepalived = pytest.mark.skipif(
     not shutil.which("keepalived", path=SEARCH_PATH), reason="apt-get install keepalived"
 )
-pytestmark = [needs_haproxy, needs_keepalived, pytest.mark.thorough]
+pytestmark = [needs_haproxy, needs_keepalived]
 
 
 class Member:

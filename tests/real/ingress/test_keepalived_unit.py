@@ -15,7 +15,7 @@ from ..cluster import output_of
 from .test_keepalived import needs_keepalived
 
 _MISSING = missing() or namespaces.missing()
-pytestmark = [needs_keepalived, pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [needs_keepalived, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 
 @pytest.mark.usefixtures("own_network")

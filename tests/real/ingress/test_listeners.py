@@ -31,11 +31,17 @@ from .clients import Client, get, needs_haproxy, tls_socket
 from .driven import Ingress, version_3
 from .test_haproxy import bundle, trust
 
-pytestmark = needs_haproxy
+pytestmark = [needs_haproxy, pytest.mark.slow("It checks against HAProxy itself, and needs no cluster.")]
 PROXY, BALANCER, STRANGER = "127.0.0.2", "127.0.0.3", "127.0.0.1"
 
 
-@pytest.fixture(scope="module", params=["installed", pytest.param("3", marks=pytest.mark.thorough)])
+@pytest.fixture(
+    scope="module",
+    params=[
+        "installed",
+        pytest.param("3", marks=pytest.mark.thorough("It repeats the test with HAProxy 3, which must be downloaded.")),
+    ],
+)
 def ingress(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ingress]:
     with ExitStack() as stack:
         made = Ingress(tmp_path_factory.mktemp("haproxy"), stack, version_3() if request.param == "3" else SEARCH_PATH)
@@ -264,7 +270,6 @@ def test_the_log_outlasts_reloads_and_the_host_process(ingress: Ingress) -> None
     assert [(one.path, one.client) for one in wait_until("both", both)] == [("/before", STRANGER), ("/after", STRANGER)]
 
 
-@pytest.mark.thorough
 def test_the_log_is_bounded_and_errors_outlast_other_requests(ingress: Ingress) -> None:
     get(ingress.http, "empty.test/failed")
     get(ingress.http, "forgotten.test")

@@ -24,7 +24,7 @@ pytestmark = [needs_haproxy, pytest.mark.skipif(bool(missing()), reason=missing(
 HOST = "shop.test"
 
 
-@pytest.mark.parametrize("version", [2, pytest.param(3, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("version", [2, 3])
 @pytest.mark.parametrize("kind", ["http", "tcp"])
 def test_haproxy_spares_distant_instances_until_the_near_one_is_down(tmp_path, kind, version):
     with ExitStack() as stack:
@@ -57,6 +57,7 @@ def test_haproxy_spares_distant_instances_until_the_near_one_is_down(tmp_path, k
         assert answers(20).keys() == {"a", "b", "c"}
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 @pytest.mark.parametrize("per_machine", [1, translation.POOLED_FROM])
 def test_a_virtual_address_leads_to_distant_instances_only_for_lack_of_near_ones(per_machine):
     address = "10.160.0.1"

@@ -24,7 +24,7 @@ from .driven import Ingress, version_3
 from .test_haproxy import bundle, trust
 from .test_listeners import curl
 
-pytestmark = needs_haproxy
+pytestmark = [needs_haproxy, pytest.mark.slow("It checks against HAProxy itself, and needs no cluster.")]
 BALANCER, VISITOR = "127.0.0.3", "127.0.0.9"
 OWN, TERMINATED = bundle("own.test"), bundle("secure.test")
 
@@ -39,7 +39,13 @@ class OwnProxy(Backend):
             super().finish_request(encrypted, address)
 
 
-@pytest.fixture(scope="module", params=["installed", pytest.param("3", marks=pytest.mark.thorough)])
+@pytest.fixture(
+    scope="module",
+    params=[
+        "installed",
+        pytest.param("3", marks=pytest.mark.thorough("It repeats the test with HAProxy 3, which must be downloaded.")),
+    ],
+)
 def ingress(request, tmp_path_factory) -> Iterator[Ingress]:
     folder = tmp_path_factory.mktemp("haproxy")
     (folder / "own.pem").write_bytes(OWN)

@@ -19,7 +19,7 @@ from .test_route_options import login, users
 
 __all__ = ["mixed"]
 needs_lego = pytest.mark.skipif(not shutil.which("lego"), reason="apt-get install lego")
-pytestmark = [needs_haproxy, needs_lego, pytest.mark.thorough]
+pytestmark = [needs_haproxy, needs_lego]
 
 
 def test_a_machine_that_rolls_back_serves_nothing_without_its_protection(mixed: MixedCluster, tmp_path: Path) -> None:

@@ -22,7 +22,6 @@ from ..network import clients
 from ..network.site import missing, running_site
 from ..provider import ADDRESS, ENDPOINT, Provider
 
-pytestmark = pytest.mark.thorough
 HOST = "shop.example.com"
 WEB = f"""\
 [Service]

@@ -32,11 +32,17 @@ from .clients import Traffic, finish, get, hold, needs_haproxy
 from .driven import Ingress, version_3
 from .test_haproxy import bundle, trust
 
-pytestmark = [needs_haproxy, pytest.mark.thorough]
+pytestmark = [needs_haproxy, pytest.mark.slow("It checks against HAProxy itself, and needs no cluster.")]
 OTHER = "127.0.0.9"
 
 
-@pytest.fixture(scope="module", params=["installed", "3"])
+@pytest.fixture(
+    scope="module",
+    params=[
+        "installed",
+        pytest.param("3", marks=pytest.mark.thorough("It repeats the test with HAProxy 3, which must be downloaded.")),
+    ],
+)
 def ingress(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ingress]:
     with ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
         patch.setattr(driver, "RELOAD_GAP_S", 0.0)

@@ -22,7 +22,7 @@ from ..network.site import missing
 from .clients import needs_haproxy
 from .driven import Ingress, version_3
 
-pytestmark = [needs_haproxy, pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [needs_haproxy, pytest.mark.skipif(bool(missing()), reason=missing())]
 ROUTE = "shop.test"
 
 

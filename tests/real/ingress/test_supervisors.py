@@ -21,7 +21,7 @@ from ..cluster import port_offset, run_argosy, running, signal_process
 from .clients import Client, get, needs_haproxy
 from .test_cluster import argosy, ports, unit_file, workers
 
-pytestmark = [needs_haproxy, pytest.mark.thorough]
+pytestmark = [needs_haproxy]
 #: It keeps only the right to read: Python may be installed in root's home.
 AS_NOBODY = ("setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups")
 AS_NOBODY += ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")

@@ -17,7 +17,7 @@ from ..debian import DebianMachine, build_package, download
 from ..namespaces import Network
 
 _MISSING = booted.missing() or namespaces.missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 HEALTH = ("curl", "-s", "--max-time", "5", "http://127.0.0.1:4001/health")
 

@@ -60,7 +60,6 @@ def test_the_demo_runs(installed: Path, tmp_path: Path) -> None:
     assert processes_of(tmp_path / CLUSTER) == []
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(bool(missing()), reason=missing())
 def test_the_demo_runs_in_containers(installed: Path, tmp_path: Path) -> None:
     """The same eight units as containers, which read the store at the engine's bridge; nothing is left."""
@@ -73,7 +72,6 @@ def test_the_demo_runs_in_containers(installed: Path, tmp_path: Path) -> None:
     assert str(tmp_path) not in Path("/proc/self/mountinfo").read_text()
 
 
-@pytest.mark.thorough
 def test_machines_update_themselves_and_roll_back_a_broken_version(installed: Path, tmp_path: Path) -> None:
     """A signed release is installed on one machine at a time, under the lock, and no client request fails."""
     (tmp_path / CLUSTER).mkdir()
@@ -87,7 +85,6 @@ def test_machines_update_themselves_and_roll_back_a_broken_version(installed: Pa
     assert (tmp_path / CLUSTER / "notes").exists()
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("demo", "number"), [("demo", signal.SIGTERM), ("demo-update", signal.SIGHUP)])
 def test_a_demo_that_a_signal_ends_stops_its_cluster(demo: str, number: int, tmp_path: Path) -> None:
     with port_offset(3) as offset:
@@ -120,7 +117,6 @@ def test_an_installation_copies_the_examples_and_overwrites_nothing(installed: P
     assert "examples exists and is not an empty folder" in again.stderr
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("demo", ["demo", "demo-update"])
 def test_a_demo_leaves_the_cluster_of_a_user_alone(demo: str, one_machine: Cluster) -> None:
     host = one_machine.host_pid("m1")
@@ -130,7 +126,6 @@ def test_a_demo_leaves_the_cluster_of_a_user_alone(demo: str, one_machine: Clust
     assert one_machine.context.exists()
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("demo", ["demo", "demo-update"])
 def test_a_demo_names_the_folder_that_it_cannot_create(demo: str, tmp_path: Path) -> None:
     (tmp_path / "file").touch()

@@ -30,6 +30,7 @@ from .. import engine
 from ..cluster import argosy_command, environment
 from ..namespaces import Network, missing
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 #: Commands that are not run here, by their beginning, and why.
 ELSEWHERE = {
     "make demo": "tests/real/install/test_demo.py plays it",
@@ -66,7 +67,7 @@ WITH_CLUSTER = {
 }
 #: Pages that go on with the cluster of install.md, in this order.
 RUNBOOKS = [ROOT / "docs" / "guides" / name for name in ("machines.md", "recovery.md")]
-#: The page that `make test` runs.  `make test-all` runs all.
+#: The page that the merge check runs.  `make test-all` runs all.
 TOUR = ROOT / "docs" / "start" / "tour.md"
 #: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
 TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
@@ -242,11 +243,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
 
 @pytest.mark.parametrize(
     "page",
-    [
-        pytest.param(page, marks=() if page == TOUR else pytest.mark.thorough)
-        for page in PAGES
-        if page not in (TUTORIAL, STORAGE, *RUNBOOKS) and not all(map(elsewhere, commands(page)))
-    ],
+    [page for page in PAGES if page not in (TUTORIAL, STORAGE, *RUNBOOKS) and not all(map(elsewhere, commands(page)))],
     ids=lambda page: page.name,
 )
 def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
@@ -269,12 +266,14 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
             machines.run(command)
 
 
+@before_merge
 def test_no_exception_outlives_its_command() -> None:
     """Each entry must match a command on some page."""
     reasons = {elsewhere(command) for page in PAGES for command in commands(page)}
     assert not set(ELSEWHERE.values()) - reasons
 
 
+@before_merge
 def test_the_unit_file_in_the_tour_is_the_example() -> None:
     """It is shown, and submitted from the folder of examples."""
     assert (ROOT / "examples" / "hello" / "hello@.service").read_text() in TOUR.read_text()

@@ -69,7 +69,6 @@ def follow_the_tutorial(folder: Path, port: int) -> None:
                 assert f"Route={HOST}" in done.stdout
 
 
-@pytest.mark.thorough
 @pytest.mark.timeout(2 * DEMO_S)
 def test_the_demo_and_the_tutorial_work_and_leave_nothing_behind(tmp_path: Path) -> None:
     if reason := missing() or missing_for_storage():
@@ -94,6 +93,7 @@ def test_the_demo_and_the_tutorial_work_and_leave_nothing_behind(tmp_path: Path)
     assert not (tmp_path / play.FOLDER).exists()
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_the_demo_says_that_it_needs_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr(signal, "signal", lambda *_: None)

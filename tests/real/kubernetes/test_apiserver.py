@@ -17,8 +17,6 @@ from ..members import Machines, Members
 from .apiserver import ApiServer, Client, pod_template, revision_of
 from .workload import Workload
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.fixture(scope="module")
 def members(etcd_machines: Machines) -> Iterator[Members]:

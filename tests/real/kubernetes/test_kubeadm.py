@@ -8,7 +8,6 @@ from functools import partial
 from http.client import HTTPConnection
 from typing import Any
 
-import pytest
 import yaml
 
 from cli.demo.lab.machine import Machine
@@ -19,8 +18,6 @@ from ...conformance.environment import etcd_under_test
 from ...waiting import wait_until
 from ..members import Machines, Members, Program
 from .apiserver import VERSION, ApiServer, Client, pod_template, program
-
-pytestmark = pytest.mark.thorough
 
 
 def init_phase(machine: Machine, etcd: dict[str, Any], *words: str) -> str:

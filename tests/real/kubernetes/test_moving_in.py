@@ -6,8 +6,6 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from ... import real_etcd
 from ...conformance.environment import etcd_under_test
 from ...waiting import wait_until
@@ -15,8 +13,6 @@ from ..cluster import argosy_command
 from ..load import b64
 from ..members import Machines, Members, long_options
 from .apiserver import ApiServer, Client, pod_template, revision_of
-
-pytestmark = pytest.mark.thorough
 
 NAMESPACE = "/api/v1/namespaces/shop"
 WIDGETS = "/apis/example.test/v1/namespaces/shop/widgets"

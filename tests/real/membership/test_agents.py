@@ -169,7 +169,6 @@ def test_a_large_answer_passes_an_agent_in_pieces(hosts: AgentHosts) -> None:
         assert agent.get("/agents/large/", "/agents/large0") == pairs
 
 
-@pytest.mark.thorough
 def test_an_agent_holds_no_large_answer_whole(hosts: AgentHosts) -> None:
     """Four lists of 60 MB at once: over gRPC, as JSON, of v2, and one whose client leaves."""
     pairs = [(f"/agents/lists/{number:02d}", "x" * 1_000_000) for number in range(60)]
@@ -223,7 +222,6 @@ def test_an_operator_who_asks_an_agent_is_answered_by_a_voter(hosts: AgentHosts)
     assert done.returncode == 0 and len(json.loads(done.stdout)) == 5, done.stderr
 
 
-@pytest.mark.thorough
 def test_an_agent_survives_the_restart_of_the_actors_that_serve_it(hosts: AgentHosts) -> None:
     """The agent servers and relays of all voters are killed, and the agent's own actors.
 
@@ -244,7 +242,6 @@ def test_an_agent_survives_the_restart_of_the_actors_that_serve_it(hosts: AgentH
     assert hosts.argosy("unit", "destroy", "later").returncode == 0
 
 
-@pytest.mark.thorough
 def test_agents_are_unaffected_by_the_death_of_a_voter(hosts: AgentHosts) -> None:
     """Each voter is killed in turn, including the leader: units stay, and the agent's API keeps working."""
     hosts.submit("steady", "MachineID=h5")
@@ -269,7 +266,6 @@ def test_agents_are_unaffected_by_the_death_of_a_voter(hosts: AgentHosts) -> Non
     assert hosts.asked_by(4) + hosts.asked_by(5) >= 2  # each was on one of the three
 
 
-@pytest.mark.thorough
 def test_a_lost_agents_units_move_and_it_comes_back(hosts: AgentHosts) -> None:
     """Its machine's processes die with it; what ran there runs elsewhere, and it is used again."""
     hosts.submit("free", "[X-Argosy]\nAffinity=machine=h4:10")
@@ -284,7 +280,6 @@ def test_a_lost_agents_units_move_and_it_comes_back(hosts: AgentHosts) -> None:
     wait_until("its unit to be back", lambda: hosts.runs_on("pinned") == "h4")
 
 
-@pytest.mark.thorough
 def test_a_removed_agent_is_notified_and_refused(hosts: AgentHosts) -> None:
     """Its certificate is still valid, but the agent server knows that it was removed."""
     hosts.argosy("unit", "destroy", "steady")

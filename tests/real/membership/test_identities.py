@@ -15,7 +15,6 @@ from ...waiting import PATIENCE_S, wait_until
 from ..cluster import request, run_argosy
 from ..hosts import Hosts
 
-pytestmark = pytest.mark.thorough
 EVERYBODY = ["h1", "h2", "h3", "h4"]
 
 

@@ -38,12 +38,10 @@ def start(hosts: Apart, name: str, text: str) -> None:
     hosts.ok("unit", "start", str(path))
 
 
-@pytest.mark.thorough
 def test_an_interface_name_resolves_to_its_ipv6_address(hosts: Apart) -> None:
     assert [row["address"] for row in hosts.json("machine", "list")] == ["[fd77::1]:7001", "[fd77::2]:7001"]
 
 
-@pytest.mark.thorough
 def test_a_healthy_unit_is_reached_at_the_address_that_it_is_announced_with(hosts: Apart) -> None:
     site = hosts.folder / "site"
     site.mkdir()
@@ -63,7 +61,6 @@ def test_a_healthy_unit_is_reached_at_the_address_that_it_is_announced_with(host
     assert subprocess.check_output(fetch, text=True) == "over IPv6\n"
 
 
-@pytest.mark.thorough
 def test_a_unit_reaches_the_store_at_its_endpoint(hosts: Apart) -> None:
     hosts.ok("kv", "put", "/greeting", "hello")
     start(

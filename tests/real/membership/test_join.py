@@ -18,7 +18,6 @@ def hosts(tmp_path: Path) -> Iterator[Hosts]:
         yield made
 
 
-@pytest.mark.thorough
 def test_a_cluster_grows_by_tokens_and_loses_its_founder(hosts: Hosts) -> None:
     """One voter becomes three; writes continue without the founder; a used token is refused."""
     hosts.found()
@@ -50,7 +49,6 @@ def _refusal(hosts: Hosts, token: str) -> str:
     return late.stderr
 
 
-@pytest.mark.thorough
 def test_an_agent_joins_without_a_vote(hosts: Hosts) -> None:
     """``--role agent``: it runs units and never counts for the quorum."""
     hosts.found()
@@ -63,7 +61,6 @@ def test_an_agent_joins_without_a_vote(hosts: Hosts) -> None:
     hosts.ok("unit", "destroy", "sleep")
 
 
-@pytest.mark.thorough
 def test_an_agent_keeps_the_name_and_metadata_it_joined_with(hosts: Hosts) -> None:
     """Started with another name or metadata, it says what to do instead of never becoming ready."""
     hosts.found()

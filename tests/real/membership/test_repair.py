@@ -8,8 +8,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-
 from brain import wal
 
 from ...waiting import PATIENCE_S, wait_until
@@ -79,7 +77,6 @@ def test_a_snapshot_is_saved_and_restored_elsewhere(cluster: Cluster, tmp_path: 
             assert put.json()["node"]["modifiedIndex"] > index + 900_000
 
 
-@pytest.mark.thorough
 def test_a_restored_backup_brings_its_services_back(cluster: Cluster, tmp_path: Path) -> None:
     """No further command is needed although every machine of the backup is lost; unplaced units are reported."""
     cluster.await_whole()
@@ -110,7 +107,6 @@ def test_a_restored_backup_brings_its_services_back(cluster: Cluster, tmp_path: 
             assert run_argosy(tmp_path, *context, "unit", "destroy", "web@1", "web@2", "web@3").returncode == 0
 
 
-@pytest.mark.thorough
 def test_a_damaged_backup_is_refused(cluster: Cluster, tmp_path: Path) -> None:
     """The error names the file and the offset, and nothing is created."""
     cluster.await_whole()
@@ -127,7 +123,6 @@ def test_a_damaged_backup_is_refused(cluster: Cluster, tmp_path: Path) -> None:
     assert not home.exists()
 
 
-@pytest.mark.thorough
 def test_a_host_with_a_damaged_log_is_rebuilt_from_the_others(cluster: Cluster) -> None:
     """It reports the damage; with ``--resync`` it gives up its vote, and gets the vote and all keys again."""
     cluster.await_whole()
@@ -161,7 +156,6 @@ def test_a_host_with_a_damaged_log_is_rebuilt_from_the_others(cluster: Cluster) 
     assert read_all(cluster.client_port(2), "resync") == written
 
 
-@pytest.mark.thorough
 def test_a_cluster_is_recovered_from_its_last_host(fresh_cluster: Cluster) -> None:
     """Recovery is refused while a majority is reachable, or without the host's name; it loses no known write."""
     cluster = fresh_cluster

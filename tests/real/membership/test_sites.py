@@ -17,7 +17,7 @@ from ...waiting import wait_until
 from ..namespaces import Apart, Network, missing
 
 _MISSING = missing() or ("" if shutil.which("wireguard-go") else "apt-get install wireguard-tools wireguard-go")
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 #: Seconds between a site and the relay, one way.
 DELAY_S = 0.04

@@ -17,7 +17,6 @@ from ..standalone_ceph import install
 from .databases import COMMITS, CONTROL, DEFAULT, SQLITE, UPLOADS, mounted, postgres
 from .user_mode import CUT_POWER, UserModeMachine
 
-pytestmark = pytest.mark.thorough
 HERE = Path(__file__).parent
 
 

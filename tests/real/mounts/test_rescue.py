@@ -5,14 +5,10 @@ from __future__ import annotations
 import os
 import subprocess
 
-import pytest
-
 from kernel.replicated import Stored
 
 from ..standalone_ceph import ROOT
 from .test_volumes import mounted
-
-pytestmark = pytest.mark.thorough
 
 
 def test_volumes_that_were_never_unmounted_are_rescued(ceph, machine, tmp_path) -> None:

@@ -26,7 +26,6 @@ from runners.ceph.clients.volumes import CephVolumes
 from ...waiting import wait_until
 from ..network.current_engine import unpacked
 
-pytestmark = pytest.mark.thorough
 MIB = 1 << 20
 only_block = pytest.mark.parametrize("volume", ["block"], indirect=True)
 

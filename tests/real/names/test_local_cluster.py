@@ -16,6 +16,7 @@ from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, processes_of, running
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_the_settings_of_the_resolver() -> None:
     def settings(**flags: object) -> tuple[object, object]:
         config = load(None, {"data-dir": "/data", **flags})
@@ -32,7 +33,6 @@ def test_the_settings_of_the_resolver() -> None:
             settings(dns_forward=servers)
 
 
-@pytest.mark.thorough
 def test_names_lead_to_the_instances(tmp_path: Path) -> None:
     with running(tmp_path, 1) as cluster:
 

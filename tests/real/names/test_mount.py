@@ -18,6 +18,7 @@ from runners.systemd import unit_file
 from ...waiting import wait_until
 from ..booted import Booted, missing
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 #: Run in a mount namespace of the test, whose mounts are shared as on a machine with systemd.
 MACHINE = """
 import os, subprocess, sys
@@ -59,7 +60,7 @@ def test_systemd_mounts_it(argv: list[str], keys: tuple[tuple[str, str], ...], i
     assert (line in text, "BindReadOnlyPaths" in text) == (is_mounted, is_mounted)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It boots a machine.")
 @pytest.mark.skipif(bool(missing()), reason=missing())
 def test_a_service_of_the_real_systemd_sees_it(tmp_path: Path) -> None:
     (shared := tmp_path / "shared").mkdir()

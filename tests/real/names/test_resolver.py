@@ -33,6 +33,9 @@ from runners.units.labels import kill_marked
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import processes_of
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
+thorough = pytest.mark.thorough("It waits for name servers that do not answer.")
+
 
 def service(address: str, *instances: str) -> Service:
     ports = (ServicePort("pg", "tcp", 5432, 15432),)
@@ -166,7 +169,7 @@ def test_other_names_are_forwarded_past_a_dead_server(host: Host, upstream: Upst
     assert not {"db.", "db.internal."} & set(upstream.asked)
 
 
-@pytest.mark.thorough
+@thorough
 def test_only_the_upstream_server_can_deny_a_name_of_a_cloud(host: Host) -> None:
     codes = [host.ask(f"{label}.cloud.internal").rcode() for label in ("slow", "failing", "silent", "absent")]
     assert codes == [Rcode.NOERROR, Rcode.SERVFAIL, Rcode.SERVFAIL, Rcode.NXDOMAIN]
@@ -316,7 +319,7 @@ class SlowUpstream(asyncio.DatagramProtocol):
             )
 
 
-@pytest.mark.thorough
+@thorough
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can enlarge the buffers of sockets")
 def test_a_thousand_lookups_succeed_while_another_application_waits_for_a_dead_domain(tmp_path: Path) -> None:
     upstream = ("127.0.0.1", unused_port())

@@ -19,7 +19,7 @@ from ..cluster import STAYS
 from ..network import clients, images
 from ..network.site import Site, missing, running_site
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.timeout(900)]
 
 #: Opens a connection, says so, and waits for data that never comes.
 IDLE_CLIENT = """

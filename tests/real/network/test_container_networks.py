@@ -12,7 +12,7 @@ from ..cluster import run_argosy
 from . import images
 from .site import Site, missing, running_site
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 #: Seconds after which a connection counts as blocked; each test first shows that an allowed one works.
 BLOCKED_S = "1"
 _KEEPS = "[Service]\nRestart=always\n[X-Argosy]\nOnPartition=keep\n"

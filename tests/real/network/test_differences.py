@@ -25,7 +25,11 @@ from .packets import CONFIG, GATEWAY, SUBNET, Router, nft, routing
 from .site import missing
 
 _MISSING = missing()
-pytestmark = [pytest.mark.soak, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.skipif(bool(_MISSING), reason=_MISSING),
+    pytest.mark.slow("It checks what the simulator replaces, and needs no cluster."),
+]
 FEW = settings(max_examples=repeats(8, 100), deadline=None)
 
 MEMBERS = [f"10.128.{machine}.{host}" for machine in range(3) for host in (2, 4)]

@@ -23,7 +23,7 @@ from ...mock_session import mock_session
 from ..namespaces import Apart, Network, missing
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 
 @pytest.fixture

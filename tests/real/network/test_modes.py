@@ -10,7 +10,7 @@ import pytest
 from .site import missing
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 MACHINE = """
 mount -n -t tmpfs tmpfs /run

@@ -20,7 +20,7 @@ from .machine import Machine
 from .site import ENGINE, Site, missing
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 UNIT = """[Container]
 Image={image}

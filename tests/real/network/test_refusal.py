@@ -13,6 +13,7 @@ from runners.storage_watch import Firewall
 
 from ..namespaces import Network, missing
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 #: Says each line that a client sends, and acknowledges it.
 SERVER = """
 import socket, threading

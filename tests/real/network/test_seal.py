@@ -14,7 +14,7 @@ from .escapes import Escapes, container
 from .site import missing, running_site
 from .test_container_networks import get
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 @pytest.fixture(scope="module")

@@ -21,7 +21,7 @@ from .clients import Steady
 from .site import ENGINES, Site, missing, running_site
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 HOST = "shop.test"
 UNIT = """\

@@ -14,7 +14,7 @@ from ...waiting import wait_until
 from .site import Site, missing, running_site
 from .test_container_networks import is_blocked, server
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 LARGE = """\
 from fleet.cluster import leases

@@ -14,7 +14,6 @@ import pytest
 from ...waiting import wait_until
 from ..cluster import Cluster, argosy_command, environment, running
 
-pytestmark = pytest.mark.thorough
 #: Ctrl-T writes the line into a file, and clears it.
 START = """
 eval "$(_ARGOSY_COMPLETE=bash_source argosy)"

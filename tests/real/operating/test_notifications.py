@@ -11,7 +11,7 @@ from ...recipients import TOKEN, Mailbox, Webhook, mailbox, webhook
 from ...waiting import wait_until
 from ..cluster import Cluster, processes_of, run_argosy
 
-pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("ignore:Session.login_data:DeprecationWarning")]
+pytestmark = [pytest.mark.filterwarnings("ignore:Session.login_data:DeprecationWarning")]
 
 
 @pytest.fixture(scope="module")

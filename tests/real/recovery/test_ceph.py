@@ -18,11 +18,7 @@ from runners.ceph.servers.last_copy import LastCopy
 
 from ..storage.lab import GIB, Lab, ceph_of, laboratory
 
-pytestmark = [
-    pytest.mark.thorough,
-    pytest.mark.timeout(1200),
-    pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root"),
-]
+pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
 LOST_CLIENT = "127.0.0.3:0/7"
 
 

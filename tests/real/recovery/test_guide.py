@@ -13,7 +13,7 @@ from ...waiting import wait_until
 from ..network.site import missing
 from .guestbook import NEVER, Guestbook, servers
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ from ..apps.project import RELEASE_S
 from ..storage.site import await_storage, ceph, ceph_config, missing
 from .guestbook import Guestbook, Servers, servers
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(3600), pytest.mark.skipif(bool(missing()), reason=missing())]
 ONE_COPY = "the replicated volumes have only one copy"
 
 

@@ -22,6 +22,7 @@ from ...recipients import TOKEN, webhook
 from ...waiting import wait_until
 from ..cluster import Cluster, request, run_argosy, running
 
+before_merge = pytest.mark.slow("It checks a guard, and adds little to the merge check.")
 #: A user without any right.
 NOBODY = 65534
 UNIT = {"desiredState": "launched", "options": [{"section": "Service", "name": "ExecStart", "value": "/bin/true"}]}
@@ -37,6 +38,7 @@ def _put_requests(cluster: Cluster) -> int:
     return int(float(found[0].split()[-1])) if found else 0
 
 
+@before_merge
 @as_root
 def test_a_caller_that_hangs_up_is_not_root(cluster: Cluster) -> None:
     """The kernel lists a closed connection with user 0."""
@@ -61,6 +63,7 @@ def test_a_caller_that_hangs_up_is_not_root(cluster: Cluster) -> None:
     cluster.destroy("after")
 
 
+@before_merge
 @pytest.mark.parametrize(
     ("method", "path", "body"),
     [
@@ -100,6 +103,7 @@ def _ask(cluster: Cluster, method: str, path: str, body: object, **headers: str)
         connection.close()
 
 
+@before_merge
 def test_unauthenticated_listeners_serve_what_applications_need(cluster: Cluster) -> None:
     """Keys, members, status, alarms, the fleet's states and machines, health, metrics and the web page."""
     for path in ("/v2/members", "/v2/machines", "/fleet/v1/state", "/fleet/v1/machines", "/health", "/metrics", "/"):
@@ -108,6 +112,7 @@ def test_unauthenticated_listeners_serve_what_applications_need(cluster: Cluster
         assert _ask(cluster, "POST", f"/v3/{path}", {}).status == 200, path
 
 
+@before_merge
 def test_the_socket_reopens_when_its_actor_restarts(cluster: Cluster) -> None:
     """The TCP listeners do the same."""
 
@@ -167,6 +172,7 @@ def test_the_command_line_uses_the_socket(cluster: Cluster) -> None:
     assert (socket.st_uid, socket.st_mode & 0o777) == (os.geteuid(), 0o600)
 
 
+@before_merge
 @as_root
 def test_the_caller_is_identified_by_peer_credentials() -> None:
     """Another user is no administrator, even if the socket's mode allows the connection."""

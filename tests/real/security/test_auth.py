@@ -24,6 +24,7 @@ from ...answers import Answer
 from ...waiting import wait_until
 from ..peers import OpenRequest, Peers, b64, create, prefix, running, text, undisturbed
 
+before_merge = pytest.mark.slow("It checks a guard, and adds little to the merge check.")
 ROOT = ("root", "secret-of-root")
 AL = ("al", "secret-of-al")
 #: Every password that any test uses; none may be found in a log or a file.
@@ -109,7 +110,6 @@ def three(_three: Guarded) -> Iterator[Guarded]:
         yield _three
 
 
-@pytest.mark.thorough
 def test_auth_answers_match_etcd_2(two: Guarded) -> None:
     """The transcript: users, roles, guest, enable, disable."""
     ask, keys = two.admin, two.peers.v2
@@ -370,6 +370,7 @@ def test_a_signature_that_is_not_ascii_is_wrong(three: Guarded) -> None:
     three.refused("kv/range", {"key": b64("/app/x")}, f"{body}.\xe9\xe9", code=16)
 
 
+@before_merge
 def test_watches_and_leases_enforce_permissions(three: Guarded) -> None:
     """A watch shows only readable keys; a lease with other users' keys cannot be revoked or inspected."""
     peers, al, root = three.peers, three.tokens["al"], three.tokens["root"]
@@ -427,6 +428,7 @@ def test_an_open_stream_enforces_permissions(three: Guarded) -> None:
         peers.did(0, "auth/user/delete", {"name": "bo"}, root)
 
 
+@before_merge
 @pytest.mark.parametrize("op", ["request_put", "request_delete_range"])
 def test_previous_values_in_a_transaction_need_the_right_to_read(three: Guarded, op: str) -> None:
     """As they do outside of one."""
@@ -451,12 +453,14 @@ def test_a_lease_cannot_be_ended_by_a_faster_request(three: Guarded) -> None:
     assert ended == 0
 
 
+@before_merge
 def test_a_role_is_shown_to_those_who_have_it(three: Guarded) -> None:
     """The others may not know what it allows."""
     assert three.peers.did(0, "auth/role/get", {"role": "app"}, three.tokens["al"])["perm"]
     three.refused("auth/role/get", {"role": "hidden"}, three.tokens["al"])
 
 
+@before_merge
 def test_v3_permissions_apply_to_the_v2_api(three: Guarded) -> None:
     """The same users and ranges, by name and password, at every peer."""
     peers = three.peers
@@ -533,6 +537,7 @@ def test_changing_a_password_revokes_its_tokens(three: Guarded, change: str) -> 
         peers.did(0, "auth/user/delete", {"name": "bo"}, root)
 
 
+@before_merge
 def test_a_password_may_be_given_as_its_hash(three: Guarded) -> None:
     """The empty field ``password`` beside it does not become the password."""
     peers, root = three.peers, three.tokens["root"]
@@ -547,13 +552,13 @@ def test_a_password_may_be_given_as_its_hash(three: Guarded) -> None:
         peers.did(0, "auth/user/delete", {"name": "bo"}, root)
 
 
+@before_merge
 def test_enabling_authentication_again_ends_no_token(three: Guarded) -> None:
     """Tools that manage configuration repeat the call."""
     three.peers.did(0, "auth/enable", {}, three.tokens["root"])
     three.peers.did(0, "kv/range", {"key": b64("/app/x")}, three.tokens["al"])
 
 
-@pytest.mark.thorough
 def test_a_password_that_is_not_a_string_is_refused(two: Guarded) -> None:
     """Both APIs refuse it, and no user is created."""
     for password in (7, ["x"], "\ud800"):
@@ -562,6 +567,7 @@ def test_a_password_that_is_not_a_string_is_refused(two: Guarded) -> None:
     assert "users" not in two.peers.did(0, "auth/user/list", {})
 
 
+@before_merge
 def test_a_lone_surrogate_is_refused(three: Guarded) -> None:
     """It is refused as an undecodable message."""
     root = three.tokens["root"]
@@ -575,6 +581,7 @@ def test_a_lone_surrogate_is_refused(three: Guarded) -> None:
     assert three.peers.complaints() == []
 
 
+@before_merge
 def test_a_name_may_need_quoting_in_a_url(three: Guarded) -> None:
     """etcd's clients quote names."""
     answer = three.admin("PUT", "auth/users/a%20b", {"user": "a b", "password": "secret-of-bo"}, ROOT)

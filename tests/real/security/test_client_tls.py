@@ -27,7 +27,6 @@ from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, argosy_command, request, run_argosy
 from ..hosts import Hosts
 
-pytestmark = pytest.mark.thorough
 FOUNDER, JOINED, OWN, AGENT = 1, 2, 3, 4
 
 

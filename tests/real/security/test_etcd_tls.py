@@ -23,7 +23,7 @@ from ..cluster import run_argosy
 from ..namespaces import Network, missing
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 MEMBERS = ("n1", "n2", "n3")
 
 

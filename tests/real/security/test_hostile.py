@@ -50,10 +50,7 @@ def attacker(cluster: Cluster) -> Iterator[Attacker]:
         half_requests,
         window_updates,
         watched_writes,
-        *(
-            pytest.param(attack, marks=pytest.mark.thorough)
-            for attack in (bodies_behind_a_long_poll, floods, watches, guests, garbage)
-        ),
+        *(attack for attack in (bodies_behind_a_long_poll, floods, watches, guests, garbage)),
     ],
 )
 def test_a_normal_client_is_served_beside_a_hostile_one(
@@ -90,7 +87,6 @@ def test_the_watches_of_a_connection_are_bounded(cluster: Cluster) -> None:
         assert request(cluster.client_port(1), "PUT", "/v2/keys/b", {"value": "1"}).status in (200, 201)
 
 
-@pytest.mark.thorough
 def test_idle_connections_do_not_exhaust_file_descriptors(tmp_path: Path) -> None:
     """A host with a limit of 1,024 descriptors survives 1,100 connections; units get the host's original limit."""
     unit = tmp_path / "limit.service"

@@ -76,7 +76,6 @@ def test_a_token_that_is_used_in_parallel_admits_one_machine(hosts: Trio) -> Non
     assert again["machine"] == answers[winner]["machine"]
 
 
-@pytest.mark.thorough
 def test_a_machine_cannot_choose_its_identity(hosts: Trio) -> None:
     """It asks for the role of a voter, and gets its token's, with an id that the cluster assigns."""
     [victim] = [row["id"] for row in hosts.json("machine", "list") if row["name"] == "h1"]
@@ -93,7 +92,6 @@ def test_a_machine_cannot_choose_its_identity(hosts: Trio) -> None:
     assert "admits a voter" in str(_join(hosts, 1, voter, ca.make_request()[0], "thief", role="agent"))
 
 
-@pytest.mark.thorough
 def test_a_voter_without_the_authoritys_key_fetches_it(hosts: Trio) -> None:
     """A voter that joined with an older version lacks it; only the host's own user may read it."""
     hosts.kill(2)
@@ -104,7 +102,6 @@ def test_a_voter_without_the_authoritys_key_fetches_it(hosts: Trio) -> None:
     assert stat.S_IMODE(hosts.key(2).stat().st_mode) == 0o600
 
 
-@pytest.mark.thorough
 def test_hosts_renew_their_certificates(hosts: Trio) -> None:
     """A voter and an agent whose certificates are 200 days old; the cluster shows the new end."""
     hosts.join(5, "agent")
@@ -136,7 +133,6 @@ def _ends(hosts: Trio) -> list[float]:
     return [member["certificate_end"] for member in hosts.json("cluster", "status")["members"]]
 
 
-@pytest.mark.thorough
 def test_without_the_founder_the_printed_command_adds_a_machine(hosts: Trio) -> None:
     """Its first address is silent; a voter that joined later signs.  Removed, the machine gets no certificate."""
     hosts.kill(1)

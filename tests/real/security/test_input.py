@@ -11,6 +11,8 @@ import pytest
 
 from ..cluster import Cluster, argosy_command, environment, run_argosy
 
+before_merge = pytest.mark.slow("It checks a guard, and adds little to the merge check.")
+
 
 def revision(cluster: Cluster) -> int:
     return int(cluster.ask("cluster.status")["revision"])
@@ -30,6 +32,7 @@ def test_a_bad_unit_file_changes_nothing(cluster: Cluster, tmp_path: Path) -> No
     assert cluster.argosy("unit", "cat", "good").returncode == 1
 
 
+@before_merge
 @pytest.mark.parametrize(
     ("arguments", "status", "part"),
     [
@@ -65,6 +68,7 @@ def test_refusals(cluster: Cluster, arguments: list[str], status: int, part: str
     assert revision(cluster) == before
 
 
+@before_merge
 def test_an_unreachable_cluster_gives_exit_status_3(tmp_path: Path) -> None:
     """The endpoint and the reason are named."""
     with socket.socket() as closed:
@@ -102,7 +106,6 @@ def start(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-@pytest.mark.thorough
 def test_start_refuses_an_invalid_setup(cluster: Cluster, tmp_path: Path) -> None:
     """All configuration errors are listed at once; so are taken ports and directories, and exposed listeners."""
     done = start(tmp_path, "--transport", "nonsense", "--role", "votter", "--token", "x")

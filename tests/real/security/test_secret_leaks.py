@@ -123,7 +123,6 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HostWithSecrets]:
         yield HostWithSecrets(cluster, secrets, ".".join([f"{joining[0]}x", *joining[1:]]))
 
 
-@pytest.mark.thorough
 def test_no_listing_shows_a_secret(host: HostWithSecrets) -> None:
     """This holds for tables and for JSON."""
     for listing in LISTINGS:
@@ -143,7 +142,6 @@ def test_no_page_shows_a_secret(host: HostWithSecrets) -> None:
         host.assert_kept(page, answer.text)
 
 
-@pytest.mark.thorough
 def test_no_error_message_shows_a_secret(host: HostWithSecrets) -> None:
     """Whatever is wrong with a request that has one."""
     cluster, user = host.cluster, {"name": "root", "password": WRONG}

@@ -90,7 +90,6 @@ def test_no_file_of_a_machine_holds_a_secret_in_plain_text(one: Cluster) -> None
     one.destroy("v")
 
 
-@pytest.mark.thorough
 def test_a_unit_keeps_its_secrets_while_its_host_process_is_replaced(one: Cluster) -> None:
     set_secret(one, "db", VALUE)
     folder = started(one, "w")
@@ -118,7 +117,6 @@ def can_seal() -> bool:
         return False
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(not can_seal(), reason="needs root and systemd-creds (systemd 250 or later)")
 def test_a_moved_disk_gives_secrets_only_with_the_recovery_key(make_cluster: Made) -> None:
     """The data directory of a single voter holds no key in plain text, and another machine cannot unseal it."""
@@ -141,7 +139,6 @@ def test_a_moved_disk_gives_secrets_only_with_the_recovery_key(make_cluster: Mad
     cluster.destroy("moved")
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(not can_seal(), reason="needs root and systemd-creds (systemd 250 or later)")
 def test_a_moved_disk_gets_the_keys_from_another_voter(make_cluster: Made) -> None:
     cluster = make_cluster(3)
@@ -165,7 +162,6 @@ def move_to_another_machine(folder: Path) -> None:
     path.write_bytes(mark + b":" + sealed[:-8] + sealed[-8:].swapcase() + b"\n" + content)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("has_key", [True, False])
 def test_secrets_after_the_loss_of_all_machines(has_key: bool, make_cluster: Made, tmp_path: Path) -> None:
     """With the recovery key all units start; without it those without secrets do, and the rest report why not."""

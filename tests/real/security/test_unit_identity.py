@@ -132,6 +132,7 @@ def test_grpc_asks_for_the_token_as_well(hosts: ClosedHosts) -> None:
                 assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
 
 
+@pytest.mark.slow("It checks a guard, and adds little to the merge check.")
 def test_without_a_token_no_key_is_accessible(hosts: ClosedHosts) -> None:
     """Neither are leases, locks or watches; health, members and the fleet's states stay readable."""
     for number in (1, 2):
@@ -157,7 +158,6 @@ def test_the_command_line_uses_the_token_of_its_unit(hosts: ClosedHosts) -> None
     assert refused.returncode == 3 and "Keys=" in refused.stderr
 
 
-@pytest.mark.thorough
 def test_a_unit_has_a_token_after_its_host_process_was_replaced(hosts: ClosedHosts) -> None:
     """The running process keeps its own; its next run gets another, which the new host process made."""
     first = hosts.launch("stays", "agent")["ARGOSY_TOKEN"]
@@ -171,7 +171,6 @@ def test_a_unit_has_a_token_after_its_host_process_was_replaced(hosts: ClosedHos
     wait_until("the token of that run", lambda: reads(hosts, hosts.environment(unit)["ARGOSY_TOKEN"]))
 
 
-@pytest.mark.thorough
 def test_a_token_ends_with_its_unit(hosts: ClosedHosts) -> None:
     """It outlives a restart of the process; an operator's restart gives another."""
     first = hosts.launch("end", "agent")["ARGOSY_TOKEN"]

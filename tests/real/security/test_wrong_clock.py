@@ -22,8 +22,6 @@ from ..cluster import output_of, run_argosy
 from ..hosts import Hosts
 from ..network.current_engine import unpacked
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hosts]:

@@ -15,7 +15,7 @@ from ..network import images
 from ..network.site import founded, missing
 from .cluster import Sites
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 WIKI = f"""\
 [Container]

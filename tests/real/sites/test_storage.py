@@ -15,7 +15,7 @@ from ..storage.site import await_storage, ceph, ceph_config, missing
 from . import move
 from .database import Client, DatabaseSites, started
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 def monitors(cluster: DatabaseSites, number: int) -> set[str]:

@@ -43,7 +43,6 @@ OnPartition=keep
 """
 
 
-@pytest.mark.thorough
 def test_an_arm64_host_runs_a_unit(tmp_path: Path) -> None:
     if reason := namespaces.missing():
         pytest.skip(reason)

@@ -12,7 +12,7 @@ from transport.context import Context
 from ...waiting import wait_until
 from . import StockSite, missing, packages, stock_site
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.timeout(1800)]
 PRIVATE = {f"m{number}": f"192.168.7.{number}" for number in (1, 2, 3)}
 MOVE_DATA = """systemctl stop argosy
 mv /var/lib/argosy /srv/data

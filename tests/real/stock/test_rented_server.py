@@ -26,7 +26,7 @@ from . import missing, stock_site
 from .machine import StockMachine
 from .shop import DEVICES, README, Story, readme, shop
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.timeout(1800)]
 PRIVATE = {"alpha": "10.0.0.1", "bravo": "10.0.0.2", "charlie": "10.0.0.3"}
 PACKAGES = ("sudo-rs", "rust-coreutils", "needrestart", "iptables", "passwd", "busybox-static")
 LIKE_UBUNTU = r"""

@@ -17,7 +17,7 @@ from .machine import StockMachine
 from .security_updates import install, offer, offer_repacked
 from .serving import await_site, serving_site, under_load
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.timeout(3600)]
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 HOST_PID = "systemctl show --value --property=MainPID argosy"
 PROXY_FILES = "for pid in $(pgrep -f 'haproxy .*-S unix@'); do readlink /proc/$pid/exe; done | grep haproxy"

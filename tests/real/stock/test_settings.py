@@ -14,7 +14,7 @@ from ...waiting import wait_until
 from ..cluster import STAYS
 from . import StockSite, missing, stock_site
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.timeout(1800)]
 #: No other machine has a route to it.
 PRIVATE = "192.168.7.1"
 INSTALL = ("apt-get", "install", "--yes", "--no-install-recommends")

@@ -31,7 +31,7 @@ from ..install.test_docs import TUTORIAL, commands
 from . import StockSite, missing, packages, stock_site
 from .leftovers import leftovers
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.timeout(3600)]
 SUITES = {"alpha": "bookworm", "bravo": "trixie", "charlie": "bookworm"}
 DOMAIN = "blog.example.com"
 HOLD_LOCK = (

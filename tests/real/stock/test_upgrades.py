@@ -15,7 +15,7 @@ from ...waiting import PATIENCE_S, wait_until
 from . import StockSite, missing, packages, security_updates
 from .serving import await_site, serving_site, under_load
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.timeout(3600)]
 INSTALLED = """dpkg-query --show --showformat='${Status} ${Version} ${Argosy-Build}' argosy; dpkg --audit
 cksum /opt/argosy/bin/argosy /lib/systemd/system/argosy.service /etc/argosy/host.toml; ls /opt /opt/argosy/lib
 find /etc/systemd/system -name 'argosy-upgrade*' -o -name trial.conf"""

@@ -13,7 +13,7 @@ from ..network.site import Site
 from .album import prepare
 from .site import ceph_config, missing, storage_site
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 def rbd(site: Site, *words: str) -> Any:

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 MEMBERS = [Member(f"m{number}", f"m{number}", "", number, GIB) for number in range(9)]
 
 
-@pytest.fixture(params=["installed", pytest.param("trixie", marks=pytest.mark.thorough)])
+@pytest.fixture(params=["installed", "trixie"])
 def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lab]:
     install()
     if request.param != "installed":

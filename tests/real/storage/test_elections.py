@@ -64,6 +64,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
         network.close()
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_a_monitor_is_refused_only_while_it_disrupts_a_majority(
     machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -95,7 +96,6 @@ def test_a_monitor_is_refused_only_while_it_disrupts_a_majority(
             wait_until("its end without a renewal", lambda: machines.connects(0, 1), look_s=0.5)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("victim", [0, 1])
 def test_the_other_monitors_keep_a_quorum_and_the_third_returns(
     machines: Machines, tmp_path: Path, victim: int

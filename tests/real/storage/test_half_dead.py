@@ -20,7 +20,7 @@ from ..network.site import Site
 from .probes import broken, failures
 from .site import await_storage, ceph_config, missing, storage_site
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 STORE = f"""[Container]
 Image={MUSL}

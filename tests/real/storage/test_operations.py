@@ -16,7 +16,6 @@ from ..network.site import Site
 from .site import missing, storage_site
 
 pytestmark = [
-    pytest.mark.thorough,
     pytest.mark.timeout(1800),
     pytest.mark.skipif(bool(missing()), reason=missing()),
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),

@@ -49,7 +49,6 @@ def _files(repository: Path) -> dict[Path, int]:
     return {path: path.stat().st_mtime_ns for path in repository.rglob("*")}
 
 
-@pytest.mark.thorough
 def test_a_copy_beside_the_running_cluster_proves_the_backups_and_touches_nothing(story: Story) -> None:
     old, new, _ = story
     targets = [machine.address for machine in (*old.site.machines.values(), old.site.client)]
@@ -72,7 +71,6 @@ def test_a_copy_beside_the_running_cluster_proves_the_backups_and_touches_nothin
     assert old.answers() and await_storage(old.site) and await_storage(new)
 
 
-@pytest.mark.thorough
 def test_a_lost_cluster_comes_back_with_its_settings_and_survives_a_power_cut(story: Story) -> None:
     old, new, hook = story
     settings = old.site.ok("cluster", "export")
@@ -94,7 +92,6 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_survives_a_power_cut(st
     wait_until("the notification", lambda: any(machine.name in post.body.decode() for post in hook.posts))
 
 
-@pytest.mark.thorough
 def test_one_machine_is_rebuilt_from_s3_with_a_service_that_is_no_container(tmp_path: Path) -> None:
     credentials = {"restic-password": "made-up", "s3-access-key-id": s3.KEY, "s3-secret-access-key": s3.SECRET}
     for name, value in {**credentials, "wrong": "guess"}.items():

@@ -15,7 +15,7 @@ from runners.ceph.servers import machine, manager
 
 from .lab import GIB, Lab, ceph_of, laboratory
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
 
 
 @pytest.fixture(autouse=True)

@@ -18,7 +18,7 @@ from ..network.site import ENGINE, Site
 from ..standalone_ceph import install
 from .site import load_images, missing, remove_disks
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 COMPOSE = """
 services:

@@ -22,7 +22,7 @@ from ..network.machine import child_of
 from ..network.site import ENGINE, Site
 from .site import await_storage, ceph, ceph_config, missing, remove_disks
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 FENCES = "profile rbd, allow r, allow command 'osd blocklist'"
 GUEST = (FENCES, "osd", "profile rbd pool=volumes, allow rw tag cephfs data=shared", "mds", "allow *")

@@ -19,7 +19,7 @@ from runners.ceph.servers import config, housekeeping
 from ..standalone_ceph import install
 from .lab import GIB, Lab, laboratory
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
 MIB = 1 << 20
 #: The monitors keep 500 maps at least, which would take minutes to exceed.
 FEW_MAPS = """\

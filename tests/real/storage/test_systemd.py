@@ -14,7 +14,7 @@ from .booted_site import BootedSite
 from .site import await_storage, missing
 
 MISSING = booted.missing() or missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
+pytestmark = [pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
 DATABASE = """[Service]
 User=nobody

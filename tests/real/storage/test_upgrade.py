@@ -31,7 +31,7 @@ from .album import argosy, prepare
 from .site import await_storage, missing, storage_site
 
 _MISSING = missing() or ("" if shutil.which("restic") else "as root: apt-get install restic")
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 #: The host name of each routed service.
 ROUTES = {"web": "till.test", "admin": "admin.till.test"}

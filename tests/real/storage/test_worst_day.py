@@ -16,7 +16,6 @@ from .album import PHOTOS, ROWS, Album, argosy, prepare
 from .site import missing, storage_site
 
 pytestmark = [
-    pytest.mark.thorough,
     pytest.mark.timeout(3600),
     pytest.mark.skipif(bool(missing()), reason=missing()),
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),

@@ -14,7 +14,7 @@ from runners.systemd import unit_file
 from ...waiting import wait_until
 from ..booted import Booted, missing
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 def test_commands_write_to_the_volume_and_never_beside_it(tmp_path: Path) -> None:

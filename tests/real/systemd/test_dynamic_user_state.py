@@ -12,7 +12,6 @@ from ...waiting import wait_until
 from ..booted import ROOT, Booted, missing
 from ..cluster import STAYS, running
 
-pytestmark = pytest.mark.thorough
 VOLUME, DATA = "/var/lib/shop", Path("/var/lib/private/shop")
 UNIT = f"""[Service]
 DynamicUser=yes

@@ -134,7 +134,6 @@ def test_readers_are_notified_of_journal_rotation(machine: Cluster, tmp_path: Pa
 
 
 @here
-@pytest.mark.thorough
 @pytest.mark.parametrize("which", ["not previous_version", "previous_version"])
 def test_the_tests_of_this_file_pass_where_systemd_runs_units(tmp_path: Path, which: str) -> None:
     """On two machines: systemd runs the units of one host only."""

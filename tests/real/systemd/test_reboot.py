@@ -17,7 +17,7 @@ from ..cluster import argosy_command
 from ..engine import IMAGE, EngineHere, running_engine
 
 _MISSING = booted.missing() or engine.missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 #: Its stop takes longer than a lease, and than the host's own TimeoutStopSec=.
 DB = f"""[Container]

@@ -14,7 +14,10 @@ import pytest
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, alive, argosy_command, environment, running
 
-pytestmark = pytest.mark.in_booted_machine
+pytestmark = [
+    pytest.mark.in_booted_machine,
+    pytest.mark.slow("It checks what the simulator replaces, and needs no cluster."),
+]
 
 SLEEPS = "ExecStart=/bin/sleep 1000"
 

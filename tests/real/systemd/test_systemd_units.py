@@ -211,19 +211,16 @@ def test_the_tests_of_this_file_pass_where_systemd_runs_units(booted: Booted) ->
     run_there(booted, "-m", there.name, str(Path(__file__).relative_to(ROOT)))
 
 
-@pytest.mark.thorough
 @here
 def test_systemd_passes_the_cases_of_all_runners(booted: Booted) -> None:
     run_there(booted, "-k", "systemd", "tests/ports/test_workloads.py")
 
 
 @here
-@pytest.mark.thorough
 def test_units_behave_as_under_plain_systemd(booted: Booted) -> None:
     run_there(booted, "tests/conformance/test_systemd.py")
 
 
 @here
-@pytest.mark.thorough
 def test_systemctl_restarts_stops_and_starts_units(booted: Booted) -> None:
     run_there(booted, "tests/real/systemd/test_systemctl.py")

@@ -6,8 +6,6 @@ import shlex
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from ..cluster import STAYS, argosy_command, environment, running
 
 JOB = "[Service]\nType=oneshot\nExecStart=/bin/sh -c '{}'\n[X-Argosy]\n" + STAYS
@@ -17,7 +15,6 @@ WEB = (
 )
 
 
-@pytest.mark.thorough
 def test_a_failure_is_shown_with_the_lines_of_its_own_release(tmp_path: Path) -> None:
     (shop := tmp_path / "shop").mkdir()
     (shop / "migrate.service").write_text(JOB.format("echo migrated"))

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from ..cluster import port_offset, run_argosy
 
 
-@pytest.mark.thorough
 def test_a_failed_swap_is_reported_and_the_earlier_files_undo_it(tmp_path: Path) -> None:
     def run(*words: str, status: int = 0) -> str:
         done = run_argosy(tmp_path, *words)

@@ -71,7 +71,6 @@ def announced(cluster: Cluster) -> int:
     return len(cluster.json("kv", "ls", "/services/api"))
 
 
-@pytest.mark.thorough
 def test_a_directory_is_planned_applied_changed_and_pruned(cluster: Cluster, folder: Path) -> None:
     """Exit statuses of plan; a plan is applied only while it holds; what a timer starts is not started."""
     (folder / "big.service").unlink()
@@ -113,7 +112,6 @@ def test_a_directory_is_planned_applied_changed_and_pruned(cluster: Cluster, fol
     assert cluster.argosy("unit", "plan", "/nowhere").returncode == 2
 
 
-@pytest.mark.thorough
 def test_a_version_that_answers_500_is_rolled_back_while_other_instances_run(cluster: Cluster, folder: Path) -> None:
     """The health check triggers one rollback, and an operator another; the events record both."""
     file = folder / "api@.service"
@@ -136,7 +134,6 @@ def test_a_version_that_answers_500_is_rolled_back_while_other_instances_run(clu
     assert sum(text.endswith("is done: 3 of 3 are done") for text in told) == 2
 
 
-@pytest.mark.thorough
 def test_a_drain_empties_a_machine_and_names_units_that_cannot_move(cluster: Cluster, folder: Path) -> None:
     """Another instance always answers meanwhile; ``why`` explains metadata and resource constraints."""
     cluster.argosy("--timeout", "3", "unit", "apply", str(folder))
@@ -162,7 +159,6 @@ def test_a_drain_empties_a_machine_and_names_units_that_cannot_move(cluster: Clu
     assert cluster.json("cluster", "add")["command"].startswith("argosy start --join 127.0.0.1:")
 
 
-@pytest.mark.thorough
 def test_events_are_followed_from_a_revision(cluster: Cluster, folder: Path) -> None:
     """Each event is delivered once and in order, also to a client that resumes."""
     (folder / "one.service").write_text("[Service]\nExecStart=/bin/sleep infinity\n")

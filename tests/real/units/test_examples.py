@@ -49,7 +49,6 @@ def test_the_examples_are_accepted(cluster: Cluster) -> None:
     assert [row["problems"] for row in found] == [[] for _ in files]
 
 
-@pytest.mark.thorough
 def test_the_fleet_examples_run(cluster: Cluster) -> None:
     """They cover one instance per machine, sidekicks, global units and timers."""
     cluster.ok("unit", "submit", *_files("fleet"))
@@ -71,7 +70,6 @@ def test_the_fleet_examples_run(cluster: Cluster) -> None:
     wait_until("a tick", lambda: bool(cluster.log("tick")))
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(bool(missing()), reason=missing())
 def test_the_quadlet_examples_run(cluster: Cluster) -> None:
     """They are a sleeper, an unprivileged web server with its own health check, and a job."""

@@ -18,7 +18,6 @@ from runners.shim.groups import Group
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running
 
-pytestmark = pytest.mark.thorough
 #: Holds 30 MB and works a little; after SIGUSR1 it takes 300 MB more.
 PROGRAM = """
 import signal, time

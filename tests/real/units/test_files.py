@@ -56,7 +56,6 @@ def sees_the_site(cluster: Cluster, unit: str, times: int = 1) -> None:
     wait_until(f"{unit} to read its files", lambda: cluster.log(unit).count(SEEN) == times)
 
 
-@pytest.mark.thorough
 @as_root
 def test_a_process_has_its_files_and_no_other_user_does(tmp_path: Path) -> None:
     with running(tmp_path, 1) as cluster:
@@ -85,7 +84,6 @@ def with_engine(tmp_path: Path) -> Iterator[Cluster]:
         cluster.destroy_all()
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(bool(engine.missing()), reason=engine.missing())
 def test_a_container_has_its_files_and_an_imported_volume(with_engine: Cluster) -> None:
     cluster, volume = with_engine, f"imported-{os.getpid()}"
@@ -107,7 +105,6 @@ def test_a_container_has_its_files_and_an_imported_volume(with_engine: Cluster) 
     wait_until("the container's output", lambda: cluster.log("box.service")[-4:] == [SEEN, "hello", "hello", "999:640"])
 
 
-@pytest.mark.thorough
 @pytest.mark.in_booted_machine
 def test_units_of_systemd_have_their_files(tmp_path: Path) -> None:
     with running(tmp_path, 1) as cluster:
@@ -119,7 +116,6 @@ def test_units_of_systemd_have_their_files(tmp_path: Path) -> None:
             sees_the_site(cluster, name)
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(bool(booted.missing()), reason=booted.missing())
 def test_the_test_of_this_file_passes_where_systemd_runs_units(tmp_path: Path) -> None:
     (tmp_path / "shared").mkdir()

@@ -11,6 +11,8 @@ from fleet.unitfile import parser
 from fleet.workloads import Probe
 from runners.units.probes import Prober
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
+
 
 def probe_of(check: str, port: int = 0) -> Probe:
     spec, _ = parser.load("u.service", f"[Service]\nExecStart=/bin/a\n[X-Argosy]\nPort=http\nHealthCheck={check}")

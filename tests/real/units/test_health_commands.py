@@ -12,6 +12,8 @@ import uvloop
 from fleet.workloads import Probe
 from runners.units.probes import Prober
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
+
 
 def verdict(command: str, user: str, patience: float = 60.0) -> tuple[bool, str]:
     """The result of a check with this command."""

@@ -8,8 +8,6 @@ import signal
 import time
 from pathlib import Path
 
-import pytest
-
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster
 
@@ -17,7 +15,6 @@ WEB = f"[Service]\nExecStart=/bin/sleep 1000\nRestart=always\n[X-Argosy]\nUpdate
 MIGRATE = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo adding; echo ERROR: column exists; exit 3'\n"
 
 
-@pytest.mark.thorough
 def test_a_restart_and_a_failed_migration_are_explained_after_a_power_cut(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "web.service").write_text(WEB)
     (tmp_path / "migrate.service").write_text(f"{MIGRATE}RemainAfterExit=yes\n")

@@ -15,6 +15,7 @@ from fleet.workloads import Instance, Probe
 from runners.processes.port import Processes
 from runners.units import listeners
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 #: Listens on a free port, which it prints, under the name of the engine's proxy.
 PROXY = """
 import socket, time

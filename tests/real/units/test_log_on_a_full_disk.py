@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from fleet.workloads import Ended
 from runners.units import logs
 from runners.units.labels import kill_marked
@@ -11,6 +13,8 @@ from runners.units.labels import kill_marked
 from ...waiting import wait_until
 from ..disks import filled, small_disk
 from .test_shim import Unit
+
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 
 
 def test_every_line_is_in_the_log_or_counted_by_its_marker(tmp_path: Path) -> None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-import pytest
-
 from ...previous import install_previous
 from ..cluster import port_offset, run_argosy
 
@@ -14,7 +12,6 @@ from ..cluster import port_offset, run_argosy
 BY_NAME = "b95273d28566c889f650affd6a6794c41aa51f04"
 
 
-@pytest.mark.thorough
 def test_two_applications_in_one_set_survive_the_upgrade_and_a_rollback(tmp_path: Path) -> None:
     old = {"PYTHONPATH": str(install_previous(tmp_path / "previous", BY_NAME))}
     place = ("--dir", str(tmp_path / "cluster"))

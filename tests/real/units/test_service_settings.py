@@ -139,7 +139,6 @@ def test_watchdog_timeout(cluster: Cluster) -> None:
     assert reaches(cluster, "dog", "activating/auto-restart")["result"] == "watchdog"
 
 
-@pytest.mark.thorough
 def test_daemons(cluster: Cluster, tmp_path: Path) -> None:
     """Type=forking: by PIDFile=, or the only process that is left; its end is the service's."""
     pid_file = tmp_path / "daemon.pid"
@@ -159,7 +158,6 @@ def test_daemons(cluster: Cluster, tmp_path: Path) -> None:
 # -- conditions ------------------------------------------------------------------------------------
 
 
-@pytest.mark.thorough
 def test_conditions_skip_a_unit_and_asserts_fail_it(cluster: Cluster, tmp_path: Path) -> None:
     """They are checked before anything runs, and the one that fails is reported."""
     there, missing = tmp_path, tmp_path / "missing"
@@ -265,7 +263,6 @@ def test_a_directory_that_is_a_symlink_keeps_its_owner(cluster: Cluster, tmp_pat
         link.unlink(missing_ok=True)
 
 
-@pytest.mark.thorough
 def test_streams(cluster: Cluster, tmp_path: Path) -> None:
     """Output goes to files, to /dev/null or to the unit's log; an unterminated last line is kept."""
     out = tmp_path / "out"
@@ -343,7 +340,6 @@ def test_a_unit_that_floods_its_log_can_be_stopped(cluster: Cluster) -> None:
     assert sub(cluster, "loud") == "inactive/dead"
 
 
-@pytest.mark.thorough
 def test_logs_of_instances_are_merged_and_outlive_their_unit(cluster: Cluster) -> None:
     """By time, with the unit in front; as JSON with the invocation; --since leaves out the old."""
     submit(cluster, "teller@", "Type=oneshot", f"ExecStart={UNIT} say I-am-%i")

@@ -150,7 +150,6 @@ def test_a_session_does_not_hold_up_its_unit(cluster: Cluster) -> None:
     assert screen.end() == 128 + signal.SIGKILL
 
 
-@pytest.mark.thorough
 def test_a_session_is_removed_when_its_client_is_gone(cluster: Cluster) -> None:
     """It is ended when its client has not polled for a while."""
     words = [

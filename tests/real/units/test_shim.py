@@ -42,6 +42,8 @@ from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 from ...waiting import wait_until
 from ..cluster import alive
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
+thorough = pytest.mark.thorough("It waits in real time.")
 T = TypeVar("T", bound=Event)
 ROOT = Path(shim.__file__).parents[2]
 SLEEP = ["/bin/sleep", "1000"]
@@ -374,7 +376,7 @@ def test_only_plain_directories_and_files_are_removed(base: Path, tmp_path: Path
         child.make_folder(str(tmp_path / "root"), "swapped/inner")
 
 
-@pytest.mark.thorough
+@thorough
 def test_an_abandoned_shim_saves_its_final_state(base: Path) -> None:
     """The next host learns how the unit ended, and does not start it again. The unit's secrets are removed."""
     secrets = base / "secrets"
@@ -446,7 +448,7 @@ def test_a_shim_that_cannot_save_its_final_state_keeps_running(base: Path) -> No
     assert again.hello.keeper == unit.hello.keeper and again.hello.notes["finished"] == "success"
 
 
-@pytest.mark.thorough
+@thorough
 def test_repeated_notifications_are_coalesced(base: Path) -> None:
     """A main process of another parent that sends MAINPID= a thousand times takes one descriptor."""
     notify = "import os, socket; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:])"

@@ -19,7 +19,7 @@ from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, alive, argosy_command, environment, running, signal_process
 
 HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin") or ""
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not HAPROXY, reason="needs HAProxy: apt-get install haproxy")]
+pytestmark = [pytest.mark.skipif(not HAPROXY, reason="needs HAProxy: apt-get install haproxy")]
 
 SERVER = """import http.server, os, time
 class Handler(http.server.BaseHTTPRequestHandler):

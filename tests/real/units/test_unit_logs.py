@@ -7,8 +7,6 @@ import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-import pytest
-
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, argosy_command, environment
 
@@ -50,7 +48,6 @@ def run_on(cluster: Cluster, unit: str, machine: str) -> None:
     wait_until("its line", lambda: cluster.log(unit, 1) == [f"on {machine}"])
 
 
-@pytest.mark.thorough
 def test_all_prints_every_line_of_a_large_log(cluster: Cluster) -> None:
     cluster.submit("large", counting(120_000))
     cluster.start("large")
@@ -60,7 +57,6 @@ def test_all_prints_every_line_of_a_large_log(cluster: Cluster) -> None:
     assert numbers_in(done.stdout) == list(range(1, 120_001))
 
 
-@pytest.mark.thorough
 def test_the_last_lines_of_several_large_logs_fit_into_an_answer(cluster: Cluster) -> None:
     units = [f"wide@{number}" for number in range(5)]
     cluster.submit("wide@", counting(1000, 4000))
@@ -72,7 +68,6 @@ def test_the_last_lines_of_several_large_logs_fit_into_an_answer(cluster: Cluste
     assert len(cluster.json("unit", "logs", "--all", "wide@")) == 5000
 
 
-@pytest.mark.thorough
 def test_all_says_what_was_rotated_away(cluster: Cluster) -> None:
     cluster.submit("rotated", counting(11_000, 4000))
     cluster.start("rotated")
@@ -83,7 +78,6 @@ def test_all_says_what_was_rotated_away(cluster: Cluster) -> None:
     assert done.returncode == 0 and done.stderr.count("were rotated away") == 1
 
 
-@pytest.mark.thorough
 def test_logs_follow_a_unit_over_its_machines_and_name_a_lost_one(cluster: Cluster) -> None:
     """It comes last: the cluster loses a machine."""
     run_on(cluster, "roaming", "m1")

@@ -31,6 +31,7 @@ from runners.units.labels import kill_marked
 
 from ..cluster import alive
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 SLEEP = "[Service]\nExecStart=/bin/sleep 1000\n"
 
 

@@ -49,7 +49,7 @@ def _missing() -> str:
     return "" if shutil.which("restic") else "apt-get install restic"
 
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_missing()), reason=_missing())]
+pytestmark = [pytest.mark.skipif(bool(_missing()), reason=_missing())]
 
 
 class Shop(Hosts):

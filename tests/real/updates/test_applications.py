@@ -16,7 +16,6 @@ from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, running, signal_process
 from ..membership.test_repair import host
 
-pytestmark = pytest.mark.thorough
 WEB = f"""[Service]
 ExecStart=/bin/sh -c 'echo $(cat ${{ARGOSY_FILES}}/app.conf ${{CREDENTIALS_DIRECTORY}}/pw); exec sleep 1000'
 [X-Argosy]

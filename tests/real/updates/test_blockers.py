@@ -17,6 +17,7 @@ from runners.units.probes import Prober
 from ...deploy.prometheus import free_port, running
 from ...waiting import wait_until
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 #: Login records: type, pid, line, user.
 ROWS = [
     (7, os.getpid(), b"tty1", b"alice"),

@@ -46,7 +46,6 @@ def is_compact(cluster: MixedCluster, voter: str) -> bool:
         return file.readline() == snapshot.COMPACT_MAGIC
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("mixed", [FORMAT_0_2], ids=["0.2.0"], indirect=True)
 def test_a_downgrade_is_refused_until_the_snapshots_are_plain_again(mixed: MixedCluster) -> None:
     def has_key(voter: str) -> bool:

@@ -7,8 +7,6 @@ import subprocess
 from http.client import HTTPConnection
 from urllib.parse import quote
 
-import pytest
-
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import Cluster, argosy_command, environment, request, signal_process
 
@@ -36,7 +34,6 @@ def test_one_holder_at_a_time_and_its_token(cluster: Cluster) -> None:
     assert cluster.ok("lock", "release", "alpha", "--group", "a").strip() == "was not held"
 
 
-@pytest.mark.thorough
 def test_a_waiting_machine_is_granted_at_once(cluster: Cluster) -> None:
     """It waits in the queue, and gets the lock when its predecessor releases it."""
     token = cluster.json("lock", "acquire", "alpha", "--group", "q")["token"]
@@ -54,7 +51,6 @@ def test_a_waiting_machine_is_granted_at_once(cluster: Cluster) -> None:
     assert [h["machine"] for h in group(cluster, "q")["holders"]] == ["beta"]
 
 
-@pytest.mark.thorough
 def test_set_max(cluster: Cluster) -> None:
     """0 pauses the lock, a value below the number of holders grants nothing, and invalid values are refused."""
     assert cluster.ok("lock", "set-max", "2", "--group", "m").split() == ["Old-Max:", "1", "Max:", "2"]
@@ -70,7 +66,6 @@ def test_set_max(cluster: Cluster) -> None:
     assert cluster.argosy("lock", "acquire", "a", "--group", "no/such").returncode == 2
 
 
-@pytest.mark.thorough
 def test_waiting_for_a_lock_to_be_free(cluster: Cluster) -> None:
     """A client can also wait until one machine has released it."""
     token = cluster.json("lock", "acquire", "a", "--group", "wait")["token"]
@@ -83,7 +78,6 @@ def test_waiting_for_a_lock_to_be_free(cluster: Cluster) -> None:
     cluster.ok("lock", "wait", "--group", "wait")
 
 
-@pytest.mark.thorough
 def test_a_grant_survives_the_leader(cluster: Cluster) -> None:
     """Same holder, same token, and the next one is still refused."""
     token = cluster.json("lock", "acquire", "alpha", "--group", "s")["token"]
@@ -141,7 +135,6 @@ def test_fleet_lock_and_locksmith_share_the_lock(cluster: Cluster) -> None:
     assert request(http_port, "POST", "/v1/pre-reboot", b"{").status == 400
 
 
-@pytest.mark.thorough
 def test_locksmiths_clients_take_locks_of_their_own(cluster: Cluster) -> None:
     """They take turns at different hosts, each by a compare-and-swap of the record."""
 
@@ -170,7 +163,6 @@ def test_locksmiths_clients_take_locks_of_their_own(cluster: Cluster) -> None:
     assert group(cluster, "smith")["holders"][0]["token"] == holder["token"]
 
 
-@pytest.mark.thorough
 def test_the_lock_never_costs_the_quorum(cluster: Cluster) -> None:
     """Three voters, one of them down: none of the others may go, whatever max is."""
     cluster.ok("lock", "set-max", "3", "--group", "g")

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
-
 from ..units.test_unit_logs import await_line, counting, numbers_in
 from .test_upgrade import MixedCluster, mixed  # noqa: F401 - a fixture
 
 
-@pytest.mark.thorough
 def test_each_version_reads_the_logs_of_the_other(mixed: MixedCluster) -> None:  # noqa: F811
     mixed.upgrade("m1")
     ids = {row["name"]: row["id"] for row in mixed.ask("machine.list")}

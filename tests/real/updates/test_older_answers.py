@@ -84,7 +84,6 @@ def check_steps(session: ClientSession, volume_name: str) -> None:
     assert session.fetch(lock.RELEASE.query(machine="somebody", token=grant.token)).released
 
 
-@pytest.mark.thorough
 def test_commands_read_hosts_of_0_7_and_print_the_same_json(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     previous = install_previous(tmp_path / "previous", FORMAT_0_7)
     project = tmp_path / "shop"

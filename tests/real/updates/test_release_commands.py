@@ -20,7 +20,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     assert not processes_of(made.dir / "m1")
 
 
-@pytest.mark.thorough
 def test_a_release_is_signed_published_and_installed(cluster: Cluster, tmp_path: Path) -> None:
     """A release is built, signed, published, listed, rolled out, paused and resumed; untrusted ones are refused."""
     tree = tmp_path / "tree"
@@ -81,7 +80,6 @@ def test_a_release_is_signed_published_and_installed(cluster: Cluster, tmp_path:
     assert not Path(f"{file}.part").exists()
 
 
-@pytest.mark.thorough
 def test_a_machine_is_rebooted_by_its_command(cluster: Cluster, tmp_path: Path) -> None:
     """It uses the configured command; afterwards it runs the new version, and keeps it."""
     marker, script = tmp_path / "marker", tmp_path / "reboot"

@@ -32,7 +32,10 @@ def _why_not() -> str:
     return "" if tried.returncode == 0 else f"this kernel gives no loop device: {tried.stderr.strip()}"
 
 
-pytestmark = pytest.mark.skipif(bool(_why_not()), reason=_why_not())
+pytestmark = [
+    pytest.mark.skipif(bool(_why_not()), reason=_why_not()),
+    pytest.mark.slow("It checks what the simulator replaces, and needs no cluster."),
+]
 
 
 @pytest.fixture
@@ -76,7 +79,7 @@ def restore(device: str, data: bytes) -> None:
         os.fsync(file.fileno())
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("The same test with files runs before each merge.")
 @pytest.mark.parametrize("good", [True, False])
 def test_a_crash_at_any_point_leaves_a_complete_version_on_a_device(
     tmp_path: Path, devices: dict[str, str], monkeypatch: pytest.MonkeyPatch, good: bool

@@ -21,6 +21,8 @@ from runners import boot
 from runners.slots import artefact, chunking, store
 from runners.slots.store import Slots
 
+pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
+
 
 class PowerCut(BaseException):
     """A simulated power cut: no later operation happens."""

@@ -228,7 +228,6 @@ def assert_listings(run: Callable[..., str]) -> None:
         assert expected in run(*words.split()), words
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("mixed", [PREVIOUS], ids=["previous"], indirect=True)
 def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: MixedCluster) -> None:
     """No unit is restarted, no acknowledged write lost; an old leader works with new hosts, and the reverse."""
@@ -249,7 +248,6 @@ def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: M
     assert_has_keys(mixed)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("mixed", [PREVIOUS], ids=["previous"], indirect=True)
 def test_an_upgrade_can_be_rolled_back_halfway_and_when_it_is_complete(mixed: MixedCluster) -> None:
     """The previous version takes over the units that this one has started, and reads what this one has stored."""
@@ -279,7 +277,6 @@ def test_an_upgrade_can_be_rolled_back_halfway_and_when_it_is_complete(mixed: Mi
     mixed.assert_kept(writer, "/during")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("mixed", [PREVIOUS], ids=["previous"], indirect=True)
 def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCluster) -> None:
     """Operators upgrade their own machines before or after the hosts."""
@@ -293,7 +290,6 @@ def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCl
     assert_listings(mixed.by_previous)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("mixed", [FORMAT_0_2], ids=["0.2.0"], indirect=True)
 def test_the_data_and_the_client_of_0_2_0_work_with_this_version(mixed: MixedCluster) -> None:
     """Its client is the oldest that can read today's context files."""
@@ -307,7 +303,6 @@ def test_the_data_and_the_client_of_0_2_0_work_with_this_version(mixed: MixedClu
     assert_has_keys(mixed)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "mixed",
     [FORMAT_0_7, FORMAT_0_6, FORMAT_0_5, FORMAT_0_4, FORMAT_0_3, UNTYPED, FORMAT_0_1],

@@ -7,8 +7,6 @@ import subprocess
 import time
 from pathlib import Path
 
-import pytest
-
 from cli import examples
 from cli.commands.os_image import os_build
 
@@ -52,7 +50,6 @@ class Job:
         return [(row["version"], row["rollout"]) for row in self.cluster.ask("release.list")]
 
 
-@pytest.mark.thorough
 def test_the_job_rolls_out_each_new_system_once_and_respects_a_halt(tmp_path_factory, tmp_path: Path) -> None:
     with running(tmp_path_factory.mktemp("cluster"), 1, slots=True) as cluster:
         cluster.ok("lock", "set-max", "0")  # These systems cannot be booted.

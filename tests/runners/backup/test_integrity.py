@@ -23,7 +23,7 @@ from .writers import needs_root
 
 __all__ = ["each_restic", "machine"]
 pytestmark = [
-    pytest.mark.thorough,
+    pytest.mark.thorough("It runs restic many times; the simulator and one real backup run before each merge."),
     needs_root,
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
 ]

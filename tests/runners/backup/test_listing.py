@@ -25,6 +25,7 @@ from tests.distant_repository import RestServer, grow, serving
 from .machine import Machine, each_restic, machine
 from .writers import needs_root
 
+thorough = pytest.mark.thorough("It runs restic many times; the simulator and one real backup run before each merge.")
 __all__ = ["each_restic", "machine"]
 pytestmark = [needs_root, pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic")]
 SNAPSHOTS = 100
@@ -96,7 +97,7 @@ def test_the_cache_drops_what_other_machines_have_deleted(machine, server):
     assert listed(machine) == len(cached()) == SNAPSHOTS - 1
 
 
-@pytest.mark.thorough
+@thorough
 @pytest.mark.parametrize("damaged", [1, 60])
 def test_a_damaged_cache_hides_no_backup(machine, server, each_restic, damaged):
     for list_all in (lambda: listed(machine), lambda: len(repository.snapshots())):
@@ -106,13 +107,13 @@ def test_a_damaged_cache_hides_no_backup(machine, server, each_restic, damaged):
         assert list_all() == SNAPSHOTS
 
 
-@pytest.mark.thorough
+@thorough
 def test_a_damaged_snapshot_hides_no_other(machine, server, each_restic):
     min(server.folder.glob("snapshots/*")).write_bytes(bytes(300))
     assert listed(machine) == SNAPSHOTS - 1
 
 
-@pytest.mark.thorough
+@thorough
 def test_a_repository_that_fails_halfway_is_given_up_and_later_resumed(machine, server, each_restic, monkeypatch):
     ids = restic.snapshot_ids(machine.repository)
     requests = count()

@@ -36,7 +36,7 @@ def test_a_process_resumes_when_its_backup_is_killed(tmp_path: Path, victim: str
         wait_until("health checks count again", lambda: not paused_within(tmp_path, 0.01))
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("It waits for a real time limit.")
 def test_the_limit_ends_the_pause_of_a_backup_that_is_stopped(tmp_path: Path) -> None:
     with python(COUNTER, tmp_path / "n") as writer, python(BACKUP, tmp_path, writer.pid, 5) as backup:
         os.killpg(backup.pid, signal.SIGSTOP)

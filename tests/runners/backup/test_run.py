@@ -34,7 +34,7 @@ from .writers import needs_root, number, python
 __all__ = ["machine"]
 
 pytestmark = [
-    pytest.mark.thorough,
+    pytest.mark.thorough("It runs restic many times; the simulator and one real backup run before each merge."),
     needs_root,
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
 ]

@@ -18,7 +18,10 @@ from tests.real.network.current_engine import unpacked
 from .machine import Machine, machine, saved
 
 __all__ = ["machine"]
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+pytestmark = [
+    pytest.mark.thorough("It runs restic many times; the simulator and one real backup run before each merge."),
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+]
 Switch = Callable[[str], None]
 
 

@@ -65,7 +65,15 @@ def challenge(_: str, path: str) -> tuple[int, dict[str, str], str]:
     return 200, {}, f"{path.rpartition('/')[2]}.{thumbprint(KEY)}"
 
 
-@pytest.fixture(scope="module", params=[INSTALLED, pytest.param(CURRENT, marks=pytest.mark.thorough)])
+@pytest.fixture(
+    scope="module",
+    params=[
+        INSTALLED,
+        pytest.param(
+            CURRENT, marks=pytest.mark.thorough("It repeats the test with a newer server, which must be downloaded.")
+        ),
+    ],
+)
 def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pebble]:
     folder = tmp_path_factory.mktemp("acme") / "pebble"
     with serving(challenge) as port, pebble(folder, request.param, ("127.0.0.1", port)) as running:

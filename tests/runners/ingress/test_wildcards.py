@@ -15,7 +15,10 @@ from runners.ingress.issuer import HostIssuer
 
 from ...real.pebble import CURRENT, INSTALLED, Pebble, free_port, pebble
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not shutil.which("lego"), reason="apt-get install lego")]
+pytestmark = [
+    pytest.mark.thorough("It mostly checks lego, which changes only with Debian."),
+    pytest.mark.skipif(not shutil.which("lego"), reason="apt-get install lego"),
+]
 HMAC = "a-_b" * 16
 
 

@@ -115,7 +115,7 @@ def test_a_stored_unit_compares_kernel_versions_as_before() -> None:
 
 
 @needs_systemd
-@pytest.mark.thorough
+@pytest.mark.thorough("It compares with systemd, which changes only with Debian.")
 @pytest.mark.parametrize(
     "line",
     [

@@ -118,7 +118,6 @@ print(VERSION, artefact.Artefact(pathlib.Path(sys.argv[2])).statement.version, r
 """
 
 
-@pytest.mark.thorough
 def test_version_0_7_reads_a_release_and_finishes_a_rollback(tmp_path: Path) -> None:
     built = build(write(tmp_path / "new", NEW))
     assert release.ceph_in(built.manifest) == 18

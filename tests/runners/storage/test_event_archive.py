@@ -91,7 +91,6 @@ def test_a_gap_shrinks_to_what_no_other_voter_has(
         (lambda n: row(n, f"u@{n}.service", Level.ROUTINE), Why.ROUTINE, ""),
     ],
 )
-@pytest.mark.thorough
 def test_a_flood_makes_room_at_its_own_cost(archive: SqliteArchive, tmp_path: Path, flood, why: Why, unit: str) -> None:  # type: ignore[no-untyped-def]
     archive.add(stretch([row(1, "quiet.service")]))
     for first in range(2, 2002, 100):

@@ -20,7 +20,10 @@ from runners.volumes import restic
 from runners.volumes.port import MachineVolumes
 from tests.waiting import wait_until
 
-pytestmark = [pytest.mark.thorough, pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic")]
+pytestmark = [
+    pytest.mark.thorough("It runs restic many times; the simulator and one real backup run before each merge."),
+    pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
+]
 
 
 class Repository:

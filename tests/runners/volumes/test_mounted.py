@@ -62,7 +62,6 @@ def texts(folder: Path) -> dict[str, str]:
     return {str(one.relative_to(folder)): one.read_text() for one in folder.rglob("*") if one.is_file()}
 
 
-@pytest.mark.thorough
 def test_after_a_live_copy_exactly_the_files_that_may_have_changed_are_compared(folders) -> None:
     source, target = folders
     for name in ("mapped", "#odd\n name", "deleted", "first", "in/untouched", "in/rewritten", "a/file"):
@@ -84,7 +83,6 @@ def test_after_a_live_copy_exactly_the_files_that_may_have_changed_are_compared(
     assert (target / "first").samefile(target / "second")
 
 
-@pytest.mark.thorough
 def test_what_an_interrupted_live_copy_has_left_is_compared(folders) -> None:
     source, target = folders
     write(source / "file", "data")

@@ -59,7 +59,6 @@ def test_two_applications_have_the_same_files_and_one_is_rolled_back(shell: Shel
     assert shell.units() == {"blog-db", "blog-web@", "blog-web@1", "blog-web@2"}
 
 
-@pytest.mark.thorough
 def test_a_refused_deployment_sets_no_secret(shell: Shell, shop: Path) -> None:
     (shop / "secrets").mkdir()
     (shop / "secrets/pw").write_text("first")
@@ -73,7 +72,6 @@ def test_a_refused_deployment_sets_no_secret(shell: Shell, shop: Path) -> None:
     assert "is being deployed" in shell.run("app", "deploy", shop).stderr and stored(shell, SECRETS) == before
 
 
-@pytest.mark.thorough
 def test_progress_has_few_lines_and_names_the_canaries(shell: Shell, shop: Path) -> None:
     (shop / "web@.service").write_text(WEB.replace("monitor 0s", "monitor 1s, canary 1"))
     printed = shell.ok("app", "deploy", shop, "--verbose")
@@ -90,7 +88,6 @@ def test_progress_has_few_lines_and_names_the_canaries(shell: Shell, shop: Path)
     assert shell.ok("app", "rollback", "shop") == "release 2 of shop is rolled back\n"
 
 
-@pytest.mark.thorough
 def test_an_interrupted_command_leaves_the_release_to_the_cluster(shell: Shell, shop: Path) -> None:
     def interrupt(verb: str, args: dict[str, Any]) -> Any:
         if verb == "app.status":
@@ -103,7 +100,6 @@ def test_an_interrupted_command_leaves_the_release_to_the_cluster(shell: Shell, 
     until(shell, lambda: shell.ask("app.list", {})[0]["state"] == "running")
 
 
-@pytest.mark.thorough
 def test_volumes_and_secrets_stay_unless_their_removal_is_asked_for(shop: Path) -> None:
     def left() -> list[str]:
         volumes = [row["volume"] for row in shell.ask("volume.list", {})]

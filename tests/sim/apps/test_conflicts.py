@@ -346,7 +346,6 @@ def test_every_request_is_decided_as_the_table_says(scene, running):
 _FINISHING = (Kind.DEPLOYMENT, Kind.REHEARSAL, Kind.CLONE, Kind.VOLUME_RESTORE, Kind.VOLUME_MOVE, Kind.RESTART)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("first", "second"),
     [(a, b) for a in _FINISHING for b in _FINISHING if rule_for(a, b).decision is not Decision.REFUSE],

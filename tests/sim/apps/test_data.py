@@ -23,7 +23,6 @@ from ..shell import Shell
 
 IMAGE = "r.example/app@sha256:" + "a" * 64
 EXTERNAL = {"external": True}
-thorough = pytest.mark.thorough
 
 
 class Author:
@@ -113,7 +112,6 @@ def test_services_run_where_their_paths_are(shop: Author) -> None:
     assert shop.machines() == {"a": "a3", "b": "a3"}
 
 
-@thorough
 @pytest.mark.parametrize(("source", "name"), [("rows", "shop_rows"), ("old", "old"), ("/srv/db", "/srv/db")])
 def test_one_of_several_candidates_must_be_chosen(shop: Author, source: str, name: str) -> None:
     shop.write({"old": EXTERNAL}, db=f"{source}:/data")
@@ -123,7 +121,6 @@ def test_one_of_several_candidates_must_be_chosen(shop: Author, source: str, nam
     assert shop.machines() == {"db": "a3"}
 
 
-@thorough
 def test_data_that_a_service_cannot_reach_is_not_left_in_silence(shop: Author) -> None:
     shop.data["a1"]["shop_rows"], shop.data["a2"]["shop_logs"] = b"rows", b"logs"
     shop.write(db="rows:/data logs:/logs")
@@ -133,7 +130,6 @@ def test_data_that_a_service_cannot_reach_is_not_left_in_silence(shop: Author) -
     assert "warning: shop.rows starts without the data in Compose's volume shop_rows" in shop.deploy("--no-adopt")
 
 
-@thorough
 @pytest.mark.parametrize("seconds", [0, 60], ids=["with its lease", "lost"])
 def test_a_machine_that_does_not_answer_may_have_other_data(shop: Author, seconds: int) -> None:
     shop.write(db="rows:/data")
@@ -148,7 +144,6 @@ def test_a_machine_that_does_not_answer_may_have_other_data(shop: Author, second
     assert "warning: a3 could not be searched" in shop.deploy()
 
 
-@thorough
 def test_only_an_administrator_adopts(shop: Author) -> None:
     shop.write(db="rows:/data")
     shop.data["a2"] |= {"shop_rows": b"rows", "bank_rows": b"money"}
@@ -159,7 +154,6 @@ def test_only_an_administrator_adopts(shop: Author) -> None:
     assert "shop.rows" not in shop.data["a2"]
 
 
-@thorough
 def test_the_project_of_another_name_is_copied_only_on_request(shop: Author) -> None:
     shop.write(db="rows:/data")
     shop.data["a2"]["shop_rows"] = b"rows"
@@ -169,7 +163,6 @@ def test_the_project_of_another_name_is_copied_only_on_request(shop: Author) -> 
     assert shop.data["a2"]["store.rows"] == b"rows"
 
 
-@thorough
 def test_a_failed_release_keeps_the_data_and_an_outdated_copy_is_refused(shop: Author) -> None:
     shop.write(db="rows:/data", web={"image": "r.example/app:missing"})
     shop.data["a2"]["shop_rows"] = b"rows"
@@ -184,7 +177,6 @@ def test_a_failed_release_keeps_the_data_and_an_outdated_copy_is_refused(shop: A
     assert shop.data["a2"]["shop.rows"] == b"more rows"
 
 
-@thorough
 def test_a_takeover_that_fails_halfway_is_continued(shop: Author, monkeypatch: pytest.MonkeyPatch) -> None:
     shop.write(db="logs:/logs rows:/data")
     shop.data["a2"] |= {"shop_logs": b"logs", "shop_rows": b"rows"}
@@ -211,7 +203,6 @@ def test_a_large_folder_is_imported_beside_adopted_data(shop: Author) -> None:
     assert shop.data["a3"]["shop.data-dir"].count(rows) == 1 and shop.machines() == {"db": "a3"}
 
 
-@thorough
 def test_a_volume_that_names_the_local_driver_is_copied(shop: Author) -> None:
     shop.write({"rows": {"driver": "local"}}, db="rows:/data")
     shop.data["a3"]["shop_rows"] = b"rows"
@@ -219,7 +210,6 @@ def test_a_volume_that_names_the_local_driver_is_copied(shop: Author) -> None:
     assert shop.data["a3"]["shop.rows"] == b"rows"
 
 
-@thorough
 def test_the_plan_names_data_that_is_not_taken_over(shop: Author) -> None:
     agent = {"volumes": ["state:/state", "photos:/photos"], "deploy": {"mode": "global"}}
     shop.write({"rows": {"driver": "plugin"}, "photos": EXTERNAL}, agent=agent, db="rows:/data", web="own:/data")
@@ -230,7 +220,6 @@ def test_the_plan_names_data_that_is_not_taken_over(shop: Author) -> None:
     assert "no container engine answers on" in plan
 
 
-@thorough
 def test_a_converted_folder_names_the_volumes_of_compose(shop: Author, tmp_path: Path) -> None:
     shop.write(db="rows:/data Old_Logs:/logs")
     shop.data["a2"] |= {"shop_rows": b"rows", "shop_Old_Logs": b"logs"}
@@ -242,7 +231,6 @@ def test_a_converted_folder_names_the_volumes_of_compose(shop: Author, tmp_path:
     assert shop.data["a2"]["shop.rows"] == b"rows"
 
 
-@thorough
 def test_only_new_storage_is_searched_for(shop: Author, monkeypatch: pytest.MonkeyPatch) -> None:
     shop.write(db="rows:/data")
     shop.data["a2"] |= {"shop_rows": b"rows", "shop_state": b"state"}
@@ -258,14 +246,12 @@ def test_only_new_storage_is_searched_for(shop: Author, monkeypatch: pytest.Monk
     assert len(asked) == 3 and "shop_state on a2" in plan and "shop_rows" not in plan
 
 
-@thorough
 def test_an_external_volume_in_the_applications_namespace_gets_a_warning(shop: Author) -> None:
     shop.write({"media": {"external": True, "name": "shop.media"}}, db="media:/data")
     shop.data["a2"]["shop.media"] = b"films"
     assert "'app remove --volumes' would delete the volume shop.media on a2" in shop.run(1, "plan")
 
 
-@thorough
 def test_the_key_of_a_volume_is_no_path(shop: Author) -> None:
     search = {"project": "shop", "keys": {"shop.rows": "a/b"}}
     shop.shell.relay = lambda verb, args: shop.shell.ask(verb, args | {"search": search} if "search" in args else args)
@@ -273,7 +259,6 @@ def test_the_key_of_a_volume_is_no_path(shop: Author) -> None:
     assert "is not a volume" in shop.run(2, "plan")
 
 
-@thorough
 def test_a_host_that_cannot_search_is_not_trusted_in_silence(shop: Author) -> None:
     def as_older_host(verb: str, args: dict[str, Any]) -> Any:
         answer = shop.shell.ask(verb, args | {"checkout": None, "search": None})
@@ -302,7 +287,6 @@ def test_the_plan_names_a_renamed_volume_and_how_to_keep_its_data(shop: Author) 
     assert "behind" not in shop.deploy() and shop.machines()["db"] == home
 
 
-@thorough
 def test_a_rollback_names_the_data_that_it_leaves_and_gets_back(shop: Author) -> None:
     for volume in ("data", "rows"):
         shop.write(db=f"{volume}:/data")
@@ -353,7 +337,6 @@ def test_another_project_is_refused_and_a_copy_is_not(shop: Author, tmp_path: Pa
     assert "nothing to change" in shop.deploy()
 
 
-@thorough
 def test_git_tells_checkouts_from_other_projects(shop: Author, tmp_path: Path) -> None:
     def git(folder: str, *words: str) -> None:
         author = ("-c", "user.name=test", "-c", "user.email=test@example.com")
@@ -372,7 +355,6 @@ def test_git_tells_checkouts_from_other_projects(shop: Author, tmp_path: Path) -
     assert "release 3 of deploy is live" in shop.deploy("--name", "deploy")
 
 
-@thorough
 def test_an_application_of_an_earlier_release_is_deployed_from_anywhere(shop: Author, tmp_path: Path) -> None:
     shop.shell.relay = lambda verb, args: shop.shell.ask(verb, args | {"checkout": None, "search": None})
     write_site(shop, tmp_path / "laptop/deploy", "blog")
@@ -382,7 +364,6 @@ def test_an_application_of_an_earlier_release_is_deployed_from_anywhere(shop: Au
     assert "release 2 of deploy is live" in shop.deploy()
 
 
-@thorough
 def test_the_only_service_can_be_renamed_but_not_replaced(shop: Author, tmp_path: Path) -> None:
     shop.write(db="rows:/data")
     shop.deploy()
@@ -410,7 +391,6 @@ def test_new_volumes_stay_together_so_that_a_service_can_mount_them_all(shop: Au
     assert len({shop.machines()[name] for name in (*services, "search", "backup")}) == 1
 
 
-@thorough
 def test_volumes_follow_a_constraint_and_go_elsewhere_if_they_do_not_fit(shop: Author) -> None:
     port = {"ports": ["8080:80"], "network_mode": "bridge"}
     web, wiki = {"volumes": ["uploads:/data"]} | port, {"volumes": ["pages:/data"]} | port
@@ -422,7 +402,6 @@ def test_volumes_follow_a_constraint_and_go_elsewhere_if_they_do_not_fit(shop: A
     assert machines["app"] == "a3" and [machines["web"], machines["wiki"]].count("a3") == 1
 
 
-@thorough
 def test_the_refusal_of_volumes_on_two_machines_names_a_move_that_helps(shop: Author) -> None:
     services = {"db": "rows:/data", "web": "uploads:/data"}
     shop.data["a1"]["shop_rows"], shop.data["a2"]["shop_uploads"] = b"rows", b"uploads"

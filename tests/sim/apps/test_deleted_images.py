@@ -19,7 +19,6 @@ FILES = {"web.container": CONTAINER.format("r.test/web:1") + "[Service]\nRestart
 FILES["web.container"] += "StartLimitIntervalSec=0\n"
 
 
-@pytest.mark.thorough
 def test_the_doctor_and_the_deployment_name_pull(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
     old, run = digest_of(b"old"), SimHandle.run
 

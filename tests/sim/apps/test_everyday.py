@@ -65,7 +65,6 @@ def test_services_stop_and_start_with_their_extra_replicas(yard: Yard) -> None:
     assert running(yard) == {"db"}
 
 
-@pytest.mark.thorough
 def test_deployments_and_removals_leave_no_extras(yard: Yard) -> None:
     assert not deploy(yard, "shop", FILES)
     app(yard, "scale", "web=3")
@@ -83,7 +82,6 @@ def test_deployments_and_removals_leave_no_extras(yard: Yard) -> None:
     assert not yard.ask("unit.files", {})
 
 
-@pytest.mark.thorough
 def test_a_database_waits_for_a_one_off_container_which_ends_without_its_client(yard: Yard) -> None:
     assert not deploy(yard, "shop", FILES)
     assert run(yard, "db", argv=["sh"]).container.binds == ["shop.shop-db:/var/lib/postgresql/data:ro"]
@@ -136,7 +134,6 @@ def test_other_roles_may_do_none_of_it(yard: Yard, grant: dict[str, Any]) -> Non
         assert "your" in app(yard, *line.split(), status=1), line
 
 
-@pytest.mark.thorough
 def test_a_job_that_is_nearly_always_running_shows_and_notifies_its_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shops, "MIGRATION_S", 58.0)
     job = "[Service]\nType=oneshot\nExecStart=/bin/migrate bad\n[X-Argosy]\nApplication=shop\n"
@@ -150,7 +147,6 @@ def test_a_job_that_is_nearly_always_running_shows_and_notifies_its_failure(monk
         assert len(server.titles) == 1 and "shop-job.service" in server.titles[0]
 
 
-@pytest.mark.thorough
 def test_a_one_off_container_mounts_the_replicated_volume_of_a_stopped_service(monkeypatch: pytest.MonkeyPatch) -> None:
     with World(1, Faults()) as world:
         site = VolumeSite(world, agents=1, size=1, before=lambda fleet: setattr(fleet, "has_engines", True))
@@ -164,7 +160,6 @@ def test_a_one_off_container_mounts_the_replicated_volume_of_a_stopped_service(m
         assert site.writers("shop.data") == ["a1"]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("keys", "volumes"), [("[Service]\nExecStopPost=/bin/true\n", []), ("Volume=/etc:/host\n", ["spare:/host"])]
 )
@@ -176,7 +171,6 @@ def test_an_operator_gets_no_copy_of_a_service_of_root(yard: Yard, keys: str, vo
         run(yard, "web", argv=["sh"], volumes=volumes)
 
 
-@pytest.mark.thorough
 def test_a_session_cannot_choose_the_folder_that_root_reads_credentials_from(yard: Yard) -> None:
     assert not deploy(yard, "shop", {"api.service": PROCESS})
     (api,) = yard.relay("app.replicas", {"name": "shop", "service": "api"})
@@ -186,7 +180,6 @@ def test_a_session_cannot_choose_the_folder_that_root_reads_credentials_from(yar
         yard.relay("app.exec", request | {"options": {"environment": ["ARGOSY_TOKEN_FILE=/srv/other/x"]}})
 
 
-@pytest.mark.thorough
 def test_an_operator_forwards_no_port_of_the_machine(yard: Yard) -> None:
     assert not deploy(yard, "shop", {"web.container": WEB.replace("=none", "=host") + "DropCapability=ALL\n"})
     yard.act_as(role="operator", applications=["shop"])
@@ -195,7 +188,6 @@ def test_an_operator_forwards_no_port_of_the_machine(yard: Yard) -> None:
         yard.relay("app.forward", {"unit": web["unit"], "on": web["machine"], "port": 80})
 
 
-@pytest.mark.thorough
 def test_forwarded_connections_do_not_flood_the_audit_log(yard: Yard) -> None:
     assert not deploy(yard, "shop", {"web.container": WEB})
     (web,) = yard.relay("app.replicas", {"name": "shop", "service": "web"})
@@ -212,7 +204,6 @@ def test_the_audit_log_has_the_unit_and_the_powers_but_no_variables() -> None:
     assert about(Command("app.run", {"name": "shop", "options": options})) == "name shop; user 0; volumes /:/host"
 
 
-@pytest.mark.thorough
 def test_added_replicas_stay_with_the_files_of_the_first(yard: Yard) -> None:
     assert not deploy(yard, "shop", {"web.container": WEB + "Volume=/srv/notes:/data\n"})
     assert "write to /srv/notes" in app(yard, "scale", "web=3")
@@ -220,7 +211,6 @@ def test_added_replicas_stay_with_the_files_of_the_first(yard: Yard) -> None:
     assert machines == machines[:1] * 3
 
 
-@pytest.mark.thorough
 def test_a_stop_has_its_own_grace_period_once(yard: Yard) -> None:
     def seconds(*words: str) -> float:
         app(yard, "start")
@@ -235,7 +225,6 @@ def test_a_stop_has_its_own_grace_period_once(yard: Yard) -> None:
         assert seconds("-t", "0") < 5 < seconds() < 12 < seconds("--timeout", "12")
 
 
-@pytest.mark.thorough
 def test_variables_come_from_files_and_options_override_them(yard: Yard) -> None:
     (file := yard.folder / "env").write_text("# both\nA='a b'\nB=file\n")
     with patch("cli.commands.app_services.one_off", side_effect=SystemExit(0)) as made:
@@ -245,7 +234,6 @@ def test_variables_come_from_files_and_options_override_them(yard: Yard) -> None
     assert spec.container.environment == {"A": "a b", "B": "option"}
 
 
-@pytest.mark.thorough
 def test_a_failed_job_with_the_image_of_a_database_can_be_run_by_hand(yard: Yard) -> None:
     job = CONTAINER.format("postgres:17") + "Volume=dumps:/dumps\n[Service]\nType=oneshot\nTimeoutStartSec=1\n"
     job += "[X-Fleet]\nMachineID=a1\n"  # an agent, which gets no login for a job that is not placed yet

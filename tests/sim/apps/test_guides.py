@@ -109,7 +109,6 @@ def own_commands(page: Path) -> list[Command]:
     return [command for command in commands(page) if command.tested_by == THIS_FILE]
 
 
-@pytest.mark.thorough
 def test_the_guides_work_with_the_shop(shell: Shell) -> None:
     for guide in GUIDES:
         for command in own_commands(ROOT / guide):

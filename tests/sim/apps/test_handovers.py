@@ -43,9 +43,7 @@ def site(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Ite
         yield writers_in(world, getattr(request, "param", "state"), monkeypatch)
 
 
-every_kind = pytest.mark.parametrize(
-    "site", [pytest.param(kind, marks=[pytest.mark.thorough] * (kind != "volume")) for kind in KINDS], indirect=True
-)
+every_kind = pytest.mark.parametrize("site", KINDS, indirect=True)
 
 
 def unit_files(site: Writers, services: Services, replicas: int = 1) -> list[dict[str, str]]:

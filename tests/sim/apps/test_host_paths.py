@@ -177,7 +177,6 @@ def test_a_service_that_fails_on_the_volume_does_not_go_back(shop: Site) -> None
     assert set(shop.mounted) == {VOLUME} and shop.machines() == {"web": "m2"}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("has_storage", "fails_live"), [(True, True), (True, False), (False, False)])
 def test_a_copy_that_fails_leaves_the_service_on_its_directory(shop: Site, has_storage: bool, fails_live: bool) -> None:
     if has_storage:
@@ -199,7 +198,6 @@ def test_a_copy_that_fails_leaves_the_service_on_its_directory(shop: Site, has_s
     assert (shop.stored() if has_storage else shop.data["m2"][VOLUME]) == b"rows"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("phase", ["copying", "switching", "done"])
 @pytest.mark.parametrize("victim", ["leader", "home"])
 def test_a_crash_at_any_step_ends_with_the_data_in_the_place_that_is_mounted(
@@ -244,7 +242,6 @@ def test_paths_that_are_not_the_applications_own_are_refused(shop: Site, tmp_pat
     assert len(shop.shell.ask("app.releases", {"name": "shop"})) == 1
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_running", [False, True])
 def test_nested_directories_become_one_volume(shop: Site, is_running: bool) -> None:
     inner = f"{PATH}/uploads"
@@ -264,7 +261,6 @@ def test_nested_directories_become_one_volume(shop: Site, is_running: bool) -> N
     assert "nothing to change" in shop.deploy() and "nothing to change" in shop.deploy("--adopt-path", inner)
 
 
-@pytest.mark.thorough
 def test_a_later_inner_path_is_not_taken_from_the_machine_without_a_warning(shop: Site) -> None:
     shop.start()
     shop.convert()
@@ -274,7 +270,6 @@ def test_a_later_inner_path_is_not_taken_from_the_machine_without_a_warning(shop
     assert "is mounted from the volume" not in shop.deploy()
 
 
-@pytest.mark.thorough
 def test_an_inner_path_whose_data_has_moved_on_is_copied_only_on_request(shop: Site) -> None:
     shop.start()
     shop.convert()

@@ -48,7 +48,6 @@ def test_a_host_path_and_a_backup_repository_stay_only_on_request(site: Site) ->
     assert site.machines()["web"] != "m2" and site.data["m2"][PATH] == b"rows"
 
 
-@pytest.mark.thorough
 def test_replicated_and_local_volumes_leave_together(site: Site) -> None:
     site.stage.enable()
     site.write(
@@ -83,7 +82,6 @@ def test_the_only_copy_of_a_volume_is_named_by_the_removal_and_by_the_next_deplo
     assert restore["kept_as"] == ""
 
 
-@pytest.mark.thorough
 def test_pods_and_replicas_leave_with_their_volumes(site: Site) -> None:
     site.write(
         vpn={"network_mode": "bridge"},

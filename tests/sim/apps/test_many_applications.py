@@ -29,7 +29,7 @@ from kernel.errors import Failed
 
 SIZE = Size(machines=50, containers=60, applications=20)
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.thorough("It simulates a large fleet.")
 
 
 def started(size, folder):

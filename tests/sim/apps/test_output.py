@@ -34,7 +34,6 @@ def shell() -> Iterator[Shell]:
         yield made
 
 
-@pytest.mark.thorough
 def test_sites_are_shown_with_what_keeps_a_browser_from_them(tmp_path: Path) -> None:
     with scene("") as s, in_front_of(s.fleet) as shell:
         ingress = host_of(shell.ask("machine.list", {})[0]["address"])
@@ -110,7 +109,6 @@ def test_only_a_person_gets_the_current_directory_as_the_default(
     assert "no compose.yaml" in shell.run("app", "deploy", cwd=project(tmp_path)).stderr
 
 
-@pytest.mark.thorough
 def test_a_service_that_ignores_its_stop_signal_is_named_once(
     shell: Shell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -17,8 +17,6 @@ from ...previous import FORMAT_0_3, FORMAT_0_4, FORMAT_0_5, FORMAT_0_6, FORMAT_0
 from .test_handovers import EDITS, writers_in
 from .writers import Service
 
-pytestmark = pytest.mark.thorough
-
 READ = """
 from fleet import records as r
 from fleet.apps import records as a

@@ -73,7 +73,6 @@ def lost_units_are_not_moved(patch):
 NARROWED = {a_unit_without_a_machine_has_failed: ("move",), long_turns_extend_leases: ()}
 
 
-@pytest.mark.thorough
 @pytest.mark.soak
 @pytest.mark.parametrize(
     ("plant", "symptom"),

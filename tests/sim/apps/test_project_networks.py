@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 
-import pytest
-
 from .test_reaching import IMAGE, Cluster, shop
 
 __all__ = ["shop"]
@@ -51,7 +49,6 @@ def test_only_an_administrators_deployment_joins_the_network_of_another_project(
     assert networks(shop) == {"shop.default"}
 
 
-@pytest.mark.thorough
 def test_an_operator_cannot_join_it_in_a_first_deployment(shop):
     deploy_database(shop)
     write(shop)

@@ -26,7 +26,6 @@ from ..ingress.edge import SimProxy, add_proxies
 from ..shell import _connected
 
 IMAGE = "r.example/app@sha256:" + "a" * 64
-thorough = pytest.mark.thorough
 
 
 class Cluster:
@@ -112,7 +111,6 @@ def test_a_stored_route_is_kept_rolled_back_listed_and_removed(shop):
     assert shop.published() == ["shop.test"] and "nothing to change" in shop.run(0, "plan")
 
 
-@thorough
 def test_the_readmes_file_gets_its_route_without_an_edit(shop):
     readme = ROOT / "README.md"
     compose = readme.read_text().partition("```yaml\n")[2].partition("```")[0]
@@ -128,7 +126,6 @@ def test_the_readmes_file_gets_its_route_without_an_edit(shop):
     assert [kind for kind, _, _ in shop.obstacles()] == ["local-volume"]
 
 
-@thorough
 def test_the_commands_of_the_guide_work_as_written(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
@@ -139,7 +136,6 @@ def test_the_commands_of_the_guide_work_as_written(shop):
     assert [line for line in shown if line not in output and not line.startswith(("$", "..."))] == []
 
 
-@thorough
 def test_an_operator_keeps_a_stored_route_and_neither_adds_nor_opens_one(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
@@ -152,7 +148,6 @@ def test_an_operator_keeps_a_stored_route_and_neither_adds_nor_opens_one(shop):
     assert shop.published() == ["shop.test"]
 
 
-@thorough
 def test_a_clone_and_a_rehearsal_leave_the_route_with_the_original(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
@@ -181,7 +176,6 @@ def test_ports_that_the_ingress_has_everywhere_are_refused_before_anything_start
     assert "would get the HTTPS requests for Route=shop.test/api" in refusal
 
 
-@thorough
 def test_a_projects_traefik_is_refused_with_the_options_that_replace_it(shop):
     shop.enable_ingress()
     traefik = {"image": IMAGE.replace("app", "traefik"), "command": ["--entrypoints.websecure.address=:443"]}
@@ -214,7 +208,6 @@ def test_the_doctor_suggests_fewer_ingresses_and_one_command_limits_or_moves_the
     assert serving() == ["m3"]
 
 
-@thorough
 def test_a_service_with_those_ports_goes_to_a_machine_without_the_ingress(shop):
     for machine in ("m1", "m2"):
         shop.yard.ok("machine", "metadata", machine, "edge=yes")
@@ -229,7 +222,6 @@ def test_a_service_with_those_ports_goes_to_a_machine_without_the_ingress(shop):
     assert "port 80 is used by the ingress" in shop.survival()["reasons"][0]
 
 
-@thorough
 def test_a_forwarded_port_and_a_published_one_never_compete(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
@@ -259,7 +251,6 @@ def test_the_verdict_names_each_obstacle_with_a_command_that_removes_it(shop):
     assert (shop.survival()["answer"], shop.obstacles()) == ("yes", [])
 
 
-@thorough
 def test_an_image_that_only_an_expired_login_could_pull_is_an_obstacle(shop):
     def log_in() -> None:
         options = ("r.example", "--username", "ann", "--password-stdin", "--no-check")
@@ -280,7 +271,6 @@ def test_an_image_that_only_an_expired_login_could_pull_is_an_obstacle(shop):
     assert sum(len(engine.asked) for engine in engines.values()) == 1, "registries limit requests"
 
 
-@thorough
 @pytest.mark.parametrize(("lacks_emulator", "machines"), [(True, {"m3"}), (False, {"m1", "m2", "m3"})])
 def test_machines_that_are_known_not_to_run_the_platform_are_left_out(shop, lacks_emulator, machines):
     arm = {"architecture": "arm64", "lacks_emulator": lambda: lacks_emulator}
@@ -293,7 +283,6 @@ def test_machines_that_are_known_not_to_run_the_platform_are_left_out(shop, lack
     assert [kind for kind, _, _ in shop.obstacles()] == (["platform"] if lacks_emulator else [])
 
 
-@thorough
 def test_what_runs_stays_when_its_machine_turns_out_to_lack_an_emulator(shop):
     facts = {"lacks_emulator": False}
     arm = {"architecture": "arm64", "lacks_emulator": lambda: facts["lacks_emulator"]}
@@ -308,7 +297,6 @@ def test_what_runs_stays_when_its_machine_turns_out_to_lack_an_emulator(shop):
     assert "the image is only for linux/riscv64, and the machine is arm64" in shop.run(1, "deploy")
 
 
-@thorough
 def test_a_remembered_route_waits_for_an_administrator_and_its_port_stays_closed(shop):
     shop.write(web={"ports": ["8080:80"]}, extra={})
     shop.enable_ingress()

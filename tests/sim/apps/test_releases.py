@@ -87,7 +87,6 @@ def test_a_release_excludes_others_and_a_rollback_cancels_it(shop: Shop) -> None
     assert "seems to be another project" in other
 
 
-@pytest.mark.thorough
 def test_the_last_ten_releases_are_kept_whatever_has_failed(shop: Shop) -> None:
     for version in range(1, RELEASES_KEPT + 2):
         shop.deploy(1, db=str(version))

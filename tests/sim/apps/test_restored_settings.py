@@ -234,7 +234,6 @@ def test_no_backup_of_either_time_returns_to_the_directory(clusters, caplog) -> 
         assert set(site.mounted) == {VOLUME} and site.machines() == {"web": "m2"}
 
 
-@pytest.mark.thorough
 def test_a_restored_volume_replaces_the_directory_of_a_fresh_deployment(clusters) -> None:
     repository = clusters.repository
     with clusters.new() as old:
@@ -251,7 +250,6 @@ def test_a_restored_volume_replaces_the_directory_of_a_fresh_deployment(clusters
         assert set(new.mounted) == {VOLUME}, "the rollback of the failed release must not return to the directory"
 
 
-@pytest.mark.thorough
 def test_stored_routes_and_followed_ports_come_back_and_survive_the_next_deployment(reachable, monkeypatch) -> None:
     shop, repository = reachable, Repository(monkeypatch)
     repository.connect(shop.yard)

@@ -165,7 +165,6 @@ def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case
     assert "/bin/serve 2" in case.shell.ok("unit", "cat", "shop-web")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_older", [False, True])
 def test_a_restore_warns_if_an_older_machine_keeps_files_unencrypted(case: Case, monkeypatch, caplog, is_older) -> None:
     shell = case.shell
@@ -207,7 +206,6 @@ def test_a_data_rollback_ignores_the_repository_of_a_volume_named_data(case: Cas
     case.await_running_with(b"saved")
 
 
-@pytest.mark.thorough
 def test_deploy_with_backup_releases_only_after_a_new_backup(case: Case, tmp_path: Path) -> None:
     shell = case.shell
     outcome = "failed"
@@ -269,7 +267,6 @@ def test_services_start_again_if_a_volume_drops_out_while_they_stop(case: Case) 
     case.await_running_with(b"present")
 
 
-@pytest.mark.thorough
 def test_no_service_starts_on_half_of_a_backup(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
     switch = SimVolumes.switch
 
@@ -307,7 +304,6 @@ def fail_switch_of(case: Case, names: list[str]) -> None:
     case.shell.ok("unit", "stop", "restore.shop")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("way_out", ["restore", "data-only", "remove"])
 def test_mixed_data_is_neither_deployed_nor_started(case: Case, way_out: str) -> None:
     shell = case.shell
@@ -332,7 +328,6 @@ def test_mixed_data_is_neither_deployed_nor_started(case: Case, way_out: str) ->
         case.await_running_with(b"present")
 
 
-@pytest.mark.thorough
 def test_a_restore_that_switches_no_volume_leaves_no_mixed_data(case: Case) -> None:
     case.back_up(FILES)
     fail_switch_of(case, NAMES)
@@ -340,7 +335,6 @@ def test_a_restore_that_switches_no_volume_leaves_no_mixed_data(case: Case) -> N
     case.await_running_with(b"present")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("verb", [verbs.STOP, verbs.SWITCH, verbs.RELEASE], ids=lambda verb: verb.name)
 def test_an_interrupted_restore_is_resumed(case: Case, verb: Verb[..., Any]) -> None:
     case.back_up(FILES)
@@ -501,7 +495,6 @@ def _release(unit: str, text: str) -> dict[str, Contents]:
     return {"contents": Contents({unit: Part(text, "", (unit,))})}
 
 
-@pytest.mark.thorough
 def test_a_changed_manifest_reaches_nothing_outside_its_application(case: Case) -> None:
     give_engine(case.shell, case.shell.fleet.machines[1])
     case.back_up(FILES)

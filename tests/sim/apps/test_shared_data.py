@@ -14,7 +14,7 @@ STAGING = "--name=staging"
 DATABASE = "rows:/var/lib/mysql"
 
 
-@pytest.mark.parametrize("is_replicated", [False, pytest.param(True, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("is_replicated", [False, True])
 def test_a_second_database_needs_the_override_once_and_is_reported_until_it_leaves(shop: Site, is_replicated: bool):
     if is_replicated:
         shop.stage.enable()

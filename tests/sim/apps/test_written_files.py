@@ -11,7 +11,6 @@ from ..images.yard import Yard
 from .test_rights import CONTAINER, yard  # noqa: F401
 
 
-@pytest.mark.thorough
 def test_the_plan_names_the_copy_of_each_machine(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
     monkeypatch.setattr(
         SimFolders, "written", lambda _, owner, files, done: done([Written(one, owner, True) for one in files], None)

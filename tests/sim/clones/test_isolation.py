@@ -190,7 +190,6 @@ def test_an_operator_clones_only_what_it_can_read(site: CloneSite) -> None:
             site.ask(verb, **release({"db": container(app="trial")}, "trial"))
 
 
-@pytest.mark.thorough
 def test_an_operator_previews_its_own_image_and_files_under_the_same_name_again(yard: Yard) -> None:
     def project(app: str, version: int) -> dict[str, str]:
         assert not yard.try_push(f"localhost/{app}/web", noise(version, 100)).exit_code

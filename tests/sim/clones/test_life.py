@@ -152,7 +152,6 @@ def test_every_machine_must_know_clones(site: CloneSite) -> None:
         site.clone()
 
 
-@pytest.mark.thorough
 def test_a_removal_follows_a_moved_volume_and_waits_for_its_machine() -> None:
     with World(1, Faults()) as world:
         site = CloneSite(world, size=3)

@@ -78,7 +78,6 @@ def test_restarts_are_found_by_their_time_with_their_cause_after_a_compaction(tm
         assert not notices(stage.events(unit="web", machine="m1", kinds=["lost"]))
 
 
-@pytest.mark.thorough
 def test_the_runs_of_a_timer_are_routine(tmp_path: Path) -> None:
     with recorded(tmp_path, 1) as stage:
         texts = {
@@ -92,7 +91,6 @@ def test_the_runs_of_a_timer_are_routine(tmp_path: Path) -> None:
         assert {row["level"] for row in rows} == {"routine"} and sum(row["cause"] == "timer" for row in rows) >= 3
 
 
-@pytest.mark.thorough
 def test_all_restarts_during_the_loss_of_the_quorum_are_counted(tmp_path: Path) -> None:
     with recorded(tmp_path) as stage:
         run_web(stage)
@@ -155,7 +153,6 @@ def test_voters_have_the_same_events_after_an_outage_a_lost_disk_and_a_power_cut
         assert reasons(first, "moved")[0] == "its machine was lost"
 
 
-@pytest.mark.thorough
 def test_an_archive_that_is_damaged_in_an_idle_cluster_is_copied_again(tmp_path: Path) -> None:
     with recorded(tmp_path, 2) as stage:
         run_web(stage)
@@ -195,7 +192,6 @@ def test_a_full_disk_keeps_the_newest_events_in_memory_and_names_the_gap(
         assert stage.archives["m1"].writes == writes
 
 
-@pytest.mark.thorough
 def test_a_restart_loop_and_a_large_start_are_cut_but_hide_no_failure(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

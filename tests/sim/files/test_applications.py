@@ -91,7 +91,6 @@ def test_a_folder_is_imported_unless_the_release_is_refused(shell: Shell) -> Non
     assert "imported" not in shell.ok("app", "deploy", ".")
 
 
-@pytest.mark.thorough
 def test_a_deployment_replaces_versions_whose_key_is_lost(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     starts: list[bytes | None] = []
     monkeypatch.setattr(UnitSecrets, "give", lambda _, spec, run, secrets: starts.append(secrets.get("shop.pw")))

@@ -59,7 +59,6 @@ def lose_leader(shell: Shell) -> None:
     shell.world.call_later(3.0, leader.start)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("verb", ["file.put", "secret.keep-version", "volume.import", "volume.import-piece"])
 def test_a_deployment_survives_the_loss_of_the_leader_before_each_upload(
     shell: Shell, verb: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
@@ -104,7 +103,6 @@ def test_an_import_is_listed_with_its_bytes(shell: Shell) -> None:
     )
 
 
-@pytest.mark.thorough
 def test_an_import_whose_agent_reboots_leaves_nothing_and_can_be_repeated(shell: Shell) -> None:
     agent = shell.fleet.machines[3]
 

@@ -39,7 +39,6 @@ def test_it_outlasts_a_rollback_and_a_deployment(owner):
     assert not is_open(owner) and "db=5432" in owner.run("cluster export")
 
 
-@pytest.mark.thorough
 def test_a_restore_keeps_the_port_as_it_is_now(owner):
     deploy(owner)
     while_open = owner.back_up()
@@ -52,7 +51,6 @@ def test_a_restore_keeps_the_port_as_it_is_now(owner):
     assert is_open(owner)
 
 
-@pytest.mark.thorough
 def test_a_rollback_brings_back_no_tcp_route_to_it_without_consent(owner):
     deploy(owner, "--route db=tcp:5432")
     deploy(owner, f"--no-route tcp:5432 {CLOSE}")
@@ -61,7 +59,6 @@ def test_a_rollback_brings_back_no_tcp_route_to_it_without_consent(owner):
     assert is_open(owner)
 
 
-@pytest.mark.thorough
 def test_it_outlasts_edits_of_the_file_and_a_removal(owner):
     deploy(owner, name="first")
     deploy(owner, CLOSE)
@@ -76,7 +73,6 @@ def test_it_outlasts_edits_of_the_file_and_a_removal(owner):
     assert is_open(owner)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("newer_backup", ["application", "cluster"])
 def test_it_outlasts_a_rebuild_if_either_backup_has_it(owner, newer_backup):
     deploy(owner)

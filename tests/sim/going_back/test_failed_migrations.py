@@ -9,8 +9,6 @@ import pytest
 from ..journeys.project import DATABASE, HOST_PATH, TEARS
 from .owner import ADOPT, REPOSITORY, Owner
 
-thorough = pytest.mark.thorough
-
 
 def _fail_migration(owner: Owner, options: str = "") -> None:
     owner.deploy(f"{ADOPT} --route web=shop.test")
@@ -36,7 +34,6 @@ def test_after_a_retry_the_advice_returns_to_before_the_first_attempt(torn):
     assert torn.visit() == 200
 
 
-@thorough
 def test_the_way_back_outlasts_a_week_and_further_releases(torn):
     torn.run("app releases shop --keep 2")
     for _ in range(3):
@@ -51,7 +48,6 @@ def test_the_way_back_outlasts_a_week_and_further_releases(torn):
     assert "before-release-2" not in torn.run("volume snapshots shop.rows")
 
 
-@thorough
 def test_updates_wait_until_the_window_is_closed(torn):
     torn.site.publish(DATABASE, "next")
     assert "updates wait" in torn.run("app update shop --maintenance", status=1)
@@ -79,7 +75,6 @@ def test_backups_are_marked_and_restoring_one_opens_the_window(torn):
     assert [torn.back_up()] == torn.site.backups.ids("shop")
 
 
-@thorough
 def test_local_volumes_return_to_the_backup_of_the_first_attempt(tmp_path):
     with Owner(tmp_path, has_storage=False) as owner:
         _fail_migration(owner, "--backup")
@@ -87,7 +82,6 @@ def test_local_volumes_return_to_the_backup_of_the_first_attempt(tmp_path):
         assert owner.rows() == "whole"
 
 
-@thorough
 @pytest.mark.parametrize("options", ["", "--data-only"])
 def test_a_marked_backup_opens_the_window_of_an_application_that_does_not_exist(torn, options):
     torn.back_up()
@@ -99,7 +93,6 @@ def test_a_marked_backup_opens_the_window_of_an_application_that_does_not_exist(
     assert torn.visit() == 200
 
 
-@thorough
 def test_the_window_outlives_a_removal(torn):
     torn.run("app remove shop")
     assert "shop stays in maintenance" in torn.deploy()
@@ -109,7 +102,6 @@ def test_the_window_outlives_a_removal(torn):
     assert torn.visit() == 200
 
 
-@thorough
 @pytest.mark.parametrize("repair", ["app rollback shop --data", "app restore shop"])
 def test_undoing_the_repair_opens_the_window_again(torn, repair):
     said = torn.run(repair)
@@ -118,14 +110,12 @@ def test_undoing_the_repair_opens_the_window_again(torn, repair):
     assert (torn.rows(), torn.visit()) == ("torn", 503)
 
 
-@thorough
 def test_rolling_back_a_successful_retry_does_not_bring_the_damage_back(torn):
     torn.deploy("--maintenance")
     torn.run("app rollback shop --data")
     assert (torn.rows(), torn.visit()) == ("whole", 200)
 
 
-@thorough
 def test_after_a_removal_the_advised_restore_needs_no_backups_to_be_set_up(owner):
     owner.deploy(ADOPT)
     owner.write("whole")
@@ -137,7 +127,6 @@ def test_after_a_removal_the_advised_restore_needs_no_backups_to_be_set_up(owner
     assert owner.rows() == "whole"
 
 
-@thorough
 def test_conversions_in_the_window_do_not_spoil_the_way_back(owner):
     owner.deploy()
     owner.write("whole")
@@ -149,7 +138,6 @@ def test_conversions_in_the_window_do_not_spoil_the_way_back(owner):
     assert owner.rows() == "whole"
 
 
-@thorough
 def test_the_backup_before_a_second_migration_in_one_window_is_kept(tmp_path):
     with Owner(tmp_path, has_storage=False) as owner:
         _fail_migration(owner, "--backup")
@@ -160,7 +148,6 @@ def test_the_backup_before_a_second_migration_in_one_window_is_kept(tmp_path):
         assert owner.rows() == "whole"
 
 
-@thorough
 def test_the_snapshots_from_before_the_migration_outlive_a_removal(torn):
     torn.run("app remove shop")
     torn.wait_days(8)
@@ -173,7 +160,6 @@ def test_the_snapshots_from_before_the_migration_outlive_a_removal(torn):
     assert (torn.rows(), torn.visit()) == ("whole", 503)
 
 
-@thorough
 def test_the_backup_of_a_single_volume_learns_of_the_failed_migration(torn):
     def marks() -> list[int]:
         writers = torn.site.ask("host.volume-writers", {"volumes": ["shop.rows"]})["shop.rows"]
@@ -186,7 +172,6 @@ def test_the_backup_of_a_single_volume_learns_of_the_failed_migration(torn):
     assert marks() == [0]
 
 
-@thorough
 def test_a_rollback_that_leaves_the_damaged_volume_is_no_repair(torn):
     torn.run("app rollback shop --data --leave shop.rows")
     torn.follow(torn.deploy("--maintenance", flaw=TEARS), "app rollback")

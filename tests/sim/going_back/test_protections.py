@@ -13,7 +13,6 @@ from ..journeys.project import CRASHES, DATABASE, PORT
 from .owner import ADOPT, OFFICE, PROTECT, REPOSITORY, Owner
 
 WAYS_BACK = ("app rollback shop", "app rollback shop --data", "app restore shop")
-thorough = pytest.mark.thorough
 
 
 @pytest.fixture
@@ -37,7 +36,6 @@ def test_a_protected_route_stays_and_its_port_stays_closed(protected, command):
     assert protected.visit(OFFICE) == 200
 
 
-@thorough
 @pytest.mark.parametrize("command", WAYS_BACK)
 def test_an_option_brings_the_old_routes_back(protected, command):
     said = protected.run(f"{command} --old-routes")
@@ -45,7 +43,6 @@ def test_an_option_brings_the_old_routes_back(protected, command):
     assert protected.visit() == 404 and protected.site.answers_on(PORT) and "extra" in protected.services()
 
 
-@thorough
 def test_a_data_rollback_that_fails_at_its_end_keeps_the_protection(protected):
     protected.watch_strangers()
     protected.site.containers.is_web_broken = True
@@ -55,14 +52,12 @@ def test_a_data_rollback_that_fails_at_its_end_keeps_the_protection(protected):
     assert (protected.visit(), protected.visit(OFFICE)) == (403, 200)
 
 
-@thorough
 def test_a_failed_release_undoes_its_own_choices(owner):
     owner.deploy()
     owner.deploy(PROTECT, flaw=CRASHES)
     assert owner.visit() == 404 and owner.site.answers_on(PORT)
 
 
-@thorough
 @pytest.mark.parametrize("command", WAYS_BACK)
 def test_a_password_that_was_replaced_does_not_return(owner, command):
     routes = ["shop.test,port=80,password-secret=staff"]
@@ -75,7 +70,6 @@ def test_a_password_that_was_replaced_does_not_return(owner, command):
     assert (owner.visit(password=1), owner.visit(password=2)) == (401, 200)
 
 
-@thorough
 @pytest.mark.parametrize("command", WAYS_BACK[1:])
 def test_a_route_that_has_moved_does_not_block_the_recovery(owner, command):
     owner.deploy(f"{ADOPT} --route web=shop.test")
@@ -89,7 +83,6 @@ def test_a_route_that_has_moved_does_not_block_the_recovery(owner, command):
     assert (owner.rows(), owner.visit(url="old.test"), owner.visit()) == ("saved", 200, 200)
 
 
-@thorough
 def test_the_route_of_a_renamed_service_waits_for_the_next_deployment(protected):
     protected.deploy(PROTECT.replace("web=", "front="), web="front")
     protected.watch_strangers()
@@ -111,7 +104,6 @@ def test_a_removal_remembers_the_choices_until_a_release_is_live(protected):
     assert not stored(protected.site, REMEMBERED)
 
 
-@thorough
 def test_a_restore_after_a_removal_has_the_remembered_choices(protected):
     protected.watch_strangers()
     protected.run("app remove shop")
@@ -119,7 +111,6 @@ def test_a_restore_after_a_removal_has_the_remembered_choices(protected):
     assert (protected.visit(OFFICE), protected.services()) == (200, {"db", "web"})
 
 
-@thorough
 def test_a_remembered_route_that_was_taken_keeps_its_port_closed(protected):
     protected.watch_strangers()
     protected.run("app remove shop")
@@ -132,7 +123,6 @@ def test_a_remembered_route_that_was_taken_keeps_its_port_closed(protected):
     assert protected.visit(OFFICE) == 200
 
 
-@thorough
 def test_remembered_choices_end_with_their_options_or_with_the_volumes(protected):
     protected.run("app remove shop")
     protected.deploy("--no-route shop.test")
@@ -142,7 +132,6 @@ def test_remembered_choices_end_with_their_options_or_with_the_volumes(protected
     assert not stored(protected.site, REMEMBERED)
 
 
-@thorough
 def test_another_project_of_the_same_name_gets_no_remembered_route(protected):
     protected.run("app remove shop")
     (folder := protected.folder / "elsewhere/shop").mkdir(parents=True)
@@ -151,7 +140,7 @@ def test_another_project_of_the_same_name_gets_no_remembered_route(protected):
     assert "Choice=" not in protected.run("unit cat shop-wiki")
 
 
-@pytest.mark.parametrize("newer", ["cluster", pytest.param("application", marks=thorough)])
+@pytest.mark.parametrize("newer", ["cluster", "application"])
 def test_a_rebuild_starts_with_the_newest_routes_omissions_and_window(owner, newer):
     owner.deploy(ADOPT)
     owner.back_up("--every daily")
@@ -168,7 +157,6 @@ def test_a_rebuild_starts_with_the_newest_routes_omissions_and_window(owner, new
     assert (owner.visit(OFFICE, password=1), owner.services()) == (200, {"db", "web"})
 
 
-@thorough
 def test_a_remembered_route_whose_password_was_deleted_does_not_block_a_restore(protected):
     protected.set_password(1)
     protected.deploy("--route web=shop.test,password-secret=staff")

@@ -20,7 +20,7 @@ def test_the_advice_of_a_first_release_restores_the_adopted_data(owner):
     assert owner.site.containers.read("shop")[FILES] == b"original"
 
 
-@pytest.mark.parametrize("stopped", ["", pytest.param("extra", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("stopped", ["", "extra"])
 def test_converting_a_path_starts_no_stopped_service(owner, stopped):
     owner.deploy()
     owner.run(f"app stop shop {stopped}")

@@ -24,7 +24,6 @@ def test_the_longest_path_decides(image: str, user: str) -> None:
     assert logins.for_image(image, value) == {"username": user, "password": "x"}
 
 
-@pytest.mark.thorough
 def test_each_image_is_pulled_with_the_login_of_its_path(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
     def log_in(target: str, user: str) -> str:
         monkeypatch.setattr("cli.commands.secret._password", lambda _: f"token of {user}")

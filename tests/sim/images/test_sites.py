@@ -10,7 +10,6 @@ from ..shell import _connected
 from .yard import Yard
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("label", ["site", "provider"])
 def test_new_and_existing_images_get_a_copy_elsewhere(tmp_path, label):
     with World(1, Faults()) as world, _connected(Yard(world, tmp_path)) as yard:

@@ -270,7 +270,7 @@ def _lose_leader(s: Scene, is_cut_off: bool) -> None:
         leader.crash()
 
 
-@pytest.mark.parametrize("is_cut_off", [False, pytest.param(True, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("is_cut_off", [False, True])
 @pytest.mark.parametrize(("method", "count"), [("order", 1), ("advance", 1), ("advance", 2), ("advance", 3)])
 def test_the_next_leader_finishes_an_order(method: str, count: int, is_cut_off: bool) -> None:
     """The leader is lost after the server has acted on a request, and before it has stored the answer."""
@@ -282,7 +282,6 @@ def test_the_next_leader_finishes_an_order(method: str, count: int, is_cut_off: 
         assert s.server.issued(HOST) == 1 and len(s.server.orders) == (2 if method == "order" else 1)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", few_of(range(12), 0))
 def test_no_certificate_is_issued_twice_whenever_leaders_are_lost(seed: int) -> None:
     with scene(size=3, seed=seed) as s:

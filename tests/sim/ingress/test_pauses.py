@@ -94,9 +94,7 @@ def world():
         yield made
 
 
-@pytest.mark.parametrize(
-    "move", [Site.drain, *(pytest.param(move, marks=pytest.mark.thorough) for move in (Site.shut_down, Site.rebalance))]
-)
+@pytest.mark.parametrize("move", [Site.drain, Site.shut_down, Site.rebalance])
 def test_dependent_routes_pause_from_before_the_stop_until_the_whole_chain_is_healthy(world, monkeypatch, move):
     site = Site(world, monkeypatch)
     site.proxies[site.other].busy_routes = frozenset({"shop.test"})
@@ -116,7 +114,6 @@ def test_dependent_routes_pause_from_before_the_stop_until_the_whole_chain_is_he
     assert not site.stored(CONFIRMATIONS)
 
 
-@pytest.mark.thorough
 def test_neither_a_long_request_nor_a_failed_start_prolongs_the_pause(world, monkeypatch):
     site = Site(world, monkeypatch)
     site.proxies["m1"].busy_routes = frozenset({"shop.test"})
@@ -128,7 +125,6 @@ def test_neither_a_long_request_nor_a_failed_start_prolongs_the_pause(world, mon
     site.await_resumption()
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("event", ["undrain", "stop", "no machine", "lost leader"])
 def test_a_pause_ends_with_its_cause(world, monkeypatch, event):
     site = Site(world, monkeypatch, size=3 if event == "lost leader" else 1)
@@ -145,7 +141,6 @@ def test_a_pause_ends_with_its_cause(world, monkeypatch, event):
     site.wait(lambda: not site.paused(), 25 if event == "lost leader" else 6)
 
 
-@pytest.mark.thorough
 def test_an_ingress_ends_a_pause_without_a_quorum(world, monkeypatch):
     site = Site(world, monkeypatch)
     site.drain()
@@ -154,7 +149,6 @@ def test_an_ingress_ends_a_pause_without_a_quorum(world, monkeypatch):
     site.wait(lambda: not site.paused(), HOLD_S + 1)
 
 
-@pytest.mark.thorough
 def test_a_known_database_pauses_its_application_if_no_route_names_it(world, monkeypatch):
     database = (
         "[Container]\nImage=r.example/postgres:15\nNetwork=host\nVolume=shop_data:/var/lib/postgresql/data\n"
@@ -168,7 +162,6 @@ def test_a_known_database_pauses_its_application_if_no_route_names_it(world, mon
     site.await_resumption(pauses.UNCHECKED_START_S)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("case", ["second instance", "no dependency", "earlier version"])
 def test_other_moves_pause_nothing(world, monkeypatch, case):
     texts = dict(SHOP)
@@ -185,7 +178,6 @@ def test_other_moves_pause_nothing(world, monkeypatch, case):
     assert (site.where("shop-db") or site.where("shop-db@1")) == site.other
 
 
-@pytest.mark.thorough
 def test_a_providers_address_moves_before_requests_are_held(world, monkeypatch):
     site = Rented(world, monkeypatch, size=1, agents=1)
     site.enable()
@@ -201,7 +193,6 @@ def test_a_providers_address_moves_before_requests_are_held(world, monkeypatch):
     assert site.cloud.holder != holder
 
 
-@pytest.mark.thorough
 def test_services_of_one_chain_leave_in_turn_so_that_their_waits_do_not_add_up(world, monkeypatch):
     site = Site(world, monkeypatch, SHOP | {"api": SHOP["api"].replace(ON_VOTER, ON_AGENT)})
     site.ask("machine.drain", machine=site.other)

@@ -300,7 +300,6 @@ def test_an_agent_keeps_the_metadata_it_joined_with() -> None:
         assert metadata() == {"zone": "cache"}
 
 
-@pytest.mark.thorough
 def test_a_removed_agent_gets_no_pieces_of_releases(tmp_path: Path) -> None:
     """Not from other agents either, which have no copy of the store: it cannot renew its lease, and they see that."""
     world = World(1, Faults())

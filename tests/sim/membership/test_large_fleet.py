@@ -77,7 +77,6 @@ def test_quiet_watches_are_not_repeated_and_still_deliver(for_events: type, stag
     assert stage.where("web") == "a1"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("for_events", [AgentFollow], indirect=True)
 def test_voters_forget_only_the_watches_that_have_ended(for_events: type, stage: Stage) -> None:
     raft = stage.machine("a1").host.raft
@@ -88,7 +87,6 @@ def test_voters_forget_only_the_watches_that_have_ended(for_events: type, stage:
     assert _follows(stage) == len(others) > 0
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("for_events", "version"),
     [(AgentStream, "current"), (AgentFollow, "0.5.0"), (AgentFollow, "0.4.0")],
@@ -108,7 +106,6 @@ def test_a_lost_request_for_events_is_repeated(for_events, stage, version, monke
     stage.wait(lambda: stage.where("second"), agent.VOTERS_S + (35 if version == "0.4.0" else 1))
 
 
-@pytest.mark.thorough
 def test_only_agents_with_exclusive_units_renew_twice_a_second(stage: Stage) -> None:
     assert _requests(stage, "KeepAlive", 6) == 2 * 4
     assert not stage.fleet.leader().host.raft.actor_inbox.actor.expiry.misses_machine()
@@ -117,7 +114,6 @@ def test_only_agents_with_exclusive_units_renew_twice_a_second(stage: Stage) -> 
     assert stage.log() == ["+solo"]
 
 
-@pytest.mark.thorough
 def test_late_renewals_cause_no_other_work(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(presence, "_LATE_MAX", 0)
     run(stage, web=WEB + ON_AGENTS)
@@ -132,7 +128,6 @@ def test_late_renewals_cause_no_other_work(stage: Stage, monkeypatch: pytest.Mon
     assert lease.held and store.revision == revision and stage.log() == ["+web"]
 
 
-@pytest.mark.thorough
 def test_agents_stay_with_a_voter_that_is_slow_at_times(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     delays, renew = itertools.cycle([0.0, 1.8, 0.0, 2.3]), server._SERVES[KeepAlive]
 
@@ -145,7 +140,6 @@ def test_agents_stay_with_a_voter_that_is_slow_at_times(stage: Stage, monkeypatc
     assert _requests(stage, "KeepAlive", 12) == 2 * 8
 
 
-@pytest.mark.thorough
 def test_all_units_start_although_claims_arrive_faster_than_they_are_committed(stage, monkeypatch) -> None:
     commit = writes.SharedWrites._commit
 
@@ -162,7 +156,6 @@ def test_all_units_start_although_claims_arrive_faster_than_they_are_committed(s
     assert stage.machine("a1").host.raft.view.failovers == 0
 
 
-@pytest.mark.thorough
 def test_voters_catch_up_with_a_backlog_of_reads(stage, monkeypatch) -> None:
     read, busy_until = server._SERVES[AgentRange], stage.world.now + 10
 
@@ -187,7 +180,6 @@ def _failing(error):
     return fail
 
 
-@pytest.mark.thorough
 def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(for_events, stage, monkeypatch) -> None:
     stage.machine("a1").host.raft.actor_inbox.actor._choose()  # a follower: it would leave a leader that is behind
     stage.world.run(2 * agent.POLL_S)
@@ -203,7 +195,6 @@ def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(for_e
     assert stage.machine("a1").host.raft.view.failovers == 0
 
 
-@pytest.mark.thorough
 def test_refused_renewals_are_retried_with_backoff(stage, monkeypatch) -> None:
     with monkeypatch.context() as patch:
         patch.setitem(server._SERVES, KeepAlive, _failing(ReplicaError(NO_LEADER, "no leader")))
@@ -211,7 +202,6 @@ def test_refused_renewals_are_retried_with_backoff(stage, monkeypatch) -> None:
     run(stage, web=WEB + on("a1"))
 
 
-@pytest.mark.thorough
 def test_a_watch_that_times_out_at_the_voter_causes_no_reads(for_events, stage, monkeypatch) -> None:
     with monkeypatch.context() as patch:
         patch.setitem(server._SERVES, for_events, _failing(AskTimeout("the Raft peer is busy")))
@@ -220,7 +210,6 @@ def test_a_watch_that_times_out_at_the_voter_causes_no_reads(for_events, stage, 
     run(stage, second=WEB + on("a1"))
 
 
-@pytest.mark.thorough
 def test_the_units_of_a_late_crowd_are_read_once(stage, monkeypatch) -> None:
     run(stage, web=WEB + on("a1"), solo=STRICT + on("a2"))
     places, read = presence.Presence._places, []
@@ -233,7 +222,6 @@ def test_the_units_of_a_late_crowd_are_read_once(stage, monkeypatch) -> None:
     assert stored(stage, ALIVE + b"a") == [key_of(ALIVE, "a1")]
 
 
-@pytest.mark.thorough
 def test_the_leader_knocks_at_a_machine_that_has_just_joined(stage, monkeypatch) -> None:
     leader = stage.fleet.leader().host.raft.actor_inbox.actor.expiry.presence
     monkeypatch.setattr(leader._net, "silent_s", lambda _: math.inf)  # there is no link yet
@@ -259,7 +247,6 @@ def test_a_read_that_is_refused_delays_no_other(stage, monkeypatch) -> None:
     assert _read(stage, 0.2).get(timeout=0)[1]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("sign", ["read", "write"])
 def test_waiting_reads_succeed_once_the_voters_have_recovered(stage, monkeypatch, sign) -> None:
     with monkeypatch.context() as patch:
@@ -273,7 +260,6 @@ def test_waiting_reads_succeed_once_the_voters_have_recovered(stage, monkeypatch
     assert all(answer.get(timeout=0)[1] for answer in waiting)
 
 
-@pytest.mark.thorough
 def test_an_agent_leaves_a_paused_voter_within_its_lease(stage: Stage) -> None:
     host = stage.machine("a1").host
     for _ in range(3):
@@ -281,7 +267,6 @@ def test_an_agent_leaves_a_paused_voter_within_its_lease(stage: Stage) -> None:
         assert not stage.world.run_until(lambda: stage.world.now > host.machine.view._end(), 20.4)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("late_max", "delay_s"), [(1, 10), (0, 60)], ids=["alone", "in a crowd"])
 def test_the_stall_of_an_agent_is_recorded_if_it_lasts(
     stage: Stage, late_max: int, delay_s: int, monkeypatch: pytest.MonkeyPatch
@@ -293,7 +278,6 @@ def test_the_stall_of_an_agent_is_recorded_if_it_lasts(
     stage.wait(lambda: stored(stage, STALLS), LEASE_S)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("pause_s", [70.0, 70.3, 70.6, 70.9])
 def test_a_stall_in_a_crowd_is_charged_once(stage: Stage, pause_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(presence, "_LATE_MAX", 0)
@@ -305,7 +289,6 @@ def test_a_stall_in_a_crowd_is_charged_once(stage: Stage, pause_s: float, monkey
     assert PastStalls.load(past.value).used_ms / 1000 == pytest.approx(pause_s, abs=LEASE_S)
 
 
-@pytest.mark.thorough
 def test_a_machine_that_registers_at_the_end_of_its_new_lease_keeps_it(stage: Stage) -> None:
     raft, key = stage.fleet.leader().host.raft, key_of(ALIVE, "a1")
     stage.machine("a1").pause(20)
@@ -320,7 +303,6 @@ def test_a_machine_that_registers_at_the_end_of_its_new_lease_keeps_it(stage: St
     assert raft.view.store.live[key].lease == 7
 
 
-@pytest.mark.thorough
 def test_only_units_that_need_no_fence_start_while_renewals_are_late(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -332,7 +314,6 @@ def test_only_units_that_need_no_fence_start_while_renewals_are_late(
     assert stage.log() == ["+web"]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("how", ["power", "process"])
 def test_rare_renewals_do_not_delay_a_failover(stage: Stage, how: str) -> None:
     run(stage, web=WEB + ON_AGENTS)
@@ -340,7 +321,6 @@ def test_rare_renewals_do_not_delay_a_failover(stage: Stage, how: str) -> None:
     stage.wait(lambda: stage.log().count("+web") == 2, LEASE_S + 0.5)
 
 
-@pytest.mark.thorough
 @LONG_LEASES
 def test_an_agent_leaves_a_dead_voter_before_the_units_of_that_voter_move(stage: Stage) -> None:
     voters = stage.machine("a1").host.raft.view
@@ -349,7 +329,6 @@ def test_an_agent_leaves_a_dead_voter_before_the_units_of_that_voter_move(stage:
     stage.wait(lambda: voters.asked != dead, LEASE_S - 0.5)
 
 
-@pytest.mark.thorough
 @LONG_LEASES
 def test_an_agent_that_is_lost_with_the_leader_does_not_keep_its_long_lease(stage: Stage) -> None:
     run(stage, web=WEB + ON_AGENTS)

@@ -100,7 +100,6 @@ def test_a_drained_voter_that_the_quorum_needs_is_removed_while_it_runs() -> Non
         assert voters(shell) == ["m1"]
 
 
-@pytest.mark.thorough
 def test_the_only_voter_hands_its_vote_to_a_standby_that_the_agents_follow() -> None:
     with cluster(2, agents=1) as (stage, shell):
         lead(stage, "m2")
@@ -151,7 +150,6 @@ def test_a_failed_copy_puts_the_machine_back_and_is_reported_until_the_command_i
         assert stage.fleet.data["m1"][DATA] == b"rows" and not stage.fleet.do("troubles")["troubles"]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("moment", ["units", "vote", "removal"])
 def test_a_new_leader_finishes_it_without_the_client(moment: str) -> None:
     with cluster(4) as (stage, shell):
@@ -169,7 +167,6 @@ def test_a_new_leader_finishes_it_without_the_client(moment: str) -> None:
         assert len(voters(shell)) == 3 and stage.fleet.data[stage.where("db")][DATA] == b"rows"
 
 
-@pytest.mark.thorough
 def test_a_member_of_the_storage_keeps_its_copies_until_three_others_have_them() -> None:
     with World(1, Faults()) as world:
         site = Site(world, 4)

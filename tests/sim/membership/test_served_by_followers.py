@@ -73,7 +73,6 @@ def test_an_agent_that_loses_its_follower_keeps_its_lease_its_watches_and_its_re
     assert site.store.live[key_of(ALIVE, "a1")].lease == lease
 
 
-@pytest.mark.thorough
 def test_agents_return_to_a_rebooted_follower_with_their_leases_and_their_exclusive_units(world, monkeypatch):
     monkeypatch.setattr(voter_choice, "_STATUSES_PER_COMPARISON", 2)
     site = Site(world, voters=3, agents=6)

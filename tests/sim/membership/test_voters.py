@@ -118,7 +118,6 @@ def test_a_removed_machine_is_refused_despite_its_valid_certificate() -> None:
         assert not any(other.host.raft.view.quarantine for other in left)
 
 
-@pytest.mark.thorough
 def test_a_third_site_gets_its_vote_only_once_it_reaches_the_other_voters(fleet: Fleet) -> None:
     for name in ("m2", "m3", "m4"):
         fleet.join(name)

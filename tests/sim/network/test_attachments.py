@@ -292,7 +292,6 @@ def test_a_pod_outlasts_the_withdrawal_of_a_container_with_a_route(fleet: WithCo
         fleet.until(lambda: not any(home in fleet.where(unit) for unit in ("web", "db", "app-pod")))
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("verb", ["unit.stop", "unit.restart", "unit.unload"])
 @pytest.mark.parametrize("relation", ["pod", "BindsTo", "PartOf"])
 def test_containers_and_sidecars_outlast_the_withdrawal(fleet: WithContainers, relation: str, verb: str) -> None:
@@ -317,7 +316,6 @@ def test_containers_and_sidecars_outlast_the_withdrawal(fleet: WithContainers, r
         fleet.until(lambda: not fleet.where(main) + fleet.where("side"))
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("event", ["start", "new host process"])
 def test_a_stop_that_waits_for_a_withdrawal_can_be_interrupted(fleet: WithContainers, event: str) -> None:
     service = "[Service]\nExecStart=/bin/serve\n"

@@ -62,7 +62,6 @@ def test_the_voter_that_reaches_all_leads_and_stays(world: World) -> None:
     assert stage.fleet.leader().host.raft.view.raft.term == term
 
 
-@pytest.mark.thorough
 def test_without_such_a_voter_the_link_is_named_and_no_restore_is_advised(world: World) -> None:
     stage = Stage(world, 1, 5)
     leader, second, third, fourth, far = roles(stage)
@@ -141,7 +140,6 @@ def test_a_service_moves_to_where_it_reaches_its_database(world: World, monkeypa
     assert site.web_and_db() == (third, db)
 
 
-@pytest.mark.thorough
 def test_an_unreachable_machine_gets_no_services_also_from_the_next_leader(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -156,7 +154,6 @@ def test_an_unreachable_machine_gets_no_services_also_from_the_next_leader(
     assert [item.mod for item in site.stored(REACH).values()] == revisions
 
 
-@pytest.mark.thorough
 def test_a_service_stays_beside_a_database_that_nobody_else_reaches(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -172,7 +169,6 @@ def test_a_service_stays_beside_a_database_that_nobody_else_reaches(
     assert site.web_and_db() == ("a1", "a1")
 
 
-@pytest.mark.thorough
 def test_neither_a_short_fault_nor_a_dead_machine_is_a_broken_tunnel(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,7 +180,6 @@ def test_neither_a_short_fault_nor_a_dead_machine_is_a_broken_tunnel(
     assert not world.run_until(lambda: bool(site.stored(REACH)), 40)
 
 
-@pytest.mark.thorough
 def test_the_evidence_is_deleted_when_a_machine_rolls_back(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     site = Tunneled(world, monkeypatch)
     site.isolate("a1")

@@ -55,7 +55,7 @@ def test_errors_during_planned_work_raise_no_alarm_when_no_visitor_follows(monke
         assert site.titles == []
 
 
-@pytest.mark.parametrize("term_s", [8, pytest.param(35, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("term_s", [8, 35])
 def test_elections_do_not_postpone_an_alarm(monkeypatch, term_s):
     with watched(monkeypatch, size=3) as site:
         site.expect_outage()
@@ -64,7 +64,6 @@ def test_elections_do_not_postpone_an_alarm(monkeypatch, term_s):
         assert site.titles == [f"outage of {SITE}"] and not site.stored(WAITING)
 
 
-@pytest.mark.thorough
 def test_elections_do_not_postpone_the_repeat_of_an_abandoned_attempt(monkeypatch):
     with watched(monkeypatch, size=3) as site:
         [(key, item)] = site.stored(TARGETS).items()

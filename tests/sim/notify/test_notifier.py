@@ -86,7 +86,6 @@ def test_a_lost_machine_and_its_return_are_reported_once_across_restarts() -> No
         assert (s.rows()["hook"]["state"], s.rows()["hook"]["pending"]) == ("ok", 0)
 
 
-@pytest.mark.thorough
 def test_the_next_leader_reports_the_loss_of_the_previous_one_with_that_of_others() -> None:
     with scene(agents=10) as s:
         server = s.add("hook")
@@ -96,7 +95,6 @@ def test_the_next_leader_reports_the_loss_of_the_previous_one_with_that_of_other
         assert server.titles == ["Argosy: 11 lost machines"]
 
 
-@pytest.mark.thorough
 def test_a_leader_that_dies_while_it_sends_causes_one_marked_repetition() -> None:
     with scene() as s:
         server = s.add("hook", delay_s=5.0)
@@ -109,7 +107,6 @@ def test_a_leader_that_dies_while_it_sends_causes_one_marked_repetition() -> Non
         assert second.body.startswith("This may repeat") and second.body.endswith(first.body)
 
 
-@pytest.mark.thorough
 def test_a_leader_that_is_replaced_while_it_sends_causes_none() -> None:
     with scene() as s:
         server = s.add("hook", delay_s=SEND_S - 1)
@@ -121,7 +118,6 @@ def test_a_leader_that_is_replaced_while_it_sends_causes_none() -> None:
         assert s.leader() is not before and server.titles == [LOST]
 
 
-@pytest.mark.thorough
 def test_dead_and_hanging_targets_delay_no_other_and_catch_up() -> None:
     with scene(size=1) as s:
         dead = s.add("dead", outcome=Outcome("refused"))
@@ -159,7 +155,6 @@ def test_a_service_without_a_row_gets_messages_that_fit() -> None:
         assert len(server.messages[0].body) == 200
 
 
-@pytest.mark.thorough
 def test_a_target_learns_how_many_notices_it_has_missed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(notifier, "NOTICES_MAX", 1)
     with scene(size=1) as s:
@@ -173,7 +168,6 @@ def test_a_target_learns_how_many_notices_it_has_missed(monkeypatch: pytest.Monk
         assert server.messages[0].body.startswith("1 earlier notices could not be delivered")
 
 
-@pytest.mark.thorough
 def test_a_restart_loop_and_its_end_are_reported() -> None:
     with scene(size=1, agents=0) as s:
         server = s.add("hook")
@@ -186,7 +180,6 @@ def test_a_restart_loop_and_its_end_are_reported() -> None:
         assert server.titles == ["Argosy: restart loop of api.service", "Argosy: resolved: restart loop of api.service"]
 
 
-@pytest.mark.thorough
 def test_disks_releases_backups_and_certificates_are_reported_with_their_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     with scene(size=1, agents=0) as s:
         shop, problems = Shop(s, monkeypatch), s.leader().host.system.problems
@@ -210,7 +203,6 @@ def test_disks_releases_backups_and_certificates_are_reported_with_their_ends(mo
             assert all(word in line for word, line in zip(words, lines, strict=True)), lines
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(2))
 def test_under_faults_no_notice_is_lost_and_every_repetition_is_marked(seed: int) -> None:
     with scene(seed=seed, faults=Faults(loss=0.02, reorder=0.05, clock_offset_s_max=5.0)) as s:

@@ -138,7 +138,6 @@ def test_a_token_that_the_provider_rejects_is_reported(monkeypatch):
         assert "Reason: the provider rejects the token" in messages[0].body
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("fault", half_dead.STATED_S)
 def test_somebody_is_told_when_all_machines_are_half_dead(fault):
     with half_dead.running(1) as site:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from unittest.mock import patch
 
-import pytest
-
 from fleet.volumes.backup_jobs import BackupJob, Flaw, Unsafe
 from fleet.workloads import Ended
 from runners.sim.processes import SimHandle
@@ -23,7 +21,6 @@ def back_up(s: Scene, status: int, no_block: bool = False) -> None:
         s.world.run(90)
 
 
-@pytest.mark.thorough
 def test_unsafe_backups_are_reported_once_unless_they_were_chosen() -> None:
     with scene(size=1, agents=0) as s:
         server = s.add("hook")
@@ -40,7 +37,6 @@ def test_unsafe_backups_are_reported_once_unless_they_were_chosen() -> None:
         assert "Resolved: the last backup" in ended
 
 
-@pytest.mark.thorough
 def test_a_flaw_is_reported_as_such_also_by_a_unit_of_version_0_4_0() -> None:
     with scene(size=1, agents=0) as s:
         server = s.add("hook")
@@ -53,7 +49,6 @@ def test_a_flaw_is_reported_as_such_also_by_a_unit_of_version_0_4_0() -> None:
         assert "has the new backup, but old backups could not be deleted" in message.body
 
 
-@pytest.mark.thorough
 def test_a_completed_backup_is_not_repeated_when_its_machine_is_lost_and_returns() -> None:
     with scene(size=1, agents=1) as s:
         s.put(db="StateDirectory=db\n[X-Fleet]\nMachineID=a1\n")

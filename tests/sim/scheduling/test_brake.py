@@ -67,7 +67,6 @@ def test_machines_that_were_removed_do_not_count(stage: Stage) -> None:
     stage.until(*UNITS)
 
 
-@pytest.mark.thorough
 def test_machines_that_were_lost_before_do_not_count(stage: Stage) -> None:
     """Two are off for long, their units have moved; three more are no reason to stop."""
     _kill(stage, "a1", "a2")
@@ -148,7 +147,6 @@ def test_a_machine_that_stalls_during_a_cold_start_keeps_its_units_for_a_while(s
     stage.until(*UNITS)
 
 
-@pytest.mark.thorough
 def test_a_new_leader_goes_on_waiting(stage: Stage) -> None:
     homes = stage.homes()
     _cut_power(stage)

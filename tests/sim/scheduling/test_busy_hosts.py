@@ -195,7 +195,6 @@ def test_the_stand_in_serves_only_what_the_actors_would(stage: Stage) -> None:
     assert [one for one in sent if not isinstance(one[1], Message)] == [("a1", frames.Answer(0, {str(own): 4000}))]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(8))
 def test_no_fence_outlasts_its_lease(seed: int) -> None:
     """Under stalls, cuts and crashes: when the store ends a lease, that machine's units have been killed."""

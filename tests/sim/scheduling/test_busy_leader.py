@@ -74,7 +74,6 @@ def test_a_machine_without_power_fails_over(voters: int, victim: str) -> None:
     _lose_under_busy_leader(3, voters, victim, TURN_S)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("turn_s", [0.3, 1.2, 2.0])
 @pytest.mark.parametrize(("voters", "victim"), LOSSES)
@@ -136,7 +135,6 @@ def test_it_stays_if_the_election_would_need_a_slow_vote(stage: Stage, fault: st
     assert (stage.fleet.leader(), leader.host.raft.view.raft.term) == (leader, term)
 
 
-@pytest.mark.thorough
 def test_work_that_follows_the_leader_does_not_pass_leadership_around_for_ever(stage: Stage) -> None:
     raft = stage.machine("m1").host.raft.view.raft
     term, before = raft.term, (_leases(stage), stage.fleet.books.starts)

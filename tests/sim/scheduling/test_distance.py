@@ -123,7 +123,6 @@ def test_clients_start_near_their_data_and_follow_it_once_it_has_settled(start):
     assert "it follows its data" in sites.run("unit", "status", "shop-app@1").output
 
 
-@pytest.mark.thorough
 def test_a_client_stays_until_its_image_has_arrived(start, monkeypatch):
     monkeypatch.setattr("actors.leader.data_followers.RETRY_S", 5.0)
     sites = start("a+bc")
@@ -139,7 +138,6 @@ def test_a_client_stays_until_its_image_has_arrived(start, monkeypatch):
     sites.wait(lambda: sites.hosts("shop-web") == {bare}, 400)
 
 
-@pytest.mark.thorough
 def test_labels_change_neither_places_nor_traffic_until_the_doctors_offer_is_taken(start):
     sites = start("a+bc", is_labelled_late=True)
     even = ({"m1", "a1", "a2"}, [1, 1, 1])
@@ -172,7 +170,6 @@ def test_labels_change_neither_places_nor_traffic_until_the_doctors_offer_is_tak
     assert sites.traffic("a1", "new") == ({"a1", "a2"}, [1, NEAR_WEIGHT, NEAR_WEIGHT])
 
 
-@pytest.mark.thorough
 def test_an_upgrade_moves_nothing(start, monkeypatch):
     monkeypatch.setattr("actors.local.identity.VERSION", "0.7.0")
     sites = start("a+bc")
@@ -190,7 +187,6 @@ def test_an_upgrade_moves_nothing(start, monkeypatch):
     assert "far-from-data/shop" in sites.findings()
 
 
-@pytest.mark.thorough
 def test_near_sites_share_replicas_and_traffic(start):
     sites = start("c+aaab", round_trip_ms=1)
     sites.deploy("shop", web=replicas("shop"), db=DB)
@@ -199,7 +195,6 @@ def test_near_sites_share_replicas_and_traffic(start):
     assert not sites.records()
 
 
-@pytest.mark.thorough
 def test_an_application_fails_over_to_one_site_and_the_distances_are_not_written_again(start):
     sites = start("abc")
     sites.ok("storage", "enable")
@@ -216,7 +211,6 @@ def test_an_application_fails_over_to_one_site_and_the_distances_are_not_written
     assert sites.records() == records
 
 
-@pytest.mark.thorough
 def test_a_database_starts_near_the_storage_and_the_doctor_brings_it_back(start):
     sites = start("aaa+b")
     sites.ok("storage", "enable", "--machine=m1", "--machine=m2", "--machine=m3")
@@ -227,7 +221,6 @@ def test_a_database_starts_near_the_storage_and_the_doctor_brings_it_back(start)
     assert "far-from-storage/shop" not in sites.findings()
 
 
-@pytest.mark.thorough
 def test_a_pod_joins_a_pinned_database_and_follows_it_as_a_whole(start):
     sites = start("a+bc")
     for machine in ("a2", "m1"):
@@ -240,7 +233,6 @@ def test_a_pod_joins_a_pinned_database_and_follows_it_as_a_whole(start):
     sites.wait(lambda: sites.hosts("shop-") == sites.hosts("shop-agent") == {"m1"})
 
 
-@pytest.mark.thorough
 def test_a_machine_that_gets_the_label_of_a_distant_site_does_not_make_that_site_near(start):
     sites = start("a+ab")
     sites.deploy("shop", web=replicas("shop"))
@@ -250,7 +242,6 @@ def test_a_machine_that_gets_the_label_of_a_distant_site_does_not_make_that_site
     assert sites.traffic("a2", "shop") == near
 
 
-@pytest.mark.thorough
 def test_a_rebalance_returns_a_replica_to_a_site_that_was_lost(start):
     sites = start("a+ab", round_trip_ms=1)
     sites.deploy("shop", web=replicas("shop", 2))

@@ -78,7 +78,6 @@ def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(scheduler, "View", blind)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("plant", "seed"), [(_long_fence, 2), (_ignore_holders, 18)])
 def test_a_planted_bug_is_caught(
     plant: Callable[[pytest.MonkeyPatch], None], seed: int, monkeypatch: pytest.MonkeyPatch

@@ -124,7 +124,6 @@ def test_lost_after_still_applies(site: HalfDeadSite) -> None:
     assert has_moved(site, "db", home, 5)
 
 
-@pytest.mark.thorough
 def test_a_volume_of_an_image_is_not_given_up_sooner_for_a_shorter_grace_period(site: HalfDeadSite) -> None:
     more = "MovableVolumes=cache\nOnVolumeLoss=start-empty"
     site.start(cache=CONTAINER.format(container="Volume=cache:/data", more=more))
@@ -137,7 +136,6 @@ def test_a_volume_of_an_image_is_not_given_up_sooner_for_a_shorter_grace_period(
     assert has_moved(site, "cache", home, 5)
 
 
-@pytest.mark.thorough
 def test_nor_is_one_that_has_no_name(site: HalfDeadSite) -> None:
     site.fleet.do("cluster.stall-grace", grace_s=0)
     home = deploy_with_unnamed_volume(site, "/data")
@@ -185,7 +183,6 @@ def test_without_a_grace_period_a_lease_still_lasts_its_ttl_and_its_fence_acts(s
     site.wait(lambda: site.log() == ["+job", "-job", "+job"], 2)
 
 
-@pytest.mark.thorough
 def test_the_grace_period_can_be_longer_than_the_default(site: HalfDeadSite) -> None:
     site.start(web=WEB)
     site.fleet.do("cluster.stall-grace", grace_s=STALL_S_MAX + 10)
@@ -237,20 +234,17 @@ def test_status_does_not_call_the_units_of_a_stalled_machine_healthy(site: HalfD
     site.wait(lambda: shown() == healthy)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", few_of(range(1, 13), 1, found=[153]))
 def test_a_service_that_is_down_runs_again_in_time(seed: int) -> None:
     half_dead.play(seed)
 
 
-@pytest.mark.thorough
 def test_the_simulator_notices_a_grace_period_that_outlasts_the_services(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Grace, "_report", lambda *_: None)
     with half_dead.running(1) as site, pytest.raises(FleetFailure, match="still down 15 s after"):
         site.endure(site.where("db"), "stuck", 20)
 
 
-@pytest.mark.thorough
 def test_the_simulator_notices_an_address_that_stays_on_a_stuck_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("actors.ingress.prober.probe_address", lambda record: None)
     with half_dead.running(1) as site:

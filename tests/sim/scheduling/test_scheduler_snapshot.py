@@ -127,7 +127,6 @@ def test_the_snapshot_is_exact_under_operator_commands(compared: Compared) -> No
     assert compared.count > 40 and not compared.differences
 
 
-@pytest.mark.thorough
 def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """As a voter of a large fleet reads it after its start, while the store changes."""
     monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)

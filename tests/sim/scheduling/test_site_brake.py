@@ -46,14 +46,12 @@ def test_a_whole_site_is_one_loss(stage: Stage) -> None:
     assert stage.running() == set(UNITS)
 
 
-@pytest.mark.thorough
 def test_as_many_machines_of_several_sites_engage_the_brake(stage: Stage) -> None:
     start_units(stage, "1G")
     cut_power(stage, "m2", "a1", "a2")
     assert len(stage.running()) == 2
 
 
-@pytest.mark.thorough
 def test_without_room_the_brake_holds_until_it_is_released(stage: Stage) -> None:
     start_units(stage, "2G")
     with in_front_of(stage.fleet) as shell:
@@ -71,7 +69,6 @@ def test_without_room_the_brake_holds_until_it_is_released(stage: Stage) -> None
     stage.wait(lambda: BRAKE_RELEASE not in stage.fleet.leader().host.raft.view.store.live)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("returns", [True, False])
 def test_after_a_cold_start_units_first_wait_for_their_site(stage: Stage, returns: bool) -> None:
     start_units(stage, "1G")

@@ -66,7 +66,6 @@ def test_a_paused_host_keeps_its_service_and_its_traffic_and_is_reported(world: 
     assert stage.log() == ["+web"] and not stage.fleet.do("troubles")["troubles"]
 
 
-@pytest.mark.thorough
 def test_a_hung_host_loses_its_units_at_the_limit_even_if_the_leader_changes(world: World) -> None:
     stage = ready(world, agents=1)
     run(stage, web=WEB + on("a1"))
@@ -213,7 +212,6 @@ def test_only_machines_with_exclusive_units_renew_long_leases_often(large: Stage
     assert 10 <= renewals() <= 12
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", few_of(range(1, 13), 1, found=[708, 783]))
 def test_no_healthy_unit_ends_without_need(seed: int) -> None:
     stalls.play(seed)
@@ -230,7 +228,6 @@ def test_the_simulator_notices_a_long_lease_that_ends_before_its_fence(
         cut_off_exclusive_unit(large)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("target", "name", "defect", "seeds", "complaint"),
     [

@@ -226,7 +226,6 @@ def _every_clone_takes_deployments(patch):
     patch.setattr(targets, "_is_by_operator", never)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("plant", "fault"),
     [

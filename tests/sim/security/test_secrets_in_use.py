@@ -149,7 +149,6 @@ def test_rebalancing_spares_its_users():
         assert not ask("cluster.rebalance")["moves"]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("machine", ["m1", "a1"])
 def test_an_automatic_reboot_waits_without_the_lock_and_somebody_is_told(machine):
     with World(3, Faults()) as world:

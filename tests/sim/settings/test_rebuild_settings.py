@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 import yaml
 
 from fleet.apps.choices import Choice, Kind
@@ -12,7 +11,6 @@ from ..rebuild.disaster import PASSWORD, REPOSITORY, Backups, open_site
 SHOP = "[Container]\nImage=r.example/app:1\nNetwork=none\nVolume=shop.data:/data\n[X-Argosy]\nApplication=shop\n"
 
 
-@pytest.mark.thorough
 def test_a_rebuild_applies_the_edited_settings(tmp_path):
     backups, file = Backups(tmp_path), tmp_path / "cluster.yaml"
     with open_site("old", backups) as old:
@@ -36,7 +34,6 @@ def test_a_rebuild_applies_the_edited_settings(tmp_path):
         assert settings["applications"]["shop"]["backup"]["keep-daily"] == 21 and "ops" in settings["notifications"]
 
 
-@pytest.mark.thorough
 def test_a_rebuild_keeps_a_route_that_is_newer_than_the_backup_of_the_cluster(tmp_path):
     def with_routes(*hosts):
         lines = (f"{Choice(Kind.ROUTE, host, 'db', host).line}\nRoute={host},port=80\n" for host in hosts)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 
-import pytest
-
 from cli.settings import applying
 
 from ..apps.test_reaching import Cluster, shop
@@ -40,7 +38,6 @@ def test_a_route_is_added_changed_and_removed(shop):
     assert "PublishPort=8080:3000" in shop.run(1, "plan")
 
 
-@pytest.mark.thorough
 def test_the_files_are_those_that_a_deployment_with_the_same_routes_has(shop):
     shop.enable_ingress()
     shop.write(
@@ -59,7 +56,6 @@ def test_the_files_are_those_that_a_deployment_with_the_same_routes_has(shop):
     assert "binds port 81 to 127.0.0.1" in apply(shop, [*git, "git-server=tcp:81"], *CONSENT, status=2)
 
 
-@pytest.mark.thorough
 def test_a_route_that_cannot_work_is_refused_before_the_first_change(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80", "2222:22"]}, host={"network_mode": "host"})
@@ -82,7 +78,6 @@ def test_a_route_that_cannot_work_is_refused_before_the_first_change(shop):
     assert shop.yard.ok("cluster", "export") == before
 
 
-@pytest.mark.thorough
 def test_a_password_protects_a_route_and_can_be_taken_away(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
@@ -95,7 +90,6 @@ def test_a_password_protects_a_route_and_can_be_taken_away(shop):
     assert "password-secret" not in shop.yard.ok("unit", "cat", "shop-web")
 
 
-@pytest.mark.thorough
 def test_new_routes_undo_neither_a_stop_nor_a_deployment_since_the_plan(shop, monkeypatch):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
@@ -113,7 +107,6 @@ def test_new_routes_undo_neither_a_stop_nor_a_deployment_since_the_plan(shop, mo
     assert "newer" in shop.yard.ok("unit", "cat", "shop-web")
 
 
-@pytest.mark.thorough
 def test_the_route_of_a_shared_network_namespace_is_pending(shop):
     shop.enable_ingress()
     shop.write(vpn={"ports": ["8080:80"]}, web={"network_mode": "service:vpn"})
@@ -122,7 +115,6 @@ def test_the_route_of_a_shared_network_namespace_is_pending(shop):
     assert "argosy app deploy PATH --name shop --route web=shop.test" in output and "0 applied, 1 pending" in output
 
 
-@pytest.mark.thorough
 def test_an_interrupted_change_is_followed_again_and_a_canceled_one_fails(shop, monkeypatch):
     def interrupt(*_, **__):
         raise KeyboardInterrupt

@@ -16,7 +16,6 @@ def test_the_address_ends_on_a_healthy_machine_within_the_rate_limit(seed):
     assert play(seed).cloud.moves
 
 
-@pytest.mark.thorough
 @pytest.mark.soak
 @pytest.mark.parametrize("batch", range(10))
 def test_many_storms(batch):

@@ -40,7 +40,6 @@ def test_the_address_and_the_records_leave_only_for_a_better_ingress(pair):
     assert pair.cloud.holder == "m1"
 
 
-@pytest.mark.thorough
 def test_keepalived_yields_to_a_better_ingress(pair):
     pair.proxies["a1"].announcer.holding = Holding("holding")
     pair.ask("ingress.enable", floating_addresses=[ADDRESS])

@@ -56,7 +56,6 @@ def placement(site: VolumeSite) -> tuple[bytes, bytes]:
     return next((key, item.value) for key, item in site.live.items() if key.startswith(PLACES))
 
 
-@pytest.mark.thorough
 def test_an_earlier_host_refuses_the_placement(site: VolumeSite, tmp_path: Path) -> None:
     said = subprocess.check_output(
         [sys.executable, "-c", READ], input=placement(site)[1], cwd=install_previous(tmp_path, FORMAT_0_3)
@@ -73,7 +72,6 @@ def test_a_unit_keeps_its_mount_under_an_earlier_leader(site: VolumeSite, monkey
     assert site.log().count("+worker") == 2 and site.writers() == [home] == [site.where("worker")]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("site", ["block", "shared"], indirect=True)
 def test_an_earlier_leader_runs_the_units_only_once_their_volume_is_local(site: VolumeSite, tmp_path: Path) -> None:
     def placed() -> list[str]:

@@ -107,7 +107,6 @@ def test_it_finishes_or_leaves_the_old_data_when_the_last_copy_fails(
     assert site.outcome() == (("failed", before, ROWS) if fails else ("done", after, data))
 
 
-@pytest.mark.thorough
 @each_case
 @pytest.mark.parametrize("phase", ["checking", "copying", "stopping", "switching", "done"])
 @pytest.mark.parametrize("absent_s", [0.5, 40])

@@ -234,7 +234,6 @@ def test_a_drained_machine_serves_on_and_the_next_waits_for_its_copies(site: Sit
     assert site.ask("storage.status")["state"] == "healthy"
 
 
-@pytest.mark.thorough
 def test_system_updates_always_leave_two_current_copies(world: World, tmp_path: Path) -> None:
     """With five voters and two slots, the lock alone would let two members reboot."""
     site = Site(world, 5, slots=tmp_path)
@@ -355,7 +354,6 @@ def test_two_members_never_hold_reboot_locks_at_once(world: World) -> None:
     assert site.ask("lock.acquire", machine="m1")["granted"]
 
 
-@pytest.mark.thorough
 def test_among_too_many_machines_the_voters_become_the_members(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership, "MEMBERS_MAX", 3)
     with World(1, Faults()) as world:

@@ -67,7 +67,7 @@ def test_a_missing_manager_is_named_with_its_command(site: Site) -> None:
     site.wait(lambda: not troubles(site))
 
 
-@pytest.mark.parametrize("is_leader", [False, pytest.param(True, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("is_leader", [False, True])
 def test_a_clock_is_reported_long_before_it_breaks_fencing(site: Site, is_leader: bool) -> None:
     name = next(one for one in THREE if (one == site.fleet.leader().name) == is_leader)
     site.machine(name).offset = 0.4
@@ -84,7 +84,6 @@ def test_writes_that_wait_for_a_disk_are_not_called_degraded(site: Site) -> None
     assert site.reach("blocked")["reason"] == "writes wait: m1: its disk does not answer in time"
 
 
-@pytest.mark.thorough
 def test_the_loss_of_two_members_is_never_called_degraded(world: World) -> None:
     site = Site(world, 5)
     others = [one.name for one in site.fleet.machines if one is not site.fleet.leader()]
@@ -133,7 +132,6 @@ def test_draining_a_second_member_warns(site: Site) -> None:
     assert "m1" in warning and "only one" in warning
 
 
-@pytest.mark.thorough
 def test_a_fleetlock_client_of_another_name_is_treated_as_a_member(world: World) -> None:
     def acquire(client: str) -> bool:
         return site.ask("lock.acquire", machine=client, by="FleetLock", reason="reboot")["granted"]

@@ -83,7 +83,6 @@ def test_an_existing_storage_is_spread_only_by_the_command_and_then_keeps_three_
         cluster.await_monitors(*THREE)
 
 
-@pytest.mark.thorough
 def test_a_new_storage_outlasts_a_site_and_ignores_later_labels(world: World) -> None:
     cluster = Sites(world, "aabbc")
     world.set_distance({"m1", "m2"}, {"m3", "m4"}, {"m5"}, round_trip_s=0.02)
@@ -102,7 +101,6 @@ def test_a_new_storage_outlasts_a_site_and_ignores_later_labels(world: World) ->
         cluster.ask("storage.spread", over="sites")
 
 
-@pytest.mark.thorough
 def test_a_lost_site_can_be_removed_and_is_replaced_in_another_only_after_the_rule_is_reverted(world: World) -> None:
     cluster = Sites(world, "abca")
     cluster.ask("storage.enable", machines=THREE)
@@ -116,7 +114,6 @@ def test_a_lost_site_can_be_removed_and_is_replaced_in_another_only_after_the_ru
     cluster.await_monitors("m1", "m2", "m4")
 
 
-@pytest.mark.thorough
 def test_a_monitor_stays_if_its_successor_fails(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership, "CREATE_S", 15.0)
     cluster = Sites(world, "aabc")
@@ -136,7 +133,6 @@ def test_a_monitor_stays_if_its_successor_fails(world: World, monkeypatch: pytes
     cluster.await_monitors("m1", "m3", "m4")
 
 
-@pytest.mark.thorough
 def test_sites_that_an_earlier_version_has_dropped_are_read_from_the_map(world: World) -> None:
     cluster = Sites(world, "abc")
     cluster.ask("storage.enable")
@@ -148,7 +144,6 @@ def test_sites_that_an_earlier_version_has_dropped_are_read_from_the_map(world: 
     assert cluster.ceph.spread is Spread.SITES
 
 
-@pytest.mark.thorough
 def test_distance_counts_between_members_and_can_be_accepted(world: World) -> None:
     cluster = Sites(world, "aaaa")
     far = cluster.fleet.leader().name
@@ -164,7 +159,6 @@ def test_distance_counts_between_members_and_can_be_accepted(world: World) -> No
         assert "far apart" not in shell.run("doctor").output
 
 
-@pytest.mark.thorough
 def test_a_storage_is_not_spread_over_a_site_that_has_no_room_for_a_whole_copy(world: World) -> None:
     cluster = Sites(world, "aabc")
     cluster.ceph.used = 72 * GIB
@@ -174,7 +168,6 @@ def test_a_storage_is_not_spread_over_a_site_that_has_no_room_for_a_whole_copy(w
     assert not cluster.record().is_spread
 
 
-@pytest.mark.thorough
 def test_a_member_does_not_retire_if_its_site_has_no_room_for_its_copies(world: World) -> None:
     cluster = Sites(world, "aabc")
     cluster.ceph.used = 72 * GIB

@@ -185,7 +185,6 @@ def test_a_database_serves_again_after_all_machines_were_cut_off(site: Site) -> 
     assert not site.refuses(home) and site.log() == ["+db"]
 
 
-@pytest.mark.thorough
 def test_a_database_without_host_and_storage_ends_after_a_minute(site: Site) -> None:
     home = site.deploy(text(BLOCK + KEEP))
     site.machine(home).crash(power=False)

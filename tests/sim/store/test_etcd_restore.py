@@ -106,7 +106,6 @@ def test_a_host_that_missed_writes_is_not_elected(seed: int, restarted: bool) ->
 
 
 @pytest.mark.parametrize("seed", few_of(range(40), 3))
-@pytest.mark.thorough
 def test_restores_lose_nothing_under_a_bad_network(seed: int) -> None:
     with World(seed, faults_of(seed)) as world:
         cluster = Cluster(world, seed)

@@ -272,7 +272,6 @@ def tiny_histories(draw: st.DrawFn) -> list[Operation]:
     return out
 
 
-@pytest.mark.thorough
 @settings(max_examples=600, deadline=None)
 @given(tiny_histories())
 def test_the_search_agrees_with_brute_force(operations: list[Operation]) -> None:

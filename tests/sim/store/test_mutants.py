@@ -7,8 +7,6 @@ import pytest
 from ..cluster import SimFailure, run_seed
 from ..mutants import MUTANTS
 
-pytestmark = pytest.mark.thorough
-
 #: mutant -> the seed that is known to find it; the next ones are tried as the product changes.
 FOUND_BY = {"vote_without_sync": 0, "ack_without_sync": 0, "read_without_quorum": 3, "apply_before_commit": 0}
 SEEDS_TRIED = 60

@@ -7,6 +7,8 @@ import pytest
 from ..cluster import run_seed
 from ..seeds import few_of
 
+thorough = pytest.mark.thorough("The first seed runs before each merge.")
+
 
 @pytest.mark.parametrize("seed", few_of(range(40), 1))
 def test_three_peers(seed: int) -> None:
@@ -26,7 +28,7 @@ def test_an_external_store_has_the_only_vote(seed: int) -> None:
     run_seed(seed, 3, external=True)
 
 
-@pytest.mark.thorough
+@thorough
 @pytest.mark.parametrize("seed", [310, 348, 445])
 def test_members_are_added_while_a_peer_is_down(seed: int) -> None:
     """Their addresses are in no configuration that it has: it could hear a leader and not answer."""
@@ -34,13 +36,13 @@ def test_members_are_added_while_a_peer_is_down(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [192, 324])
-@pytest.mark.thorough
+@thorough
 def test_a_snapshot_is_made_and_another_received_at_the_same_index(seed: int) -> None:
     """Neither writes into the other's file, nor removes it."""
     run_seed(seed, 3)
 
 
-@pytest.mark.parametrize(("seed", "size"), [(2, 3), pytest.param(3, 5, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize(("seed", "size"), [(2, 3), pytest.param(3, 5, marks=thorough)])
 def test_a_seed_determines_its_run(seed: int, size: int) -> None:
     """Twice the same trace, step for step, and the same outcome."""
     assert run_seed(seed, size) == run_seed(seed, size)

@@ -104,7 +104,6 @@ def test_a_packed_instance_can_be_stopped_replaced_moved_and_destroyed(site: Sit
     site.wait(lambda: len({site.store(one.name).hash for one in site.voters()}) == 1)
 
 
-@pytest.mark.thorough
 def test_a_rollout_changes_packed_instances(site: Site) -> None:
     site.start()
     site.await_packed()
@@ -132,7 +131,6 @@ def test_the_compact_format_waits_for_an_absent_agent_and_for_a_trial(site: Site
     assert {site.magic(one.name) for one in site.voters()} == {snapshot.COMPACT_MAGIC}
 
 
-@pytest.mark.thorough
 def test_a_voter_that_may_roll_back_keeps_plain_files_and_is_sent_plain_ones(site: Site) -> None:
     site.start()
     site.wait(lambda: all(site.store(one.name).is_compact for one in site.voters()))
@@ -148,7 +146,6 @@ def test_a_voter_that_may_roll_back_keeps_plain_files_and_is_sent_plain_ones(sit
     assert (site.magic(name), site.magic(other)) == (snapshot.MAGIC, snapshot.COMPACT_MAGIC)
 
 
-@pytest.mark.thorough
 def test_members_return_to_plain_files_before_a_downgrade_even_one_that_was_away(site: Site) -> None:
     site.start()
     site.wait(lambda: site.store().is_compact)
@@ -164,7 +161,6 @@ def test_members_return_to_plain_files_before_a_downgrade_even_one_that_was_away
     site.wait(lambda: site.fleet.do("cluster.format")["format"] == "compact")
 
 
-@pytest.mark.thorough
 def test_packing_is_completed_when_the_leader_dies_halfway(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def halting(store: Store, revision: int) -> Iterator[None]:
         """Packs the older half of the keys, and gets no further."""
@@ -187,7 +183,6 @@ def test_packing_is_completed_when_the_leader_dies_halfway(site: Site, monkeypat
     assert (site.fleet.books.starts, len(site.running())) == (starts, INSTANCES)
 
 
-@pytest.mark.thorough
 def test_a_cluster_has_a_limit_of_units(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(edits, "CLUSTER_UNITS_MAX", 3)
     site.do("unit.start", "web@{1..2}")
@@ -195,7 +190,6 @@ def test_a_cluster_has_a_limit_of_units(site: Site, monkeypatch: pytest.MonkeyPa
     site.do("unit.stop", "web@1")
 
 
-@pytest.mark.thorough
 def test_a_voter_that_returns_on_trial_keeps_plain_files_although_its_store_is_older(site: Site) -> None:
     """The entry that tells of its update has not reached it, or is not applied again before a snapshot arrives."""
     name = next(one.name for one in site.voters()[::-1] if not one.host.raft.view.leads)
@@ -209,7 +203,6 @@ def test_a_voter_that_returns_on_trial_keeps_plain_files_although_its_store_is_o
     assert site.magic(name) == snapshot.MAGIC
 
 
-@pytest.mark.thorough
 def test_the_first_compact_snapshot_waits_until_the_log_is_applied(site: Site) -> None:
     """A later entry may say that this machine is on trial."""
     site.start()

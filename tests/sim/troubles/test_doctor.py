@@ -51,7 +51,6 @@ def test_a_wrong_clock_is_blamed_whichever_host_measures(stage: Stage) -> None:
         assert [one.summary for one in report(stage, asked).problems] == ["the clock of m1 is 5.0 s behind the others"]
 
 
-@pytest.mark.thorough
 def test_a_cut_between_two_followers_is_found_from_the_leader(stage: Stage) -> None:
     leader = stage.fleet.do("cluster.status")["leader"]
     one, other = sorted({"m1", "m2", "m3"} - {leader})
@@ -60,7 +59,6 @@ def test_a_cut_between_two_followers_is_found_from_the_leader(stage: Stage) -> N
     assert found == [f"{one} does not answer {other}", f"{other} does not answer {one}"]
 
 
-@pytest.mark.thorough
 def test_without_a_quorum_the_silent_voters_are_named_and_nothing_is_fine(stage: Stage) -> None:
     stage.machine("m3").crash()
     stage.wait(lambda: stage.state("m3") == "lost")

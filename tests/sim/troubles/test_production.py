@@ -95,7 +95,6 @@ def findings(site: Site) -> dict[str, dict[str, str]]:
     return {one["id"]: one for one in report["problems"] + report["missing"]}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("site", [3], indirect=True)
 def test_the_printed_commands_lead_to_a_clean_report(site, shop):
     def run(line: str) -> None:
@@ -145,7 +144,6 @@ def test_only_a_check_that_passes_is_suggested_with_the_options_of_the_last_depl
     assert last_line == "no problems in what could be checked; 2 precautions are missing for production"
 
 
-@pytest.mark.thorough
 def test_a_backup_is_remembered_after_a_reboot(site, shop):
     site.ok("app", "deploy", ".", cwd=shop)
     site.ok("secret", "set", "restic-password", "--file", "../password", cwd=shop)
@@ -156,7 +154,6 @@ def test_a_backup_is_remembered_after_a_reboot(site, shop):
     assert "backup.shop.service succeeded on " in site.run("doctor").stdout
 
 
-@pytest.mark.thorough
 def test_the_advised_deployment_repeats_the_live_release(site, shop, monkeypatch):
     def advice() -> dict[str, str]:
         return findings(site)["no-health-check/shop-web.service"]
@@ -192,7 +189,6 @@ def test_app_status_shows_the_findings_of_its_application_in_the_order_of_doctor
     assert status.count(f"obstacle: {port['summary']}") == 1 and "missing: nobody gets alerts" in status
 
 
-@pytest.mark.thorough
 def test_machines_without_docker_are_an_obstacle_that_leaves_the_exit_status_alone(tmp_path, shop, monkeypatch):
     def with_one_engine(fleet, machine):
         ports, *rest = ports_of(fleet, machine)
@@ -243,7 +239,6 @@ def test_a_connection_neither_hides_a_failing_client_nor_vouches_for_an_update(s
         assert [row["name"] for row in site.ask(verb.name, {"name": "shop"}) if row["is_checked"]] == ["web"]
 
 
-@pytest.mark.thorough
 def test_a_new_service_gets_a_limit_only_from_its_settings(tmp_path, shop, programs, facts):
     facts["hours"] = 1
     with open_site(tmp_path, Setting(1, machines=3)) as site:

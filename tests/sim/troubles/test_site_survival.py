@@ -45,7 +45,6 @@ def test_three_sites_survive_a_loss_and_their_two_providers_do_not(start):
     LoseSite(target="db", registry="refuses").take(user)
 
 
-@pytest.mark.thorough
 def test_the_verdict_follows_the_labels_and_names_the_site_of_a_local_volume(start):
     user = start(servers_in("aaa"))
     assert "any one site" not in status(user)
@@ -62,7 +61,6 @@ def test_the_verdict_follows_the_labels_and_names_the_site_of_a_local_volume(sta
     assert verdict.providers is None
 
 
-@pytest.mark.thorough
 def test_the_advice_spreads_the_votes_and_the_storage_of_an_existing_cluster(start):
     user = start(servers_in("aaabc"), has_storage=True, is_labelled_late=True)
     verdict = user.verdict(SHOP).sites
@@ -76,7 +74,6 @@ def test_the_advice_spreads_the_votes_and_the_storage_of_an_existing_cluster(sta
     assert user.counts["site yes"] == 1
 
 
-@pytest.mark.thorough
 def test_a_spare_image_leaves_the_site_and_votes_return_to_it(start):
     """The two large machines are in one site, so each is the other's successor."""
     servers = tuple(server._replace(gib=64) if server.site == "a" else server for server in servers_in("abcb+a"))
@@ -87,7 +84,6 @@ def test_a_spare_image_leaves_the_site_and_votes_return_to_it(start):
     assert "m1" in user.voters()
 
 
-@pytest.mark.thorough
 def test_the_verdict_foresees_the_brake_and_a_confined_ingress(start):
     servers = tuple(server._replace(gib=64) if server.site == "a" else server for server in servers_in("abc+aa"))
     user = start(servers, (SEARCH,), search_gib=20, search_states="reservation")
@@ -103,7 +99,6 @@ def test_the_verdict_foresees_the_brake_and_a_confined_ingress(start):
     assert "without site a, no machine would run the ingress" in status(user)
 
 
-@pytest.mark.thorough
 def test_doctor_judges_a_cluster_without_applications_and_doubts_voters_without_a_tunnel(start):
     def lacking(words):
         notes = user.ask("doctor")["notes"]["units"]
@@ -117,7 +112,6 @@ def test_doctor_judges_a_cluster_without_applications_and_doubts_voters_without_
     user.wait(lambda: lacking("unknown (without site c, the cluster would rely on voters with a broken"), every_s=10)
 
 
-@pytest.mark.thorough
 def test_a_floating_address_that_cannot_leave_its_site_makes_that_site_fatal(start):
     def fatal_with(**servers):
         holder = Holder(chosen="m1", arrived="m1", servers=servers)

@@ -64,7 +64,6 @@ def test_instances_share_a_trouble_that_their_restart_ends(world: World) -> None
     until(stage)
 
 
-@pytest.mark.thorough
 def test_a_restart_loop_lasts_between_crashes_and_ends_by_itself(world: World) -> None:
     stage = Stage(world, 1, 1)
     stage.put(web="Restart=always\nRestartSec=1s\n")
@@ -128,7 +127,6 @@ def test_a_drain_is_not_blamed_for_a_unit_that_the_machine_would_refuse_anyway(w
     assert unplaced.fix == "argosy machine metadata MACHINE gpu=yes"
 
 
-@pytest.mark.thorough
 def test_unplaced_and_unhealthy_units_have_reasons_on_every_voter_and_after_an_election(world: World) -> None:
     stage = Stage(world, 1)
     stage.put(
@@ -191,7 +189,6 @@ def test_a_failed_release_names_its_job_until_another_succeeds(world: World, mon
     until(shop.stage)
 
 
-@pytest.mark.thorough
 def test_a_failed_update_ends_when_it_is_taken_back(world: World) -> None:
     stage = Stage(world, 1, 1)
     good, bad = (file("web", f"HealthCheck=exec:/bin/{check}\nHealthStartPeriod=1s") for check in ("true", "bad"))
@@ -205,7 +202,6 @@ def test_a_failed_update_ends_when_it_is_taken_back(world: World) -> None:
     until(stage)
 
 
-@pytest.mark.thorough
 def test_a_certificate_is_a_trouble_from_its_failed_renewal_past_its_expiry() -> None:
     with scene() as s:
         s.route(HOST)

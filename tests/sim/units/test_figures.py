@@ -135,7 +135,6 @@ def test_a_voter_gets_a_hundred_reports_a_second_at_most() -> None:
     assert [interval_s(machines) for machines in (3, 500, 5000)] == [5, 5, 50]
 
 
-@pytest.mark.thorough
 def test_unanswered_usage_reports_are_sent_no_more_often(stage, monkeypatch) -> None:
     senders = []
 

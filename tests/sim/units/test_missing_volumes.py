@@ -17,7 +17,6 @@ VOLUME = "/var/lib/rows"
 UNIT = f"[Service]\nExecStart=/bin/serve\nStateDirectory=rows\n{ON_AGENT}"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("remedy", ["forget", "put back"])
 def test_its_unit_waits_and_the_loss_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, remedy: str) -> None:
     class Presence:

@@ -162,7 +162,6 @@ def test_a_unit_waits_for_a_reboot_but_not_for_the_next_loss(here: Site) -> None
     assert here.runs_on("a2") is None
 
 
-@pytest.mark.thorough
 def test_the_wait_for_a_machine_that_was_switched_off_ends(here: Site) -> None:
     here.start_cache()
     shut_down(here)
@@ -271,7 +270,6 @@ def test_without_an_engine_on_a_voter_an_agent_pulls_the_image() -> None:
         stage.wait(lambda: "manifest unknown" in stage.fleet.do("image.volumes", **asked)["reason"])
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", few_of(range(12), 0))
 def test_drains_and_power_cuts_neither_delete_nor_revive_data(seed: int) -> None:
     """Each start finds the latest data or none, and in the end every row is in a listed volume."""

@@ -12,7 +12,6 @@ from runners.sim.volumes import SimVolumes
 from ..updates.test_reboots import SimDistribution, Site
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("version", "is_first_format"), [("0.12.1", True), ("0.14.0", False)])
 def test_the_oldest_restic_decides_the_format(version: str, is_first_format: bool, monkeypatch) -> None:
     def state(system: SimDistribution) -> DistributionState:

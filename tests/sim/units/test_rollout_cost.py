@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from fleet.records import ROLLOUTS, RolloutPhase, RolloutRecord
 from kernel.sim import Faults, World
 
@@ -39,7 +37,6 @@ def update(count: int, parallel: int, is_counted: bool = True) -> tuple[float, i
         return steps / count, max(sizes)
 
 
-@pytest.mark.thorough
 def test_a_whole_rollout_is_linear() -> None:
     (few, small), (many, large) = update(150, 10), update(900, 10)
     assert many < TOLERANCE * few and large < TOLERANCE * small

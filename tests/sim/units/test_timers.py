@@ -31,7 +31,6 @@ def files(**units: str) -> list[dict[str, str]]:
 
 
 @pytest.mark.parametrize("seed", few_of(range(6), 1))
-@pytest.mark.thorough
 def test_each_elapse_is_acted_on_once_though_leaders_come_and_go(seed: int) -> None:
     """Under leader crashes and lost or late messages, no elapse is handled twice or missed."""
     world = World(seed, Faults(loss=0.02, duplicate=0.05, delay_s_max=0.02))

@@ -160,14 +160,16 @@ def test_an_operation_needs_no_client(kind: str) -> None:
         assert len(here.starts) == 1
 
 
-def cases() -> Iterator[object]:
-    """All of them in `make test-all`, and a sample in `make test`."""
-    for number, case in enumerate((k, p, f) for k in KINDS for p in PHASES for f in FAULTS):
-        if case[0] != "restore" or not case[2].startswith("target"):
-            yield pytest.param(*case, marks=[pytest.mark.thorough] if number % 23 else [])
+CASES = [
+    (kind, phase, fault)
+    for kind in KINDS
+    for phase in PHASES
+    for fault in FAULTS
+    if kind != "restore" or not fault.startswith("target")
+]
 
 
-@pytest.mark.parametrize(("kind", "phase", "fault"), list(cases()))
+@pytest.mark.parametrize(("kind", "phase", "fault"), CASES)
 def test_an_interrupted_operation_finishes_or_rolls_back(kind: str, phase: str, fault: str) -> None:
     with site() as here:
         KINDS[kind][0](here)

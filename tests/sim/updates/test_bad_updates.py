@@ -14,10 +14,8 @@ from runners.sim.processes import SimContainers
 
 from .shop import FAULTS, Shop
 
-thorough = pytest.mark.thorough
 #: Seconds for which the services of one drained machine are away.
 MOVE_S = 10
-EACH_FAULT = [pytest.param(fault, marks=() if fault == "containers" else thorough) for fault in FAULTS]
 
 
 @pytest.fixture
@@ -26,7 +24,7 @@ def shop_with(monkeypatch: pytest.MonkeyPatch) -> Iterator[partial[Shop]]:
         yield partial(Shop, world, monkeypatch)
 
 
-@pytest.mark.parametrize("fault", EACH_FAULT)
+@pytest.mark.parametrize("fault", FAULTS)
 def test_bad_packages_harm_one_machine(shop_with, fault: str) -> None:
     shop = shop_with(fault)
     shop.update()
@@ -38,7 +36,7 @@ def test_bad_packages_harm_one_machine(shop_with, fault: str) -> None:
     assert shop.serves() and shop.down_s <= MOVE_S
 
 
-@pytest.mark.parametrize("fault", EACH_FAULT)
+@pytest.mark.parametrize("fault", FAULTS)
 def test_a_bad_release_is_rolled_back_on_its_canary(shop_with, tmp_path, fault: str) -> None:
     shop = shop_with(fault, tmp_path)
     shop.update()
@@ -51,7 +49,6 @@ def test_a_bad_release_is_rolled_back_on_its_canary(shop_with, tmp_path, fault: 
     assert not shop.fleet.do("release.status")["halted"]
 
 
-@thorough
 @pytest.mark.parametrize("has_slots", [False, True])
 def test_a_good_update_reaches_all_machines_and_leaves_no_volume(shop_with, tmp_path, has_slots: bool) -> None:
     shop = shop_with("", tmp_path if has_slots else None, agents=1)
@@ -63,7 +60,6 @@ def test_a_good_update_reaches_all_machines_and_leaves_no_volume(shop_with, tmp_
     assert not [title for title in shop.hook.titles if "halted" in title]
 
 
-@thorough
 def test_a_quarantine_keeps_units_and_rounds_away_until_the_probes_pass(shop_with, monkeypatch) -> None:
     monkeypatch.setattr(rounds, "REST_S", 1.0)
     shop = shop_with("mounts")
@@ -92,7 +88,6 @@ def test_a_quarantine_keeps_units_and_rounds_away_until_the_probes_pass(shop_wit
     assert shop.state(canary) == "ready"
 
 
-@thorough
 @pytest.mark.parametrize("unit", ["db", "web"])
 def test_without_a_drain_a_service_stays_until_it_fails(shop_with, unit: str) -> None:
     shop = shop_with("")
@@ -109,7 +104,6 @@ def test_without_a_drain_a_service_stays_until_it_fails(shop_with, unit: str) ->
     assert "runc create failed" in warning and shop.state(home) == "ready"
 
 
-@thorough
 @pytest.mark.parametrize("has_slots", [False, True])
 @pytest.mark.parametrize("has_failed_before", [False, True])
 def test_a_fault_that_the_update_has_not_caused_is_excused(shop_with, tmp_path, has_slots, has_failed_before) -> None:
@@ -122,7 +116,6 @@ def test_a_fault_that_the_update_has_not_caused_is_excused(shop_with, tmp_path, 
     shop.until(lambda: len(shop.updated) == 2, 150)
 
 
-@thorough
 def test_an_agent_finds_witnesses_and_its_excuse_covers_the_same_problem(shop_with) -> None:
     shop = shop_with("network", agents=1)
     shop.do("unit.destroy", "db", "web")
@@ -134,7 +127,6 @@ def test_an_agent_finds_witnesses_and_its_excuse_covers_the_same_problem(shop_wi
     shop.until(lambda: len(shop.installed) == 2, 150)
 
 
-@thorough
 @pytest.mark.parametrize("has_slots", [False, True])
 def test_the_baseline_survives_a_power_cut_during_a_probe(shop_with, tmp_path, has_slots: bool) -> None:
     shop = shop_with("containers", tmp_path if has_slots else None)
@@ -148,7 +140,6 @@ def test_the_baseline_survives_a_power_cut_during_a_probe(shop_with, tmp_path, h
     assert "volume probe" not in shop.alert("the container probe fails")
 
 
-@thorough
 def test_a_system_whose_newer_ceph_has_run_is_not_rolled_back(shop_with, tmp_path) -> None:
     shop = shop_with("osd", tmp_path)
     shop.new_ceph = 18
@@ -160,7 +151,6 @@ def test_a_system_whose_newer_ceph_has_run_is_not_rolled_back(shop_with, tmp_pat
     assert canary in shop.ceph.running(Daemon.MONITOR) and shop.serves()
 
 
-@thorough
 def test_a_newer_ceph_never_runs_on_a_system_that_is_rolled_back(shop_with, tmp_path) -> None:
     shop = shop_with("containers", tmp_path)
     shop.new_ceph = 18
@@ -173,7 +163,6 @@ def test_a_newer_ceph_never_runs_on_a_system_that_is_rolled_back(shop_with, tmp_
     shop.until(is_rolled_back)
 
 
-@thorough
 def test_a_newer_ceph_that_works_reaches_the_next_machine(shop_with, tmp_path) -> None:
     shop = shop_with("", tmp_path)
     shop.new_ceph = 18
@@ -181,7 +170,6 @@ def test_a_newer_ceph_that_works_reaches_the_next_machine(shop_with, tmp_path) -
     shop.until(lambda: len(shop.updated) == 2)
 
 
-@thorough
 @pytest.mark.parametrize("has_slots", [False, True])
 def test_a_fault_that_no_probe_sees_ends_in_quarantine_too(shop_with, monkeypatch, tmp_path, has_slots: bool) -> None:
     monkeypatch.setattr(SimContainers, "try_start", lambda _, done: done(""))

@@ -17,8 +17,6 @@ from ..shell import in_front_of
 from ..storage.servers import SimCeph
 from .shop import Shop
 
-thorough = pytest.mark.thorough
-
 
 @pytest.fixture
 def world() -> Iterator[World]:
@@ -46,9 +44,9 @@ def holders(shop: Shop) -> list[str]:
     ("previous", "fault", "power_cut"),
     [
         ("0.7.0", "osd", ""),
-        pytest.param("0.7.0", "osd", "after the commit", marks=thorough),
-        pytest.param("0.7.0", "", "on trial", marks=thorough),
-        pytest.param("0.8.0", "", "after the commit", marks=thorough),
+        ("0.7.0", "osd", "after the commit"),
+        ("0.7.0", "", "on trial"),
+        ("0.8.0", "", "after the commit"),
     ],
 )
 def test_the_daemons_are_judged_after_the_commit_and_under_the_lock(
@@ -98,7 +96,6 @@ def test_the_daemons_are_judged_after_the_commit_and_under_the_lock(
         shop.until(lambda: len(shop.updated) == 2)
 
 
-@thorough
 @pytest.mark.parametrize("hosts", ["0.7.0", "0.8.0"])
 def test_another_major_version_needs_the_flag(
     world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, hosts: str
@@ -128,7 +125,6 @@ def test_another_major_version_needs_the_flag(
         shell.ok("release", "rollout", "ceph18", "--upgrade-ceph")
 
 
-@thorough
 def test_a_corrected_release_repairs_the_member(world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     shop = Shop(world, monkeypatch, "osd", tmp_path)
     shop.new_ceph = 18

@@ -18,8 +18,6 @@ from kernel.sim import Faults, World
 from .estate import WEB, Estate
 from .shop import Shop
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.fixture
 def world() -> Iterator[World]:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from kernel.sim import Faults, World
 
 from ..fleet import Fleet
@@ -20,7 +18,6 @@ CACHE = (
 ROWS = b"rows" * 100
 
 
-@pytest.mark.thorough
 def test_the_data_survives_the_update_of_all_machines(tmp_path: Path) -> None:
     publishers: list[Publisher] = []
 

@@ -256,7 +256,6 @@ def test_a_hundred_busy_agents_need_twelve_waves_at_a_tenth() -> None:
     assert count_waves("10%") == 12
 
 
-@pytest.mark.thorough
 def test_a_lost_machine_is_skipped_on_request_and_keeps_new_values_off(
     machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:

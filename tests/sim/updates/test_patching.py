@@ -20,7 +20,6 @@ from ..slots import Publisher
 from .test_reboots import HOOK, Site
 from .test_updates import FAST
 
-thorough = pytest.mark.thorough
 HOUR_S = 3600.0
 
 
@@ -59,7 +58,6 @@ def test_each_machine_takes_the_mildest_step_that_replaces_its_old_programs(worl
     assert ("m3", "reboot", 0) in site.events and not site.holders()
 
 
-@thorough
 def test_a_service_that_cannot_move_is_stopped_only_in_a_window(world: World) -> None:
     site = Site(world)
     site.put(db="[X-Fleet]\nMachineID=m2")
@@ -77,7 +75,6 @@ def test_a_service_that_cannot_move_is_stopped_only_in_a_window(world: World) ->
     assert "updates-overdue/restart/m2" not in site.problems()
 
 
-@thorough
 def test_a_reboot_that_does_not_help_is_not_repeated(world: World) -> None:
     site = Site(world)
     site.systems["m2"].replaces = {"kernel"}
@@ -100,7 +97,6 @@ def test_a_version_that_appears_in_mid_round_goes_to_the_canary_and_then_to_all(
     assert not any(system.available for system in site.systems.values())
 
 
-@thorough
 @pytest.mark.parametrize("difference", ["distribution", "package"])
 def test_a_machine_is_its_own_canary_for_what_the_first_one_cannot_run(world: World, difference: str) -> None:
     site = Site(world)
@@ -115,7 +111,6 @@ def test_a_machine_is_its_own_canary_for_what_the_first_one_cannot_run(world: Wo
     assert len(site.events) == 3
 
 
-@thorough
 def test_a_failing_search_a_skipped_package_and_a_stalled_round_are_notified(world: World) -> None:
     site = Site(world)
     site.systems["m2"].failing = "search"
@@ -132,7 +127,6 @@ def test_a_failing_search_a_skipped_package_and_a_stalled_round_are_notified(wor
     assert not [problem for problem in site.problems() if problem.startswith("updates-")]
 
 
-@thorough
 def test_a_blocked_and_a_halted_system_release_are_notified(world: World, tmp_path: Path) -> None:
     site = Site(world, slots=tmp_path)
     site.ask("release.policy", policy={"block_units": ["agent.service"], "trial_limit": 5.0})
@@ -147,7 +141,6 @@ def test_a_blocked_and_a_halted_system_release_are_notified(world: World, tmp_pa
     await_notice(site, "system release sick has halted")
 
 
-@thorough
 def test_an_old_system_image_is_reported(world: World, tmp_path: Path) -> None:
     site = Site(world, slots=tmp_path)
     site.systems["m2"].is_image = True
@@ -159,7 +152,6 @@ def test_an_old_system_image_is_reported(world: World, tmp_path: Path) -> None:
     assert "updates-overdue/image/stable" in site.problems()
 
 
-@thorough
 def test_old_packages_are_notified_without_any_rollout(world: World) -> None:
     site = Site(world)
     now = int(site.ask("host.clock"))
@@ -170,7 +162,6 @@ def test_old_packages_are_notified_without_any_rollout(world: World) -> None:
     await_notice(site, "Resolved: the packages")
 
 
-@thorough
 def test_doctor_advises_the_weekly_job_on_the_image(world: World, tmp_path: Path) -> None:
     site = Site(world)
     site.systems["m2"].is_image = True
@@ -191,7 +182,6 @@ class ShopWithSlots(Shop):
         self.notified = add_senders(self.fleet)[HOOK].messages
 
 
-@thorough
 def test_a_system_release_that_a_failed_pull_blocks_is_notified_without_waiting_for_hours(
     world: World, tmp_path: Path
 ) -> None:

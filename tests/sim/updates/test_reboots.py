@@ -20,7 +20,6 @@ from ..notify.senders import add_senders
 from ..slots import Publisher
 from ..stage import Stage
 
-thorough = pytest.mark.thorough
 HOOK = "json://127.0.0.1/hook"
 
 
@@ -161,7 +160,6 @@ def world(monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
         yield world
 
 
-@thorough
 def test_all_machines_reboot_empty_and_in_turn(world: World) -> None:
     site = Site(world, agents=1)
     leader = site.fleet.leader().name
@@ -175,7 +173,6 @@ def test_all_machines_reboot_empty_and_in_turn(world: World) -> None:
     assert {row["state"] for row in site.ask("machine.list")} == {"ready"}
 
 
-@thorough
 def test_a_machine_that_does_not_return_halts_the_rest(world: World) -> None:
     site = Site(world)
     site.systems["m2"].returns = False
@@ -191,7 +188,6 @@ def test_a_machine_that_does_not_return_halts_the_rest(world: World) -> None:
     assert site.events[1:] == [("m3", "reboot", 0)]
 
 
-@thorough
 def test_a_unit_that_cannot_leave_is_named_and_must_work_again(world: World) -> None:
     site = Site(world)
     site.put(db="[X-Fleet]\nMachineID=m2")
@@ -203,7 +199,6 @@ def test_a_unit_that_cannot_leave_is_named_and_must_work_again(world: World) -> 
     assert "db.service is not healthy" in site.round("halted")["reason"] and len(site.events) == 1
 
 
-@thorough
 def test_blockers_and_the_lock_delay_a_reboot_and_canceling_leaves_nothing(world: World) -> None:
     site = Site(world)
     site.ask("release.policy", policy={"block_commands": ["/bin/bad"]})
@@ -218,7 +213,6 @@ def test_blockers_and_the_lock_delay_a_reboot_and_canceling_leaves_nothing(world
     assert not site.events and not site.holders() and site.state("m2") == "ready"
 
 
-@thorough
 def test_a_drained_machine_with_slots_reboots_and_stays_drained(world: World, tmp_path: Path) -> None:
     site = Site(world, slots=tmp_path)
     site.ask("machine.drain", machine="m2")
@@ -227,7 +221,6 @@ def test_a_drained_machine_with_slots_reboots_and_stays_drained(world: World, tm
     assert site.events == [("m2", "reboot", 0)] and site.state("m2") == "drained" and not site.holders()
 
 
-@thorough
 @pytest.mark.parametrize("step", ["moving units", "rebooting", "checking"])
 def test_a_restart_of_the_host_is_not_taken_for_the_reboot(world: World, step: str) -> None:
     site = Site(world)
@@ -243,9 +236,9 @@ def test_a_restart_of_the_host_is_not_taken_for_the_reboot(world: World, step: s
     ("package", "steps"),
     [
         ("libssl3", [("install", True)]),
-        pytest.param("linux", [("install", True), ("reboot", False)], marks=thorough),
-        pytest.param("docker.io", [("install", False), ("reboot", False)], marks=thorough),
-        pytest.param("ceph-osd", [("install", False), ("reboot", False)], marks=thorough),
+        ("linux", [("install", True), ("reboot", False)]),
+        ("docker.io", [("install", False), ("reboot", False)]),
+        ("ceph-osd", [("install", False), ("reboot", False)]),
     ],
 )
 def test_updates_reach_one_machine_at_a_time_and_drain_only_if_needed(world: World, package: str, steps: Any) -> None:
@@ -258,7 +251,6 @@ def test_updates_reach_one_machine_at_a_time_and_drain_only_if_needed(world: Wor
     assert seen == [(name, *step) for name in site.systems for step in steps] and not site.holders()
 
 
-@thorough
 def test_updates_wait_for_the_window_and_for_their_canary(world: World) -> None:
     site = Site(world, agents=1)
     site.offer("libssl3", windows=["2031-01-01 00:00 UTC for 1h"], soak=20.0)
@@ -270,7 +262,6 @@ def test_updates_wait_for_the_window_and_for_their_canary(world: World) -> None:
     assert site.round("halted")["reason"] == "the canary a1 has failed: it is lost" and len(site.events) == 1
 
 
-@thorough
 def test_a_failed_installation_halts_the_round_but_a_failed_search_does_not(world: World) -> None:
     site = Site(world)
     site.systems["m1"].failing, site.systems["m1"].needs_reboot = "search", True
@@ -285,7 +276,6 @@ def test_a_failed_installation_halts_the_round_but_a_failed_search_does_not(worl
     site.wait(lambda: any("security updates has halted" in message.body for message in site.notified), 90)
 
 
-@thorough
 def test_without_consent_the_doctor_only_reports(world: World) -> None:
     site = Site(world)
     site.systems["m2"].needs_reboot, site.systems["m3"].kernel = True, "6.0"
@@ -295,7 +285,7 @@ def test_without_consent_the_doctor_only_reports(world: World) -> None:
     assert not site.events
 
 
-@pytest.mark.parametrize("name", ["m2", pytest.param("a1", marks=thorough)])
+@pytest.mark.parametrize("name", ["m2", "a1"])
 def test_a_host_on_trial_enables_no_feature_and_its_crash_stops_no_unit(world: World, name: str) -> None:
     site = Site(world, agents=1)
     site.put(db=f"[X-Fleet]\nMachineID={name}\n[X-Argosy]\nOnPartition=stop")
@@ -316,7 +306,6 @@ def test_a_host_on_trial_enables_no_feature_and_its_crash_stops_no_unit(world: W
     site.wait(lambda: site.state(name) == "lost", 10)
 
 
-@thorough
 def test_a_round_waits_for_a_retiring_machine_and_goes_on_without_it(world: World) -> None:
     site = Site(world, agents=1)
     site.ask("machine.retire", machine="a1")

@@ -13,7 +13,6 @@ from kernel.sim import Faults, World
 from ..shell import in_front_of
 from .estate import WEB, Estate
 
-thorough = pytest.mark.thorough
 NEWER_UNIT = {"name": "near.service", "content": "[Service]\nExecStart=/bin/serve\n[X-Argosy]\nPreferSite=no\n"}
 
 
@@ -77,7 +76,6 @@ def test_machines_return_one_at_a_time_and_do_not_install_the_release_again(upda
     assert "version 2.0 in its other slot did not work" in site.roll_back("m1", 1)
 
 
-@thorough
 def test_after_a_rollback_only_a_forgotten_or_newer_release_is_installed(updated) -> None:
     site = updated()
     site.roll_back("m1")
@@ -93,7 +91,6 @@ def test_after_a_rollback_only_a_forgotten_or_newer_release_is_installed(updated
     site.install("3.0", 3)
 
 
-@thorough
 @pytest.mark.parametrize("moment", ["wants_rollback", "probes", "trial", "active"])
 def test_a_rollback_outlasts_a_power_cut(updated, moment: str) -> None:
     """The power fails as soon as this part of the boot record has changed."""
@@ -109,7 +106,6 @@ def test_a_rollback_outlasts_a_power_cut(updated, moment: str) -> None:
     assert not site.ask("lock.status")[0]["holders"]
 
 
-@thorough
 def test_a_previous_system_that_fails_its_trial_is_left_again(updated, monkeypatch) -> None:
     site = updated()
     monkeypatch.setattr(
@@ -121,7 +117,6 @@ def test_a_previous_system_that_fails_its_trial_is_left_again(updated, monkeypat
     assert "version 1.0 in its other slot did not work" in site.roll_back("m1 --force", 1)
 
 
-@thorough
 def test_it_waits_for_the_lock_can_be_canceled_and_checks_again_before_the_reboot(updated) -> None:
     site = updated(argosy="0.7.0")
     with in_front_of(site.fleet) as shell:
@@ -140,7 +135,6 @@ def test_it_waits_for_the_lock_can_be_canceled_and_checks_again_before_the_reboo
     site.await_version("1.0")
 
 
-@thorough
 def test_it_is_given_up_if_the_services_do_not_work_elsewhere(updated, monkeypatch) -> None:
     site = updated(agents=1)
     site.run_containers(web=WEB)
@@ -152,7 +146,6 @@ def test_it_is_given_up_if_the_services_do_not_work_elsewhere(updated, monkeypat
     site.wait(lambda: site.where("web") == home)
 
 
-@thorough
 def test_a_refusal_names_its_reason_and_changes_nothing(updated, tmp_path: Path) -> None:
     site = updated(size=3, agents=1, ceph=16, docker=20)
     site.ask("network.enable")

@@ -12,8 +12,6 @@ from kernel.sim import Faults, World
 from ..apps.test_depends_on import CHECKED, HEALTHY, Composed
 from .estate import DATABASE, WEB, Estate
 
-thorough = pytest.mark.thorough
-
 
 @pytest.fixture
 def world() -> Iterator[World]:
@@ -26,7 +24,6 @@ def estate(request: pytest.FixtureRequest, world: World, tmp_path: Path) -> Esta
     return Estate(world, tmp_path if request.param == "release" else None)
 
 
-@thorough
 def test_a_database_moves_once_and_to_the_canary(estate: Estate) -> None:
     estate.run_containers(db=DATABASE, web=WEB)
     home = estate.where("db")
@@ -40,7 +37,6 @@ def test_a_database_moves_once_and_to_the_canary(estate: Estate) -> None:
     assert estate.starts("db") == 2
 
 
-@thorough
 def test_a_database_that_fails_on_the_canary_is_taken_back(estate: Estate, monkeypatch: pytest.MonkeyPatch) -> None:
     estate.run_containers(db=DATABASE, web=WEB)
     estate.break_on_updated_machines(monkeypatch, "db")
@@ -57,9 +53,7 @@ def test_a_database_that_fails_on_the_canary_is_taken_back(estate: Estate, monke
     assert not estate.holders()
 
 
-@pytest.mark.parametrize(
-    "meanwhile", ["nothing", *(pytest.param(event, marks=thorough) for event in ("election", "cancel", "blocker"))]
-)
+@pytest.mark.parametrize("meanwhile", ["nothing", "election", "cancel", "blocker"])
 def test_a_fault_that_no_probe_sees_stops_at_one_machine(
     world: World, monkeypatch: pytest.MonkeyPatch, meanwhile: str
 ) -> None:
@@ -83,7 +77,6 @@ def test_a_fault_that_no_probe_sees_stops_at_one_machine(
     assert estate.updated() == {"m1"}
 
 
-@thorough
 def test_a_slow_service_is_awaited_beyond_the_drain_limit(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     estate = Estate(world)
     shop = Composed(estate, monkeypatch)
@@ -100,7 +93,6 @@ def test_a_slow_service_is_awaited_beyond_the_drain_limit(world: World, monkeypa
     assert estate.where("pinned") == home
 
 
-@thorough
 def test_a_round_goes_on_without_clearances_while_a_voter_is_older(world: World) -> None:
     estate = Estate(world)
     older = estate.machine("m3")
@@ -114,7 +106,6 @@ def test_a_round_goes_on_without_clearances_while_a_voter_is_older(world: World)
     assert estate.starts("web") == 2
 
 
-@thorough
 def test_the_first_round_includes_a_machine_that_is_slow_to_enable_updates(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -102,7 +102,7 @@ def test_agents_update_themselves(world: World, tmp_path: Path) -> None:
     assert [row["state"] for row in stage.fleet.do("machine.list")] == ["ready"] * 5
 
 
-@pytest.mark.parametrize("version", ["crash", pytest.param("sick", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("version", ["crash", "sick"])
 def test_a_broken_version_rolls_back_once_and_a_newer_one_is_installed(
     world: World, tmp_path: Path, version: str
 ) -> None:
@@ -129,7 +129,6 @@ def test_a_broken_version_rolls_back_once_and_a_newer_one_is_installed(
     stage.wait(lambda: set(publisher.versions().values()) == {"3.0"}, 300)
 
 
-@pytest.mark.thorough
 def test_a_floor_is_never_skipped(world: World, tmp_path: Path) -> None:
     """From the first version through the second to the third, though the third was asked for."""
     stage, publisher = updatable(world, tmp_path)
@@ -233,7 +232,6 @@ def _page(stage: Stage) -> str:
     return "\n".join(line for page in pages for line in page.splitlines() if not line.startswith("#"))
 
 
-@pytest.mark.thorough
 def test_a_holder_that_never_returns_is_overdue_and_keeps_the_lock(world: World, tmp_path: Path) -> None:
     """Its machine is lost; the page and the status say so; nobody else is granted the lock."""
     stage, _ = updatable(world, tmp_path)
@@ -266,7 +264,6 @@ def test_the_lock_is_kept_until_the_machine_is_healthy(world: World, tmp_path: P
     stage.wait(lambda: set(publisher.versions().values()) == {"2.0"} and not _holders(stage), 300)
 
 
-@pytest.mark.thorough
 def test_a_machine_that_stays_unhealthy_keeps_the_lock(world: World, tmp_path: Path) -> None:
     """This holds after a rollback too: the next machine to update would fail the same way."""
     stage, publisher = rolling(world, tmp_path)
@@ -302,7 +299,6 @@ def test_an_update_that_is_pending_at_boot_does_not_pin_the_lock(world: World, t
     assert set(publisher.versions().values()) == {"factory"}
 
 
-@pytest.mark.thorough
 def test_a_drain_that_does_not_finish_is_canceled(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -351,7 +347,6 @@ def test_a_machine_that_an_operator_drained_stays_drained(world: World, tmp_path
     assert not [u for u, where in stage.fleet.books.running.items() if "m2" in where]
 
 
-@pytest.mark.thorough
 def test_every_machine_is_counted_in_exactly_one_state(world: World, tmp_path: Path) -> None:
     """One label of the metric is 1 at any moment, and it is the one that the status shows."""
     stage, publisher = rolling(world, tmp_path)
@@ -464,7 +459,6 @@ def test_only_the_release_that_was_named_is_taken(world: World, tmp_path: Path) 
     assert all("expired" in row["reason"] for row in stage.fleet.do("release.status")["machines"])
 
 
-@pytest.mark.thorough
 def test_an_acknowledged_or_forgotten_failure_blocks_no_machine(world: World, tmp_path: Path) -> None:
     """resume skips the machines that failed; forget lets one try again; a removed machine does not count."""
     stage, publisher = updatable(world, tmp_path)
@@ -562,7 +556,6 @@ def test_lost_signing_keys_stop_updates_with_a_message(world: World, tmp_path: P
     stage.wait(lambda: sorted(publisher.versions().values()) == ["2.0", "2.0", "factory"], 300)
 
 
-@pytest.mark.thorough
 def test_two_machines_never_reboot_at_once_even_if_they_crash(world: World, tmp_path: Path) -> None:
     """A holder that died is overdue and keeps the lock, until an operator removes the machine."""
     stage, publisher = updatable(world, tmp_path, size=5)

@@ -23,7 +23,6 @@ from ..apps.test_restores import REPOSITORY, Case
 from ..shell import in_front_of
 from .estate import Estate
 
-thorough = pytest.mark.thorough
 JOB = "[Container]\nImage=job:1\n[Service]\nType=oneshot\n"
 PINNED_JOB = f"{JOB}[X-Fleet]\nMachineID=m1\n"
 NIGHTLY = {"x-argosy": {"schedule": "2040-01-01 03:30:00"}}
@@ -68,7 +67,6 @@ def test_a_round_waits_for_a_migration_undrained_and_without_the_lock(estate: Es
     assert shop.started.count("migrate") == 1
 
 
-@thorough
 def test_an_ordered_reboot_names_the_work_and_does_not_wait(estate: Estate, shop: Composed) -> None:
     shop.up(SHOP, "migrate")
     begin_migration(shop)
@@ -80,7 +78,6 @@ def test_an_ordered_reboot_names_the_work_and_does_not_wait(estate: Estate, shop
     estate.round("done")
 
 
-@thorough
 def test_a_drain_keeps_a_service_that_could_not_start_during_a_migration(estate: Estate, shop: Composed) -> None:
     shop.up(SHOP, "migrate")
     begin_migration(shop)
@@ -92,7 +89,6 @@ def test_a_drain_keeps_a_service_that_could_not_start_during_a_migration(estate:
     estate.wait(lambda: estate.where("shop-web") not in ("", home))
 
 
-@thorough
 def test_new_jobs_go_elsewhere_or_wait_ten_minutes(estate: Estate, shop: Composed) -> None:
     estate.run_containers(free=JOB, pinned=PINNED_JOB, long=PINNED_JOB)
     assert estate.where("free") == "m1"
@@ -117,7 +113,6 @@ def test_new_jobs_go_elsewhere_or_wait_ten_minutes(estate: Estate, shop: Compose
     assert estate.starts("long") == 1
 
 
-@thorough
 def test_a_database_stays_for_a_job_on_another_machine(estate: Estate, shop: Composed) -> None:
     shop.up({"db": CHECKED, "report": NIGHTLY, "mail": NIGHTLY, "web": CHECKED})
     estate.do("unit.start", "shop-report", no_block=True)
@@ -134,7 +129,6 @@ def test_a_database_stays_for_a_job_on_another_machine(estate: Estate, shop: Com
     assert shop.started.index("db healthy") < shop.started.index("mail")
 
 
-@thorough
 def test_a_release_that_begins_during_a_drain_calls_it_off(estate: Estate, shop: Composed) -> None:
     estate.ask("machine.drain", machine="m2")
     estate.ask("machine.drain", machine="m3")
@@ -149,7 +143,6 @@ def test_a_release_that_begins_during_a_drain_calls_it_off(estate: Estate, shop:
     assert shop.started == ["migrate"]
 
 
-@thorough
 @pytest.mark.parametrize("has_window", [False, True])
 def test_a_postponed_reboot_is_reported(estate: Estate, shop: Composed, has_window: bool) -> None:
     estate.run_containers(long=PINNED_JOB)
@@ -173,7 +166,6 @@ def test_a_postponed_reboot_is_reported(estate: Estate, shop: Composed, has_wind
     assert "updates-overdue/postponed/m1" not in estate.problems()
 
 
-@thorough
 def test_a_system_release_waits_for_a_job(world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     estate = Estate(world, tmp_path)
     shop = Composed(estate, monkeypatch)
@@ -185,7 +177,6 @@ def test_a_system_release_waits_for_a_job(world: World, tmp_path: Path, monkeypa
     assert estate.starts("long") == 1
 
 
-@thorough
 @pytest.mark.parametrize("task", ["backup", "restore"])
 def test_a_round_waits_for_a_backup_or_a_restore(world: World, monkeypatch: pytest.MonkeyPatch, task: str) -> None:
     start = _Shim.start

@@ -14,6 +14,7 @@ from gateway.v3.request import PATHS
 from ....waiting import wait_until
 from ...peers import ALL, ANSWER_S, Background, Peers, b64, create, prefix, text
 
+before_merge = pytest.mark.slow("It checks a guard, and adds little to the merge check.")
 #: Bodies that are invalid on every path.
 BAD = (b"nope", b"[]", b'"text"', b"7", b"{", b'{"key":}', b"\xff\xfe", b"[" * 2000, b'{"x":' * 400 + b"1", b"NaN")
 #: Fields with values of a wrong type; a path ignores the fields that it does not have.
@@ -47,6 +48,7 @@ WRONG: tuple[dict[str, Any], ...] = (
 )
 
 
+@before_merge
 @pytest.mark.parametrize("path", sorted(PATHS))
 def test_bad_bodies_are_refused_with_a_message(peers: Peers, path: str) -> None:
     """No request hangs or breaks a peer; the JSON of an error gives its code in three ways."""
@@ -62,6 +64,7 @@ def test_bad_bodies_are_refused_with_a_message(peers: Peers, path: str) -> None:
         connection.close()
 
 
+@before_merge
 @pytest.mark.parametrize(
     "path",
     [
@@ -99,6 +102,7 @@ def test_fields_of_a_wrong_type_are_refused(peers: Peers, path: str) -> None:
     assert peers.ask(0, "GET", "/health").status == 200
 
 
+@before_merge
 @pytest.mark.parametrize(
     ("path", "good", "bad"),
     [
@@ -132,6 +136,7 @@ def test_oversized_requests_are_refused_with_the_limit(peers: Peers) -> None:
     peers.did(0, "kv/deleterange", {"key": b64("large")})
 
 
+@before_merge
 def test_methods_and_paths_that_do_not_exist(peers: Peers) -> None:
     """The answers are plain text, as from etcd's gateway, and have no other effect."""
     for method in ("GET", "PUT", "DELETE", "HEAD"):
@@ -199,12 +204,14 @@ def test_no_transaction_stalls_the_cluster(lone: Peers) -> None:
     assert work.join().status == 400, "there is a limit to what one transaction holds on all its levels"
 
 
+@before_merge
 def test_a_number_of_many_digits_is_refused_as_json(peers: Peers) -> None:
     """With the gateway's error."""
     answer = peers.v3(0, "kv/range", b'{"key":"YQ==","limit":%b}' % (b"1" * 5000))
     assert answer.json()["code"] == 3
 
 
+@before_merge
 @pytest.mark.parametrize("number", ["\N{FULLWIDTH DIGIT ONE}", "1_0", " 1 ", "01", "+1", "1e0", 1.0])
 def test_numbers_must_consist_of_digits(peers: Peers, number: str) -> None:
     """As JSON's mapping to protobuf has it."""
@@ -224,6 +231,7 @@ def test_a_fresh_store_may_be_compacted_to_nothing(lone: Peers) -> None:
         assert lone.v3(0, "kv/compaction", {"revision": revision}).json()["code"] == 11
 
 
+@before_merge
 def test_leases_with_negative_ids_are_not_found(peers: Peers) -> None:
     """The id is returned as it was given; a negative id cannot be granted here."""
     assert peers.did(0, "lease/timetolive", {"ID": -6, "keys": True}) | {"header": {}} == {
@@ -244,6 +252,7 @@ def test_leases_with_negative_ids_are_not_found(peers: Peers) -> None:
     assert peers.v3(0, "lease/grant", {"ID": -5, "TTL": 60}).json()["code"] == 3
 
 
+@before_merge
 def test_unknown_enum_values(peers: Peers) -> None:
     """They are treated as in etcd, but refused where etcd would crash."""
     made = [peers.put(0, f"enum/{n}", value) for n, value in enumerate("ba")]
@@ -279,6 +288,7 @@ def test_unknown_enum_values(peers: Peers) -> None:
     peers.did(0, "auth/role/delete", {"role": "enum"})
 
 
+@before_merge
 def test_invalid_peer_urls(peers: Peers) -> None:
     """The messages are etcd's, which differ between v2 and v3."""
     for urls, sentence in (

@@ -6,8 +6,12 @@ import json
 import socket
 from typing import Any
 
+import pytest
+
 from ....waiting import wait_until
 from ...peers import ANSWER_S, SOON_S, Background, Peers, b64, text
+
+pytestmark = pytest.mark.slow("Its tests share one cluster, and check the API of etcd.")
 
 
 def _lease(peers: Peers, ttl: int = 60) -> str:

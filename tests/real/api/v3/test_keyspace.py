@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from ...peers import SOON_S, Peers, b64, create, text
+
+pytestmark = pytest.mark.slow("Its tests share one cluster, and check the API of etcd.")
 
 
 def test_v3_sees_what_v2_writes(peers: Peers) -> None:

@@ -12,6 +12,8 @@ import pytest
 from ....waiting import wait_until
 from ...peers import Peers, b64, create, text
 
+pytestmark = pytest.mark.slow("Its tests share one cluster, and check the API of etcd.")
+
 
 def test_a_member_is_added_joins_is_promoted_and_removed(peers: Peers) -> None:
     """A new process joins under its updated URL, votes, serves requests, and is removed."""

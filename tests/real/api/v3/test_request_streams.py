@@ -18,6 +18,8 @@ from gateway.v3.splitter import Splitter
 from ....waiting import wait_until
 from ...peers import SOON_S, Background, OpenRequest, Peers, b64, create, text
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
+
 
 @pytest.fixture
 def opened(peers: Peers) -> Iterator[Callable[..., OpenRequest]]:
@@ -29,6 +31,7 @@ def opened(peers: Peers) -> Iterator[Callable[..., OpenRequest]]:
 Opened = Callable[..., OpenRequest]
 
 
+@before_merge
 def test_a_stream_of_requests_is_answered_as_it_comes(peers: Peers, opened: Opened) -> None:
     """A watch is created, gets an event and is canceled, all in one chunked body."""
     watch = opened("/v3/watch")
@@ -43,6 +46,7 @@ def test_a_stream_of_requests_is_answered_as_it_comes(peers: Peers, opened: Open
     assert watch.message()["result"]["watch_id"] == "-1"
 
 
+@before_merge
 def test_documents_may_be_cut_anywhere(peers: Peers, opened: Opened) -> None:
     """Two creations, one byte a chunk, and then two in one: each is answered once."""
     watch = opened("/v3/watch")
@@ -69,7 +73,6 @@ _NESTED = st.recursive(
     st.booleans(),
     st.data(),
 )
-@pytest.mark.thorough
 def test_documents_are_the_same_however_they_are_cut(
     said: list[Any], blank: str, ascii_only: bool, data: st.DataObject
 ) -> None:
@@ -85,6 +88,7 @@ def test_documents_are_the_same_however_they_are_cut(
     assert not splitter.partial
 
 
+@before_merge
 def test_watches_outlive_the_request_body(peers: Peers, opened: Opened) -> None:
     """The last chunk ends the requests but not the responses; closing the connection ends both."""
     watch = opened("/v3/watch")
@@ -103,6 +107,7 @@ def _watchers(peers: Peers) -> int:
     return int(peers.ask(0, "GET", "/v2/stats/store").json()["watchers"])
 
 
+@before_merge
 @pytest.mark.parametrize(
     "broken", [b"nope", b"[]", b"7", b'"x"', b"{]}", b'{"create_request":1}', b"\xff", b'{"a":' * 40]
 )
@@ -123,6 +128,7 @@ def test_a_broken_document_ends_an_open_stream(peers: Peers, opened: Opened, bro
     assert _watchers(peers) == open_now
 
 
+@before_merge
 def test_a_body_that_ends_within_a_document_is_broken(opened: Opened) -> None:
     """The error is etcd's: unexpected end."""
     watch = opened("/v3/watch")
@@ -131,6 +137,7 @@ def test_a_body_that_ends_within_a_document_is_broken(opened: Opened) -> None:
     assert watch.message()["code"] == 2 and watch.status == 500
 
 
+@before_merge
 def test_a_document_that_is_too_large_is_refused(peers: Peers, opened: Opened) -> None:
     """It is refused before it is complete, with the name of the limit; a smaller one is served."""
     watch = opened("/v3/watch")
@@ -163,7 +170,6 @@ def test_a_client_that_never_reads_is_not_read_either(peers: Peers, opened: Open
     peers.put(0, "deaf/others")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("path", ["watch", "lease/keepalive"])
 def test_no_request_body_monopolizes_a_peer(peers: Peers, opened: Opened, path: str) -> None:
     """Other clients are served during an endless stream of empty documents; a complete body has a size limit."""
@@ -176,6 +182,7 @@ def test_no_request_body_monopolizes_a_peer(peers: Peers, opened: Opened, path: 
     assert (answer.status, "documents_max" in answer.text) == (500, True)
 
 
+@before_merge
 def test_garbage_behind_an_open_watch_ends_it(peers: Peers, opened: Opened) -> None:
     """Bytes that are not HTTP close the connection and remove the watch."""
     open_now = _watchers(peers)
@@ -188,6 +195,7 @@ def test_garbage_behind_an_open_watch_ends_it(peers: Peers, opened: Opened) -> N
         assert _watchers(peers) == open_now
 
 
+@before_merge
 def test_pipelined_requests(peers: Peers, opened: Opened) -> None:
     """A request with an open body waits for its turn, and later requests are answered after it."""
     raw = opened("/v3/lease/keepalive")

@@ -12,6 +12,7 @@ import pytest
 from ...cluster import Cluster
 from ...peers import ALL, ANSWER_S, Peers, b64, prefix, text
 
+pytestmark = pytest.mark.slow("Its tests share one cluster, and check the API of etcd.")
 Made = Callable[..., Cluster]
 
 

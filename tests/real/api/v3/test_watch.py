@@ -10,7 +10,10 @@ import pytest
 from ....waiting import wait_until
 from ...peers import Peers, b64, create, text
 
+before_merge = pytest.mark.slow("It adds little to the merge check.")
 
+
+@before_merge
 def test_several_watches_on_one_stream(peers: Peers) -> None:
     """Each has its own id, filters and previous values; one can end without the others."""
     watched = (
@@ -46,6 +49,7 @@ def test_several_watches_on_one_stream(peers: Peers) -> None:
     assert not any("prev_kv" in e for e in got["0"] + got["1"])
 
 
+@before_merge
 def test_watches_are_created_in_the_order_of_the_requests(peers: Peers) -> None:
     """etcd answers each request of a stream before the next; its own client counts on that."""
     at = peers.put(0, "order/a")
@@ -59,6 +63,7 @@ def test_watches_are_created_in_the_order_of_the_requests(peers: Peers) -> None:
     assert said == [("0", "created"), ("1", "created"), ("2", "created"), ("0", "canceled")]
 
 
+@before_merge
 def test_a_watch_starts_in_the_past_and_in_the_future(peers: Peers) -> None:
     """From the first revision asked for, in order; from a later one nothing before it."""
     made = [peers.put(n % 3, f"x/{n}", str(n)) for n in range(20)]
@@ -74,6 +79,7 @@ def test_a_watch_starts_in_the_past_and_in_the_future(peers: Peers) -> None:
         assert [int(e["kv"]["mod_revision"]) for e in watch.events(2)] == later[2:] == [ahead, ahead + 1]
 
 
+@before_merge
 def test_a_watch_of_a_compacted_revision_says_so(peers: Peers) -> None:
     """It is created, then canceled with the first available revision; reads report compaction too."""
     old = peers.put(0, "y/a", "1")
@@ -88,6 +94,7 @@ def test_a_watch_of_a_compacted_revision_says_so(peers: Peers) -> None:
     assert peers.v2(0, "GET", f"/y/a?wait=true&waitIndex={old}").json()["errorCode"] == 401
 
 
+@before_merge
 def test_progress_is_reported_on_request(peers: Peers) -> None:
     """The notification has a revision that the store has reached, and belongs to no single watch."""
     now = peers.put(0, "z/a")
@@ -97,6 +104,7 @@ def test_progress_is_reported_on_request(peers: Peers) -> None:
     assert progress["watch_id"] == "-1" and int(progress["header"]["revision"]) >= now
 
 
+@before_merge
 def test_progress_follows_the_events_that_it_covers(peers: Peers) -> None:
     """etcd's guarantee (bookmarkable): no event up to that revision arrives afterwards."""
     made = [peers.put(0, f"p/{n}") for n in range(5)]
@@ -113,7 +121,6 @@ def test_progress_follows_the_events_that_it_covers(peers: Peers) -> None:
     assert late == []
 
 
-@pytest.mark.thorough
 def test_a_watch_outlives_leaders_and_crashes_elsewhere(peers: Peers) -> None:
     """Kill -9 of the leader, its restart and a transfer: every write once, in order, on the same stream."""
     leader = peers.leader()

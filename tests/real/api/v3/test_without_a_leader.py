@@ -12,8 +12,6 @@ from ....waiting import wait_until
 from ...peers import SOON_S, OpenRequest, Peers, b64, create, running
 from ..test_grpc import client, watching
 
-pytestmark = pytest.mark.thorough
-
 NO_LEADER = "etcdserver: no leader"
 
 

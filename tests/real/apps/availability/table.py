@@ -26,7 +26,7 @@ class Row:
 
 _database_crash = partial(events.crash, service="db")
 
-#: The rows of the merge check.  Those without a quorum come last, because they add a second machine for good.
+#: The short rows.  Those without a quorum come last, because they add a second machine for good.
 QUICK = {
     "crash": Row([events.crash], RECOVERS),
     "slow recovery": Row([partial(events.slow_recovery, seconds=95)], RECOVERS),  # the health check allows 90 s

@@ -77,13 +77,11 @@ def test_argosy_is_as_available_as_compose(servers, name):
     compare(servers, table.QUICK[name])
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", table.THOROUGH)
 def test_that_holds_for_long_and_combined_faults(servers, name):
     compare(servers, table.THOROUGH[name])
 
 
-@pytest.mark.thorough
 def test_only_compose_keeps_files_outside_volumes_through_a_crash(servers):
     def keeps_a_file(server):
         server.shell("web", "touch /scratch")

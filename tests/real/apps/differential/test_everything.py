@@ -15,7 +15,7 @@ from .reasons import unexplained
 from .verdict import differences, lasting_differences
 from .views import Containers, View, compose_on
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.timeout(1200)]
 
 INSTANCES = 8
 

@@ -185,7 +185,6 @@ def projects(site: Site) -> Iterator[list[Project]]:
         project.run(0, "remove")
 
 
-@pytest.mark.thorough
 def test_each_probe_has_the_same_answer_or_a_documented_one(site: Site, projects: list[Project]) -> None:
     compose, argosy = Side(site.client), Side(site[1])
     wrong = []
@@ -199,6 +198,7 @@ def test_each_probe_has_the_same_answer_or_a_documented_one(site: Site, projects
     assert "nothing to change" in projects[1].deploy()
 
 
+@pytest.mark.slow("It adds little to the merge check.")
 def test_the_manual_has_each_difference() -> None:
     different = (
         Difference(probe.service, f"probe: {name}", probe.under_compose, probe.under_argosy)
@@ -223,7 +223,6 @@ def _receives_datagrams(machine: Machine, sender: Machine) -> bool:
         return server.recv(512) == b"query"
 
 
-@pytest.mark.thorough
 def test_a_name_server_publishes_port_53_while_containers_still_resolve(site: Site, projects: list[Project]) -> None:
     project = Project(site, "probes-dns")
     compose_on(site.client, project.folder, "up", "--wait")

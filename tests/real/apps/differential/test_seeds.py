@@ -15,7 +15,7 @@ from .author import Author
 from .verdict import Difference, differences, is_named
 from .views import Containers, compose_on
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.timeout(1800)]
 
 
 class Twins:

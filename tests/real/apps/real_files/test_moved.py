@@ -14,7 +14,6 @@ pytestmark = needs_keepalived
 ISSUED = "Issued certificate serial"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", [story.name for story in STORIES])
 def test_a_project_has_its_data_at_its_url_and_is_said_to_survive(stories, name):
     story = stories[name]
@@ -29,7 +28,6 @@ def test_a_project_has_its_data_at_its_url_and_is_said_to_survive(stories, name)
     )
 
 
-@pytest.mark.thorough
 def test_a_forwarded_port_answers_on_every_machine_and_can_be_published_again(site, stories):
     def answering() -> set[str]:
         urls = {machine.name: f"http://{machine.address}:8080/cgi-bin/notes" for machine in site.machines.values()}
@@ -43,7 +41,6 @@ def test_a_forwarded_port_answers_on_every_machine_and_can_be_published_again(si
     wait_until("three machines again", lambda: len(answering()) == 3)
 
 
-@pytest.mark.thorough
 def test_caddy_keeps_its_certificate_and_gets_another_through_the_ingress(stories):
     blog = stories["blog"]
     blog.check()
@@ -55,7 +52,6 @@ def test_caddy_keeps_its_certificate_and_gets_another_through_the_ingress(storie
     blog.check()
 
 
-@pytest.mark.thorough
 def test_each_project_keeps_its_writes_and_its_url_through_a_power_cut(site, stories):
     waiting = list(stories.values())
     while waiting:

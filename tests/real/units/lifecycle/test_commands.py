@@ -7,8 +7,6 @@ import re
 import signal
 from pathlib import Path
 
-import pytest
-
 from ....waiting import wait_until
 from ...cluster import Cluster, alive, processes_of
 from .services import METADATA, UNIT, main_pid, service_file
@@ -134,7 +132,6 @@ def test_logs(cluster: Cluster) -> None:
     assert [line["text"] for line in shown] == ["line 5", "last"]
 
 
-@pytest.mark.thorough
 def test_status_shows_processes_and_history(cluster: Cluster) -> None:
     """The tree with memory and time; each run with how it ended; the move from a machine that was lost."""
     script = "sleep 300 & wait"
@@ -172,7 +169,6 @@ def test_status_shows_processes_and_history(cluster: Cluster) -> None:
         cluster.await_ready("m1", "m2", "m3")
 
 
-@pytest.mark.thorough
 def test_drop_ins_and_other_names(cluster: Cluster, tmp_path: Path) -> None:
     """A drop-in is submitted with its unit; a unit can be named by its Alias=, also in a dependency."""
     path = cluster.write_unit("main.service", f"[Service]\nExecStart={UNIT} hold\n[Install]\nAlias=other.service\n")

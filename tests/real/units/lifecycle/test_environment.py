@@ -66,7 +66,6 @@ def test_environment_and_specifiers(cluster: Cluster, tmp_path: Path) -> None:
     assert cluster.argosy("unit", "start", "missing").returncode == 1
 
 
-@pytest.mark.thorough
 def test_faults_of_environment_files_are_reported(cluster: Cluster, tmp_path: Path) -> None:
     """A line that is ignored gets a warning in the log; a file that is not UTF-8 fails the start, unless it is optional."""
     (tmp_path / "marked").write_text("FIRST=1\nexport SECOND=2\n", "utf-8-sig")

@@ -6,8 +6,6 @@ import signal
 from functools import partial
 from pathlib import Path
 
-import pytest
-
 from fleet.unitfile.keys import RESTART
 
 from ....waiting import wait_until
@@ -51,7 +49,6 @@ def test_restart_forms(cluster: Cluster, tmp_path: Path) -> None:
     wait_until("every unit to be as the table says", settled)
 
 
-@pytest.mark.thorough
 def test_start_limit(cluster: Cluster, tmp_path: Path) -> None:
     """After StartLimitBurst starts within the interval the unit fails with its last result.
 

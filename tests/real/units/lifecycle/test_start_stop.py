@@ -95,7 +95,6 @@ def _start_another_on(cluster: Cluster, machine: str) -> None:
     cluster.start(name)
 
 
-@pytest.mark.thorough
 def test_oneshot(cluster: Cluster, tmp_path: Path) -> None:
     """A oneshot is done when its commands are; with RemainAfterExit it counts as active.
 
