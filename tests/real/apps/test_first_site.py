@@ -26,7 +26,9 @@ def test_an_application_serves_its_route_and_keeps_its_volume_across_a_release(t
 
         wait_until("the route", lambda: visit("look"))
         assert visit() == "first edition, 1 visits"
+        host_name = counter.read("web", "hostname")
 
         counter.deploy(EDITION="second")
         wait_until("the route", lambda: visit("look"))
         assert visit() == "second edition, 2 visits"
+        assert counter.read("web", "hostname") == host_name

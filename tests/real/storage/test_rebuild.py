@@ -93,6 +93,7 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_survives_a_power_cut(st
 
 
 def test_one_machine_is_rebuilt_from_s3_with_a_service_that_is_no_container(tmp_path: Path) -> None:
+    """It is first a copy beside the running cluster, and then replaces that."""
     credentials = {"restic-password": "made-up", "s3-access-key-id": s3.KEY, "s3-secret-access-key": s3.SECRET}
     for name, value in {**credentials, "wrong": "guess"}.items():
         (tmp_path / name).write_text(f"{value}\n")
@@ -101,7 +102,7 @@ def test_one_machine_is_rebuilt_from_s3_with_a_service_that_is_no_container(tmp_
     (tmp_path / "clock/tick.service").write_text("[Service]\nExecStart=/bin/sleep 3600\n")
     own_cache = f'{restic.mount_command()} && mount -t tmpfs none /var/cache && exec "$@"'
     machine = "unshare", "--mount", "--propagation=slave", "sh", "-c", own_cache, "sh"
-    with s3.s3_server(tmp_path / "s3") as server:
+    with s3.s3_server(tmp_path / "s3") as server, Hosts.at_free_ports(tmp_path / "new", 1, *machine) as new:
         repository = f"s3:{server}/bucket"
         with Hosts.at_free_ports(tmp_path / "old", 1, *machine) as old:
             old.found()
@@ -112,15 +113,24 @@ def test_one_machine_is_rebuilt_from_s3_with_a_service_that_is_no_container(tmp_
             (tmp_path / "recovery.key").write_text(old.ok("secret", "recovery-key"))
             old.ok("cluster", "backup", repository, "--every", "2099-01-01")
             settings = old.ok("cluster", "export")
-        with Hosts.at_free_ports(tmp_path / "new", 1, *machine) as new:
+
             new.found()
             command = ["cluster", "rebuild", repository, f"--recovery-key={tmp_path}/recovery.key"]
             command += [f"--s3-access-key-id={s3.KEY}", f"--s3-secret-file={tmp_path}/s3-secret-access-key"]
             refused = new.argosy(*command, f"--password-file={tmp_path}/wrong")
             assert refused.returncode == 1 and "wrong password" in refused.stderr and not new.json("secret", "list")
-            new.ok(*command, f"--password-file={tmp_path}/restic-password", "--old-machines-are-off")
-            assert new.ok("cluster", "export") == settings
-            assert [(row["app"], row["state"]) for row in new.json("app", "list")] == [("clock", "running")]
-            logs = (new.folder / "h1.log").read_text() + new.ok("access", "log")
-            key = (tmp_path / "recovery.key").read_text().split()[-1]
-            assert not any(secret in logs for secret in ("made-up", s3.SECRET, key))
+
+            command.append(f"--password-file={tmp_path}/restic-password")
+            before = _files(tmp_path / "s3")
+            rehearsed = new.argosy(*command)
+            assert "this copy is on hold" in rehearsed.stdout + rehearsed.stderr
+            assert _files(tmp_path / "s3") == before
+            assert not new.json("app", "list")
+            assert [row["state"] for row in old.json("app", "list")] == ["running"]
+
+        new.ok(*command, "--old-machines-are-off")
+        assert new.ok("cluster", "export") == settings
+        assert [(row["app"], row["state"]) for row in new.json("app", "list")] == [("clock", "running")]
+        logs = (new.folder / "h1.log").read_text() + new.ok("access", "log")
+        key = (tmp_path / "recovery.key").read_text().split()[-1]
+        assert not any(secret in logs for secret in ("made-up", s3.SECRET, key))
