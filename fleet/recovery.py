@@ -65,6 +65,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     was_healthy: bool = False  # of a container that heals: it has passed its health check in this run
     has_served: bool = False  # of a unit that fails open: it has passed its check, perhaps before an automatic restart
     host_name: str = ""  # as in its placement
+    awaited: str = ""  # by the extra checks of a starting container; see ``fleet/container/_start_checks.py``
 
     @property
     def start(self) -> tuple[str, int, int]:
@@ -97,6 +98,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
             exited=False,
             must_restart=False,
             was_healthy=False,
+            awaited="",
         )
 
     def entered(self, sub: Sub) -> float:

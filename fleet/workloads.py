@@ -244,6 +244,10 @@ class Session(Protocol):
         """End the command and discard its output."""
 
 
+#: Gets whether a check has passed, or None if it was not run.
+CheckDone = Callable[[bool | None], None]
+
+
 class Handle(Protocol):
     """The connection to the processes or the container of one unit.  It reports events and decides nothing."""
 
@@ -286,6 +290,17 @@ class Handle(Protocol):
     def keep_host_name(self, wanted: HostName) -> None:
         """Store the host name of a running container with its data."""
         return
+
+    def check_health(self, interval_s: float, done: CheckDone) -> None:
+        """Run the container's health check once, without the engine counting its result.
+
+        It is not run while the engine itself checks at least every ``interval_s`` seconds.
+        """
+        done(None)
+
+    def check_ports(self, ports: Sequence[int], done: CheckDone) -> None:
+        """Check whether one of the container's ports accepts connections.  It passes if that cannot be known."""
+        done(True)
 
     def find_main(self, pid_file: str, guess: bool) -> None:
         """Search for the main process of a forking service; ``MainFound`` follows."""

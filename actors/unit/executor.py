@@ -21,6 +21,7 @@ from fleet.sizes import format_size
 from fleet.unitfile.parser import secret_names
 from kernel.actor import Timer
 
+from ._start_checks import StartChecks
 from .commands import Commands
 from .context import UnitContext
 from .drivers import driver_of
@@ -76,6 +77,7 @@ class Executor:
         self.sessions = Sessions(turns, ports.rng, workload.end_session)
         self._health = Health(turns, ports, self.commands, self.report)
         self._healer = Healer(context, self._heal)
+        self._start_checks = StartChecks(context, self._on_start_check)
         self.status = Status(context, self._health)
         self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
         self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
@@ -149,7 +151,11 @@ class Executor:
         actions = recover(service, self._workload.notes, found)
         self.status.restore(service.sub)
         self._health.unchecked = service.spec.health is not None and service.sub is Sub.RUNNING
+        if found.main and self._start_checks.is_starting:  # Not even the first report may call it healthy.
+            self._health.on_engine_check("starting", "")
         self.act(actions)
+        if found.main and service.active != "deactivating":
+            self._start_checks.resume(service.spec)
         if not service.is_idle:
             self.hooks.resume(service.spec)
 
@@ -193,7 +199,8 @@ class Executor:
                 service.status = ""
                 self.status.problem = ""
             case workloads.HealthChanged():
-                self._on_engine_check(service, event)
+                if self._start_checks.on_engine_check(service.spec, event.status):
+                    self._on_engine_check(service, event)
             case workloads.StopAsked() if service.active in ("active", "reloading"):
                 self.act(service.end())
         self.report()
@@ -233,7 +240,8 @@ class Executor:
 
         def reconsider() -> None:
             if self.service is service and self._workload.container == container and not self._workload.empty:
-                self.on_event(event)
+                self._on_engine_check(service, event)
+                self.report()
 
         now = self._turns.now()
         self._deferred_since = min(self._deferred_since, now) if turns_unhealthy else math.inf
@@ -252,6 +260,12 @@ class Executor:
         elif container_spec is not None and container_spec.health_on_failure == HEAL:
             self._healer.on_check(event.status, secret_names(service.spec))
 
+    def _on_start_check(self, event: workloads.HealthChanged) -> None:
+        """Apply the result of an extra check as if the engine had reported it."""
+        if self.service is not None:
+            self._on_engine_check(self.service, event)
+            self.report()
+
     def _heal(self) -> None:
         """Replace the unhealthy container, unless it is ending anyway."""
         service = self.service
@@ -264,6 +278,7 @@ class Executor:
         if event.main:
             self._workload.on_main_started(event)
             if self.service is not None:
+                self._start_checks.on_started(self.service.spec)
                 self.act(self.service.main_started())
         self.report()
 
@@ -409,6 +424,8 @@ class Executor:
             self._health.fatal = ""
         if service.is_idle or is_restarting:
             self._healer.cancel()
+        if service.is_idle or is_restarting or service.active == "deactivating":
+            self._start_checks.cancel()
         if (service.is_idle or is_restarting) and workload.link is Link.UP:
             self.hooks.clean_up(service.spec, is_restarting)
         if service.sub is not Sub.START_POST:  # The engine may already have reported the health of this run.

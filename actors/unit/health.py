@@ -59,8 +59,9 @@ class Health:
             self._turns.start_task(self._check(spec, spec.health, self._round))
 
     def on_engine_check(self, status: str, detail: str) -> None:
-        """Take the result of the engine's own health check: healthy, unhealthy or starting."""
-        self.status, self.detail = "passing" if status == "healthy" else "failing", detail or status
+        """Take the result of a container's check: healthy, unhealthy, starting, or none if it has no health check."""
+        self.status = {"healthy": "passing", "none": "none"}.get(status, "failing")
+        self.detail = detail or status
         self.starting = status == "starting"
 
     async def _check(self, spec: UnitSpec, check: HealthCheck, round_: int) -> None:

@@ -94,6 +94,8 @@ def _healthcheck(spec: ContainerSpec) -> dict[str, Any]:
     if spec.health_cmd == ["NONE"]:
         return {"Test": ["NONE"]}
     times = {"Interval": spec.health_interval, "Timeout": spec.health_timeout, "StartPeriod": spec.health_start_period}
+    if spec.health_start_interval:  # Docker ignores it before version 25.
+        times["StartInterval"] = spec.health_start_interval
     out: dict[str, Any] = {key: round(seconds * 1e9) for key, seconds in times.items()}
     out["Retries"] = spec.health_retries
     if spec.health_cmd:  # without one the image's own is run

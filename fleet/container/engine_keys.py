@@ -42,6 +42,11 @@ def _host_namespace(spec: ContainerSpec, value: str) -> None:
     spec.host_namespaces.append(value)
 
 
+def _health_start_interval(spec: ContainerSpec, value: str) -> None:
+    spec.health_start_interval = values.finite(value)
+    spec.health_given = True
+
+
 #: The keys that set one field of the engine.  Add a new one here, as ``since(VERSION, KEY): Row(...)``, with an
 #: attribute of ``ContainerSpec``.  A key that may make a container root on its machine needs a test in ``powers.py``.
 ROWS: dict[str, Row] = {
@@ -62,6 +67,7 @@ KEYS: dict[str, Callable[[ContainerSpec, str], None]] = {
     since("0.6.0", "PreStop"): lambda spec, value: hooks.take(spec.pre_stop, value),
     since("0.8.0", "CopySecret"): lambda spec, value: spec.copied_secrets.append(value),
     since("0.8.0", "PrivateKey"): lambda spec, value: private_keys.take(spec.private_keys, value),
+    since("0.9.0", "HealthStartInterval"): _health_start_interval,
 }
 
 

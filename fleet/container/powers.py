@@ -113,7 +113,7 @@ KEYS: dict[str, Power] = {
         ContainerName Label RunInit ReadOnly ReadOnlyTmpfs Tmpfs ShmSize Memory PidsLimit
         DropCapability NoNewPrivileges NetworkAlias ExposeHostPort PublishPort AddHost Secret HealthCmd HealthInterval
         HealthTimeout HealthRetries HealthStartPeriod HealthOnFailure Notify StopSignal StopTimeout ReloadCmd
-        ReloadSignal Sealed CopySecret
+        ReloadSignal Sealed CopySecret HealthStartInterval
         """,
     ),
     **_all(Writer.KEPT, "DNS DNSSearch DNSOption Ulimit Timezone LogDriver LogOpt"),

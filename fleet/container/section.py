@@ -201,6 +201,8 @@ class ContainerSpec:
     #: the attributes of the health check that its file sets, such as ``health_retries``
     health_settings: frozenset[str] = frozenset()
     private_keys: list[PrivateKey] = field(default_factory=list)
+    #: the seconds between health checks during the start period; 0: the engine's default
+    health_start_interval: float = 0.0
 
     @property
     def has_health(self) -> bool:

@@ -14,7 +14,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from http.client import HTTPException
 from typing import Any, TypeVar
@@ -43,6 +43,8 @@ IDLE_CLIENTS_MAX = 8
 HEALTH_DETAIL_CHARS_MAX = 200
 #: Seconds between the health checks of a container that names no interval.
 HEALTH_INTERVAL_S = 30.0
+#: Seconds after which a health check that names no timeout has failed.
+_HEALTH_TIMEOUT_S = 30.0
 #: Labels that name the run of a unit, and the step of it.
 INVOCATION = "argosy.invocation"
 STEP = "argosy.step"
@@ -67,6 +69,18 @@ class Refused(Exception):
 
 class Missing(Refused):
     """No such container or image."""
+
+
+@dataclass(frozen=True, slots=True)
+class _HealthCheck:
+    """The health check of a container, with what it has from its image."""
+
+    #: It is empty if there is no check, and may contain passwords.
+    command: tuple[str, ...] = field(default=(), repr=False)
+    timeout_s: float = _HEALTH_TIMEOUT_S
+    start_period_s: float = 0.0
+    #: Zero if none is set, or if the engine does not know that setting.
+    start_interval_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +110,7 @@ class ContainerState:
     host_name: str = ""
     #: When it was last started, in seconds since 1970.
     started_at: float = 0.0
+    check: _HealthCheck = _HealthCheck()
 
     @property
     def address(self) -> str:
@@ -150,6 +165,19 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         is_unhealthy_from_pause=health.get("Status") == "unhealthy" and _was_paused(state, config),
         host_name=str(config.get("Hostname") or ""),
         started_at=_timestamp(state["StartedAt"]),
+        check=_parse_check(config),
+    )
+
+
+def _parse_check(config: dict[str, Any]) -> _HealthCheck:
+    check = config.get("Healthcheck") or {}
+    kind, *words = check.get("Test") or ["NONE"]
+    shell = config.get("Shell") or ["/bin/sh", "-c"]
+    return _HealthCheck(
+        command=tuple({"CMD": words, "CMD-SHELL": [*shell, *words]}.get(kind, ())),
+        timeout_s=check.get("Timeout", 0) / 1e9 or _HEALTH_TIMEOUT_S,
+        start_period_s=check.get("StartPeriod", 0) / 1e9,
+        start_interval_s=check.get("StartInterval", 0) / 1e9,
     )
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
@@ -21,6 +21,7 @@ from fleet.container.host_names import HostName, Naming, is_generated
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute, Observe
 from fleet.workloads import (
+    CheckDone,
     Empty,
     Ended,
     Event,
@@ -43,7 +44,7 @@ from ..images.pull import Cancelled, PullFailed
 from ..machine.processes import descendants, send_signal, visible_start
 from ..storage_watch import STORAGE_LABEL
 from ..units.sessions import UnitSession
-from . import anchors, certainty, channels, host_names, observation, restarts
+from . import _checks, anchors, certainty, channels, host_names, observation, restarts
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
@@ -219,6 +220,25 @@ class ContainerHandle(Handle):
     def _raise_if_ended(self) -> None:
         if self.is_closed or self._current is None:
             raise Cancelled
+
+    def check_health(self, interval_s: float, done: CheckDone) -> None:
+        if self._current is None:
+            done(None)
+        else:
+            self._check(partial(_checks.passes_health_check, self._engine, self._current.id, interval_s), done)
+
+    def check_ports(self, ports: Sequence[int], done: CheckDone) -> None:
+        running = self._record.running
+        if self._current is None or running is None:
+            done(None)
+        elif not running.start:  # Its engine is on another machine.
+            done(True)
+        else:
+            self._check(partial(_checks.is_listening, self._current, ports), done)
+
+    def _check(self, check: Callable[[], bool | None], done: CheckDone) -> None:
+        """Run a check in a thread.  It is no task of this handle, because ``done`` must follow even after a close."""
+        self._calls.stream(check).add_done_callback(lambda ended: done(None if ended.exception() else ended.result()))
 
     def find_main(self, pid_file: str, guess: bool) -> None:
         """The main process of a container is its first."""

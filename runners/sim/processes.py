@@ -21,6 +21,7 @@ from fleet.unitfile.secrets import Secret
 from fleet.unitfile.spec import Condition
 from fleet.workloads import (
     ENGINE_HUNG_S,
+    CheckDone,
     Containers,
     Credentials,
     Empty,
@@ -29,6 +30,7 @@ from fleet.workloads import (
     Event,
     Failed,
     Handle,
+    HealthChanged,
     Hello,
     Inside,
     Keeper,
@@ -84,11 +86,18 @@ class _Shim:
         self.follows: tuple[str, ...] = ()
         self.verdict = Verdict(0.0)
         self._fence_timer: SimTimer | None = None
+        #: what the engine has last said about the health of its container
+        self.health: HealthChanged | None = None
 
-    def emit(self, event: ShimEvent) -> None:
+    def emit(self, event: ShimEvent | HealthChanged) -> None:
+        if isinstance(event, HealthChanged):
+            self.health = event
+        elif isinstance(event, Empty):
+            self.health = None
         if self.listener is not None and self.listener.report(event):
             return
-        self.pending.append(event)
+        if not isinstance(event, HealthChanged):
+            self.pending.append(event)
 
     def start(self, step: str, main: bool, fence: int) -> None:
         world = self.workloads.world
@@ -211,6 +220,10 @@ class Workloads:
         self.image_volumes: tuple[str, ...] = ()
         #: the images in the engine; None if containers start without one
         self.images: SimImageStore | None = None
+        #: whether the container of a unit passes a health check between those of its engine
+        self.passes_check: Callable[[str], bool] = lambda unit: False
+        #: whether the container of a unit listens on a port
+        self.listens: Callable[[str, int], bool] = lambda unit, port: True
 
     def _refused(self) -> dict[str, bool]:
         followers = (shim for shim in self.shims.values() if shim.fenced and shim.follows and shim.main is not None)
@@ -315,6 +328,8 @@ class SimHandle(Handle):
                 fenced=shim.fenced,
             )
         )
+        if shim.main is not None and shim.health is not None:
+            self.report(shim.health)
 
     def break_link(self, seconds: float) -> None:
         """As when the real handle's connection ends, and a new one begins with ``Hello``."""
@@ -430,6 +445,15 @@ class SimHandle(Handle):
 
     def end_session(self, name: str) -> None:
         """It has ended."""
+
+    def check_health(self, interval_s: float, done: CheckDone) -> None:
+        workloads = self._owner.workloads
+        has_passed = workloads.passes_check(self._unit) if workloads.has_engine else None
+        self._owner.machine.later(0.05, lambda: done(has_passed))
+
+    def check_ports(self, ports: Sequence[int], done: CheckDone) -> None:
+        has_passed = any(self._owner.workloads.listens(self._unit, port) for port in ports)
+        self._owner.machine.later(0.001, lambda: done(has_passed))
 
     def find_main(self, pid_file: str, guess: bool) -> None:
         """Simulated workloads do not fork."""

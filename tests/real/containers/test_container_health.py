@@ -1,4 +1,4 @@
-"""``HealthCheck=tcp://`` for containers in a real engine, whose proxy accepts connections whether they listen or not."""
+"""When a container is ready in a real engine, whose proxy accepts connections whether the container listens or not."""
 
 from __future__ import annotations
 
@@ -93,6 +93,32 @@ def test_an_unreachable_container_is_neither_healthy_nor_announced(cluster: Clus
     assert checked(cluster, name) == "failing"
     assert "port 3306 of the container" in cluster.ok("unit", "why", name)
     assert not is_announced(cluster, name)
+
+
+def start_routed(cluster: Cluster, name: str, lines: str) -> None:
+    """Start a unit with a route to its port 3306, and wait until it runs."""
+    own = f"{STAYS}\nPort=sql\nRoute={name}.test\nWithdrawDelay=0"
+    text = f"[Container]\nImage={IMAGE}\nPull=never\nStopSignal=KILL\n{PUBLISHED}\n{lines}\n[X-Argosy]\n{own}\n"
+    cluster.ok("unit", "submit", str(cluster.write_unit(f"{name}.container", text)))
+    cluster.ask("unit.start", units=[name], no_block=True)
+    wait_until("it runs", lambda: any(row["active"] == "active" for row in cluster.rows(name)))
+
+
+def test_a_routed_container_is_checked_long_before_its_interval(cluster: Cluster) -> None:
+    """The first check hangs and is killed. Each one notes whether another is still running."""
+    check = "pidof tail && touch /overlap; [ -e /hung ] || { touch /hung; exec tail -f /hung; }; rm /ready"
+    start_routed(cluster, "early", f"{DEAF}\nHealthCmd={check}\nHealthInterval=1h\nHealthTimeout=2s\nHealthRetries=1")
+    assert cluster.row("early")["health"] == "failing"
+    cluster.ok("unit", "exec", "early", "--", "touch", "/ready")
+    wait_until("it is healthy", lambda: cluster.row("early")["health"] == "passing")
+    cluster.ok("unit", "exec", "early", "--", "test", "-e", "/hung", "-a", "!", "-e", "/overlap")
+
+
+def test_without_a_check_the_port_of_the_container_decides(cluster: Cluster) -> None:
+    start_routed(cluster, "unchecked", DEAF)
+    assert "nothing listens at port 3306" in cluster.ok("unit", "why", "unchecked")
+    cluster.ok("unit", "exec", "unchecked", "--", "sh", "-c", "httpd -p 3306 </dev/null >/dev/null 2>&1")
+    wait_until("it is ready", lambda: cluster.row("unchecked")["health"] == "none")
 
 
 def verdict(instance: Instance, port: int, uid: int, timeout: float = 60.0) -> bool:

@@ -1,0 +1,67 @@
+"""Runs a container's health check outside the engine's schedule, and looks at its ports.  Everything here blocks."""
+
+from __future__ import annotations
+
+import signal
+import socket
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+
+from fleet.sessions import Execute
+
+from ..machine.processes import descendants, send_signal, visible_start
+from ..units import listeners
+from .engine import ContainerState, Engine, EngineUnavailable, Refused
+
+#: The seconds between two questions whether a check has ended: at first, and at most.
+_POLL_S_MIN = 0.02
+_POLL_S_MAX = 0.5
+#: The seconds that a port has to accept a connection.
+_CONNECT_S = 0.5
+
+
+def passes_health_check(engine: Engine, container: str, interval_s: float) -> bool | None:
+    """Run the check as the engine would. See :meth:`fleet.workloads.Handle.check_health`."""
+    try:
+        seen = engine.inspect(container)
+        is_early = time.time() < seen.started_at + seen.check.start_period_s
+        engine_s = seen.check.start_interval_s if is_early and seen.check.start_interval_s else seen.check_interval_s
+        if not seen.check.command or engine_s <= interval_s:
+            return None
+        command, _ = engine.enter(container, list(seen.check.command), {}, False, Execute(is_detached=True))
+        return _succeeds(engine, container, command, seen.check.timeout_s)
+    except EngineUnavailable:
+        return None
+    except Refused:
+        return False
+
+
+def _succeeds(engine: Engine, container: str, command: str, timeout_s: float) -> bool:
+    """Wait for the end of a command, even if it cannot be killed at its timeout, so that checks never pile up."""
+    deadline = time.monotonic() + timeout_s
+    pause_s = _POLL_S_MIN
+    is_late = False
+    while True:
+        time.sleep(pause_s)
+        is_running, pid, code = engine.entered(command)
+        if not is_running:
+            return bool(pid) and code == 0 and not is_late  # Without a process, it has not started.
+        is_late = time.monotonic() > deadline
+        if is_late and pid and visible_start(pid, container):
+            send_signal([pid, *descendants(pid)], signal.SIGKILL)
+        pause_s = min(2 * pause_s, _POLL_S_MAX)
+
+
+def is_listening(container: ContainerState, ports: Sequence[int]) -> bool:
+    """Return whether one of a container's ports accepts connections at its own address.
+
+    A published port proves nothing, because the engine's proxy accepts before the program does. The kernel shows the
+    sockets of a container, except in a sandbox.
+    """
+    if any(listeners.is_reachable_inside(container.pid, port) for port in ports):
+        return True
+    for port in ports if container.address else ():
+        with suppress(OSError), socket.create_connection((container.address, port), _CONNECT_S):
+            return True
+    return False
