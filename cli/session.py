@@ -133,6 +133,7 @@ class ClientSession:
     #: Whether the machines' versions are asked for only once.
     remembers_machines: bool = False
     _machines: list[MachineVersion] | None = None
+    _window: int = 1
 
     def client(self) -> Client | LocalClient:
         """The client, which is created on first use."""
@@ -226,6 +227,17 @@ class ClientSession:
         """Execute a command that a verb of ``actors.operator.verbs`` made; on an error, print it and exit."""
         self.check(command)
         return self.ask(command.verb, timeout, **command.args)
+
+    def post(self, command: Command, window: int) -> None:
+        """Like :meth:`call`, but up to ``window`` commands are under way at once, and their answers are dropped.
+
+        A later command exits with the error of this one.  The next one that is not posted waits for all of them.
+        """
+        self._window = window
+        try:
+            self.call(command)
+        finally:
+            self._window = 1
 
     def try_call(self, command: Command, timeout: float | None = None) -> Any:
         """Like :meth:`call`, but raises the error."""
@@ -323,6 +335,8 @@ class ClientSession:
     def _ask_any(self, command: Command, seconds: float) -> Any:
         """Leave an endpoint that fails; a command that only reads is sent once more."""
         client = self.client()
+        if self._window > 1 and isinstance(client, Client):
+            return client.post(command, seconds, self._window)
         deadline = time.monotonic() + seconds
         try:
             return _send(client, command, seconds)

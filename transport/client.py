@@ -1,4 +1,4 @@
-"""A blocking client of the transport, for the command line: one link, one ask at a time."""
+"""A blocking client of the transport, for the command line: one link, and one ask at a time or a window of posts."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -121,6 +121,8 @@ class Client:
         self._reader = FrameReader()
         self._frames: list[bytes] = []
         self._numbers = itertools.count(1)
+        #: The posted requests from the oldest unanswered one on, each with whether it has been answered.
+        self._posted: dict[int, bool] = {}
         self.server: Hello | None = None
         #: seconds to add to a short timeout, for the distance of the endpoint that was connected last
         self.distance_s = 0.0
@@ -130,26 +132,13 @@ class Client:
 
         Raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``.
         """
+        self._await_posted(0, timeout)
         deadline = time.monotonic() + timeout
-        if self._socket is None or ((len(self._endpoints) > 1 or self._ssh) and _has_ended(self._socket)):
-            self.close()
-            self._connect(deadline)
-        assert self._socket is not None
-        number = next(self._numbers)
-        request = encode([1, path, pack(message), number, int(timeout * 1000)])
-        try:
-            if len(self._endpoints) > 1 and self._ssh is None:
-                limit_unacknowledged(self._socket, SILENT_S if len(request) <= _BUFFERED_BYTES else 0)
-            self._socket.settimeout(max(0.05, deadline - time.monotonic()))
-            self._socket.sendall(frame(request))
+        number = self._send(message, path, timeout, deadline)
+        with self._closing_on_failure(timeout):
             reply = (
                 self._await_inquiring(number, deadline, timeout, inquiry) if inquiry else self._await(deadline, number)
             )
-        except (OSError, FrameError) as error:
-            self.close()
-            if isinstance(error, TimeoutError) and error.errno != errno.ETIMEDOUT:
-                raise ClientTimeout(f"no answer within {timeout:g} s") from None
-            raise UnansweredError(f"the link was lost: {error}") from None
         value = unpack(reply[3])
         if reply[2]:
             return value
@@ -159,6 +148,57 @@ class Client:
             self._endpoints = [part.strip() for part in str(value[1]).rpartition(": ")[2].split(",")]
             return self.ask(message, max(0.1, deadline - time.monotonic()), path, inquiry)
         raise RemoteError(str(value[0]), str(value[1]))
+
+    def post(self, message: Any, timeout: float, window: int) -> None:
+        """Send a request to the control actor without waiting for its answer, unless ``window`` are under way.
+
+        The host may execute posted requests in any order.  The error of one is raised by a later call, and
+        :meth:`ask` waits for all of them before it sends anything.
+        """
+        self._await_posted(window - 1, timeout)
+        self._posted[self._send(message, "control", timeout, time.monotonic() + timeout)] = False
+
+    def _send(self, message: Any, path: str, timeout: float, deadline: float) -> int:
+        """Send a request, and return its number."""
+        may_have_ended = (len(self._endpoints) > 1 or self._ssh) and not self._posted
+        if self._socket is None or (may_have_ended and _has_ended(self._socket)):
+            self.close()
+            self._connect(deadline)
+        assert self._socket is not None
+        number = next(self._numbers)
+        request = encode([1, path, pack(message), number, int(timeout * 1000)])
+        with self._closing_on_failure(timeout):
+            if len(self._endpoints) > 1 and self._ssh is None:
+                is_small = len(request) <= _BUFFERED_BYTES and not self._posted
+                limit_unacknowledged(self._socket, SILENT_S if is_small else 0)
+            self._socket.settimeout(max(0.05, deadline - time.monotonic()))
+            self._socket.sendall(frame(request))
+        return number
+
+    def _await_posted(self, left: int, timeout: float) -> None:
+        """Wait until all posted requests are answered, except for the ``left`` newest ones."""
+        while len(self._posted) > left:
+            oldest = next(iter(self._posted))
+            if self._posted[oldest]:
+                del self._posted[oldest]
+                continue
+            with self._closing_on_failure(timeout):
+                reply = self._await(time.monotonic() + timeout, *self._posted)
+            if not reply[2]:
+                self.close()  # The other answers are of no use any more.
+                code, text = unpack(reply[3])[:2]
+                raise RemoteError(str(code), str(text))
+            self._posted[reply[1]] = True
+
+    @contextmanager
+    def _closing_on_failure(self, timeout: float) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, FrameError) as error:
+            self.close()
+            if isinstance(error, TimeoutError) and error.errno != errno.ETIMEDOUT:
+                raise ClientTimeout(f"no answer within {timeout:g} s") from None
+            raise UnansweredError(f"the link was lost: {error}") from None
 
     def _await(self, deadline: float, *numbers: int) -> list[Any]:
         """Return the first reply to one of these requests."""
@@ -405,6 +445,7 @@ class Client:
             self._socket.close()
             self._socket = None
         self._frames = []
+        self._posted = {}
 
 
 def _connect_s(deadline: float) -> float:

@@ -383,6 +383,7 @@ _ROWS = (
     _define(volume.DELETE_HERE, ADMINISTER, volume_copies.delete_here),
     # images
     _define(image_verbs.SHOW, OPERATE, image_pushes.show, is_logged=False),
+    _define(image_verbs.LAYERS, OPERATE, image_pushes.layers, is_logged=False),
     _define(image_verbs.BEGIN, OPERATE, image_pushes.begin, is_logged=False),
     _define(image_verbs.WRITE, OPERATE, image_pushes.write, is_logged=False),
     _define(image_verbs.COPY, OPERATE, image_pushes.copy, is_logged=False),

@@ -41,7 +41,9 @@ def summary(project: Project, folder: Path) -> list[str]:
     """What was written, and how to deploy it."""
     kept = [f"wrote the values of secrets to {folder / SECRETS}; keep them private"] if project.secrets else []
     command = shlex.join(("argosy", "app", "deploy", str(folder), "--name", project.name))
-    return [*(f"wrote {folder / name}" for name in sorted(project.files)), *kept, f"deploy them with: {command}"]
+    written = [f"wrote {folder / name}" for name in sorted(project.files)]
+    caches = [f"{name} exports its cache only when the Compose file is deployed" for name in project.build_caches]
+    return [*written, *kept, *caches, f"deploy them with: {command}"]
 
 
 def _write(project: Project, folder: Path) -> None:

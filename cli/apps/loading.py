@@ -246,6 +246,7 @@ def prepare_release(
             secrets=project.secrets,
             sources=sources,
             build_variables=project.build_variables,
+            build_caches=project.build_caches,
             held=built_images,
         )
         is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION

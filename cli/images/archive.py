@@ -11,7 +11,8 @@ import io
 import posixpath
 import tarfile
 import zlib
-from collections.abc import Iterator
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, TypeVar, cast
@@ -30,7 +31,7 @@ _GZIP = b"\x1f\x8b"
 _ZSTD = b"\x28\xb5\x2f\xfd"
 _READ_BYTES = 1024 * 1024
 #: What reading a damaged archive raises.
-_DAMAGE = (OSError, EOFError, tarfile.TarError, zlib.error, zstandard.ZstdError, RecursionError)
+DAMAGE = (OSError, EOFError, tarfile.TarError, zlib.error, zstandard.ZstdError, RecursionError)
 
 
 class _Entry(Struct, rename="pascal"):
@@ -43,63 +44,94 @@ class _RootFs(Struct):
     diff_ids: list[Digest] | None = None
 
 
-class _Config(Struct):
+class Config(Struct):
+    """What a push needs of an image's configuration."""
+
     architecture: str
     os: str
     rootfs: _RootFs
     variant: str = ""
 
+    @property
+    def layers(self) -> list[str]:
+        """The digests of the uncompressed layers, from the bottom up."""
+        return self.rootfs.diff_ids or []
 
-class Archive:
-    """One image of an archive, with the manifest that it has in a cluster."""
 
-    def __init__(self, tar: tarfile.TarFile, image: str) -> None:
-        self._tar = tar
-        entry = _choose(self._decode("manifest.json", list[_Entry]), image)
-        config = self._decode(entry.config, _Config)
-        digests = config.rootfs.diff_ids or []
-        paths = entry.layers or []
-        if len(digests) != len(paths):
-            raise ValueError(f"it has {len(paths)} layers, and its configuration names {len(digests)}")
-        self._paths = dict(zip(digests, paths, strict=True))
-        sizes = {digest: self._size(path) for digest, path in self._paths.items()}
-        data = self._open(entry.config).read()
-        self.platform = "/".join(filter(None, (config.os, config.architecture, config.variant)))
-        self.manifest = manifest.make((manifest.digest_of(data), len(data)), [(one, sizes[one]) for one in digests])
+class Layered(ABC):
+    """An image with the manifest that it has in a cluster."""
+
+    def __init__(self, config: bytes, known_sizes: Mapping[str, int]) -> None:
+        """Layers whose sizes are not known are read to find them."""
+        read = msgspec.json.decode(config, type=Config)
+        sizes = {one: known_sizes[one] if one in known_sizes else self._size(one) for one in set(read.layers)}
+        self.platform = "/".join(filter(None, (read.os, read.architecture, read.variant)))
+        layers = [(digest, sizes[digest]) for digest in read.layers]
+        self.manifest = manifest.make((manifest.digest_of(config), len(config)), layers)
         self.digest = manifest.digest_of(self.manifest)
         self.blobs = manifest.blobs_of(self.manifest)
-        self._small = {manifest.digest_of(data): data, self.digest: self.manifest}
+        self._small = {manifest.digest_of(config): config, self.digest: self.manifest}
 
     def parts(self, digest: str, size: int) -> Iterator[tuple[int, bytes, bool]]:
         """A blob in parts of a given size: the offset of each, its data, and whether it is the last."""
         total = self.blobs[digest]
-        file = io.BytesIO(self._small[digest]) if digest in self._small else self._open(self._paths[digest])
-        for offset in range(0, max(total, 1), size):
-            yield offset, file.read(size), offset + size >= total
+        with io.BytesIO(self._small[digest]) if digest in self._small else self._layer(digest) as stored:
+            file = _uncompressed(stored)
+            for offset in range(0, max(total, 1), size):
+                yield offset, file.read(size), offset + size >= total
+
+    @abstractmethod
+    def _layer(self, digest: str) -> IO[bytes]:
+        """Open a layer, which may be compressed."""
+
+    def _size(self, digest: str) -> int:
+        with self._layer(digest) as stored:
+            file = _uncompressed(stored)
+            if file is stored:
+                return file.seek(0, io.SEEK_END)
+            return sum(map(len, iter(lambda: file.read(_READ_BYTES), b"")))
+
+
+def _uncompressed(file: IO[bytes]) -> IO[bytes]:
+    start = file.read(len(_ZSTD))
+    file.seek(0)
+    if start == _ZSTD:
+        return zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
+    return cast("IO[bytes]", gzip.GzipFile(fileobj=file)) if start.startswith(_GZIP) else file
+
+
+class Archive(Layered):
+    """One image of an archive."""
+
+    def __init__(self, tar: tarfile.TarFile, image: str) -> None:
+        self._tar = tar
+        entry = _choose(self._decode("manifest.json", list[_Entry]), image)
+        digests = self._decode(entry.config, Config).layers
+        paths = entry.layers or []
+        if len(digests) != len(paths):
+            raise ValueError(f"it has {len(paths)} layers, and its configuration names {len(digests)}")
+        self._paths = dict(zip(digests, paths, strict=True))
+        super().__init__(self._read(entry.config), {})
+
+    def _layer(self, digest: str) -> IO[bytes]:
+        return self._open(self._paths[digest])
 
     def _open(self, path: str) -> IO[bytes]:
-        """A member, uncompressed.  A layer that an image has twice may be a link."""
+        """A member.  A layer that an image has twice may be a link."""
         try:
             file = self._tar.extractfile(posixpath.normpath(path))
         except KeyError:
             file = None
         if file is None:
             raise ValueError(f"it has no file {path:.200}")
-        start = file.read(len(_ZSTD))
-        file.seek(0)
-        if start == _ZSTD:
-            return zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
-        return cast("IO[bytes]", gzip.GzipFile(fileobj=file)) if start.startswith(_GZIP) else file
+        return file
 
-    def _size(self, path: str) -> int:
-        file = self._open(path)
-        if file.seekable():
-            return file.seek(0, io.SEEK_END)
-        return sum(map(len, iter(lambda: file.read(_READ_BYTES), b"")))
+    def _read(self, path: str) -> bytes:
+        return self._open(path).read(manifest.CONFIG_BYTES_MAX)
 
     def _decode(self, path: str, kind: type[T]) -> T:
         try:
-            return msgspec.json.decode(self._open(path).read(manifest.CONFIG_BYTES_MAX), type=kind)
+            return msgspec.json.decode(self._read(path), type=kind)
         except msgspec.DecodeError as error:
             raise ValueError(f"{path:.200}: {error}") from None
 
@@ -124,6 +156,6 @@ def open_archive(path: Path, image: str) -> Iterator[Archive]:
             except ValueError as error:
                 raise ImageError(f"{image} cannot be read from {path}: {error}") from None
             yield archive
-    except _DAMAGE as error:
+    except DAMAGE as error:
         cause = "it is not a whole archive of 'docker save'" if isinstance(error, tarfile.TarError) else error
         raise ImageError(f"{image} cannot be read from {path}: {cause}") from None

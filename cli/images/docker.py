@@ -9,8 +9,9 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -25,6 +26,7 @@ TAIL_LINES = 30
 LOOK_S = 30.0
 #: The repository in which each build gets a tag that no other command uses.
 _OWN_REPOSITORY = "localhost/argosy-build"
+_READ_BYTES = 1024 * 1024
 
 
 class ImageError(Exception):
@@ -42,15 +44,37 @@ class Present(msgspec.Struct, frozen=True, rename="pascal"):
     repo_digests: list[str] | None = None
 
 
+class _Layers(msgspec.Struct, frozen=True, rename="pascal"):
+    layers: list[str] | None = None
+
+
+class Contents(msgspec.Struct, frozen=True, rename="pascal"):
+    """What an image in the user's engine consists of."""
+
+    size: int
+    repo_tags: list[str] | None = None
+    root_fs: _Layers = msgspec.field(name="RootFS", default=_Layers())
+
+    @property
+    def layers(self) -> list[str]:
+        """The digests of the uncompressed layers, from the bottom up."""
+        return self.root_fs.layers or []
+
+
+def program() -> str:
+    """The path of the program."""
+    path = shutil.which("docker")
+    if path is None:
+        remedy = "install Docker Desktop or Colima" if sys.platform == "darwin" else "apt install docker.io"
+        raise ImageError(f"images are built and read with the program docker, which is missing: {remedy}")
+    return path
+
+
 def _run(
     *arguments: str, folder: Path | None = None, shows_output: bool = False, variables: Mapping[str, str] | None = None
 ) -> subprocess.CompletedProcess[str]:
-    program = shutil.which("docker")
-    if program is None:
-        remedy = "install Docker Desktop or Colima" if sys.platform == "darwin" else "apt install docker.io"
-        raise ImageError(f"images are built and read with the program docker, which is missing: {remedy}")
     return subprocess.run(
-        [program, *arguments],
+        [program(), *arguments],
         cwd=folder,
         # Attestations would give each build another id.
         env={**os.environ, **(variables or {}), "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"},
@@ -97,11 +121,32 @@ def volumes(image: str) -> list[str]:
     return list((msgspec.json.decode(done.stdout.splitlines()[-1]) or {}).get("Volumes") or ())
 
 
-def save(image: str, path: Path) -> None:
-    """Write an image to an archive."""
-    done = _run("image", "save", f"--output={path}", "--", image)
+def contents(image: str) -> Contents:
+    """The layers, the tags and the size of an image."""
+    done = _run("image", "inspect", "--format={{json .}}", "--", image)
     if done.returncode:
-        raise ImageError(f"{image} cannot be saved in {path.parent} (TMPDIR): {done.stdout.strip()}")
+        raise ImageError(f"{image} cannot be read from the engine: {done.stdout.strip()}")
+    return msgspec.json.decode(done.stdout.rstrip().rpartition("\n")[2], type=Contents)
+
+
+def save(image: str, path: Path, advance: Callable[[int], None] = lambda size: None) -> None:
+    """Write an image to an archive, and report the size of each part that is written."""
+    failure = f"{image} cannot be saved in {path.parent} (TMPDIR)"
+    command = [program(), "image", "save", "--", image]
+    try:
+        with (
+            path.open("wb") as archive,
+            tempfile.TemporaryFile("w+", errors="replace") as errors,
+            subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors) as process,
+        ):
+            assert process.stdout is not None
+            while part := process.stdout.read(_READ_BYTES):
+                advance(archive.write(part))
+            if process.wait():
+                errors.seek(0)
+                raise ImageError(f"{failure}: {errors.read().strip()}")
+    except OSError as error:
+        raise ImageError(f"{failure}: {error.strerror}") from None
 
 
 def add_tag(image: str, name: str) -> None:
@@ -109,6 +154,11 @@ def add_tag(image: str, name: str) -> None:
     done = _run("image", "tag", "--", image, name)
     if done.returncode:
         raise ImageError(f"{image} cannot be tagged as {name}: {done.stdout.strip()}")
+
+
+def remove_tag(name: str) -> None:
+    """Remove a tag, if it exists.  The engine deletes an image that has no other."""
+    _run("image", "rm", "--no-prune", "--", name)
 
 
 def build(name: str, wanted: BuildFile, folder: Path, tags: list[str], held: ExitStack | None = None) -> str:
@@ -119,21 +169,34 @@ def build(name: str, wanted: BuildFile, folder: Path, tags: list[str], held: Exi
     """
     own_tag = f"{_OWN_REPOSITORY}:{secrets.token_hex(12)}"
     with ExitStack() as stack:
-        _build(name, wanted, folder, [own_tag, *tags])
-        (held or stack).callback(_run, "image", "rm", "--no-prune", "--", own_tag)
+        options = [*_load_options(), *(f"--tag={tag}" for tag in (own_tag, *tags))]
+        _build(name, wanted, folder, options, sys.stderr.isatty())
+        (held or stack).callback(remove_tag, own_tag)
         return image_id(own_tag)  # with BuildKit and the containerd store, --iidfile has a digest that is no id
 
 
-def _build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> None:
+def export_cache(name: str, wanted: BuildFile, folder: Path, targets: Sequence[str]) -> None:
+    """Export the cache of a build that has just succeeded.
+
+    The build is repeated from the builder's own cache.  That way a failed export is told from a failed build.
+    """
+    if not _has_option("--cache-to"):
+        raise ImageError("the classic builder cannot export a cache; install Docker's buildx plugin")
+    cached = replace(wanted, options=[option for option in wanted.options if option not in ("--no-cache", "--pull")])
+    options = ["--quiet", "--output=type=cacheonly", *(f"--cache-to={target}" for target in targets)]
+    _build(name, cached, folder, options, shows_output=False)
+
+
+def _build(name: str, wanted: BuildFile, folder: Path, more: list[str], shows_output: bool) -> None:
     file = wanted.file if wanted.is_remote else _local_file(name, wanted, folder)
     context = wanted.context if wanted.is_remote else str(folder / wanted.context)
-    options = [*wanted.options, *(f"--tag={tag}" for tag in tags), *([f"--file={file}"] if file else [])]
+    options = [*wanted.options, *more, *([f"--file={file}"] if file else [])]
     with tempfile.TemporaryDirectory(prefix="argosy-build-") as scratch:
         if wanted.inline:
             (Path(scratch) / "Dockerfile").write_text(wanted.inline, encoding="utf-8")
             options.append(f"--file={scratch}/Dockerfile")
-        arguments = ("build", "--force-rm", *_load_options(), *options, "--", context)
-        done = _run(*arguments, folder=folder, shows_output=sys.stderr.isatty(), variables=wanted.variables)
+        arguments = ("build", "--force-rm", *options, "--", context)
+        done = _run(*arguments, folder=folder, shows_output=shows_output, variables=wanted.variables)
         if done.returncode:
             tail = "".join(f"\n  {line}" for line in (done.stdout or "").splitlines()[-TAIL_LINES:])
             failure = f"{folder / name}: the build failed"
@@ -142,7 +205,11 @@ def _build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> None:
 
 def _load_options() -> list[str]:
     """Most builders of buildx leave the image in their cache unless they get this option.  The classic one lacks it."""
-    return ["--load"] if re.search(r"^\s*--load\b", _run("build", "--help").stdout, re.MULTILINE) else []
+    return ["--load"] if _has_option("--load") else []
+
+
+def _has_option(option: str) -> bool:
+    return re.search(rf"^\s*{option}\b", _run("build", "--help").stdout, re.MULTILINE) is not None
 
 
 def needed_images(name: str, wanted: BuildFile, folder: Path) -> set[str]:

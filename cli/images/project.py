@@ -53,6 +53,7 @@ def fix_images(
     sources: dict[str, str] | None = None,
     build_variables: Mapping[str, str] | None = None,
     held: ExitStack | None = None,
+    build_caches: Mapping[str, list[str]] | None = None,
 ) -> list[UnitFile]:
     """The files of an application with the digests of all images, as far as they can be found; exits on an error.
 
@@ -60,7 +61,8 @@ def fix_images(
     stored unit keeps its digest for the tag of a registry, unless ``refresh`` or its ``Pull=`` asks for the newest.
     ``secrets``: the project's, for the arguments of builds.  ``sources`` receives, for each image that comes from the
     client's engine, its name there.  ``build_variables``: those that the secrets of builds come from.  The
-    engine keeps the built images until ``held`` is closed.
+    engine keeps the built images until ``held`` is closed.  ``build_caches``: by ``.build`` file, where its cache is
+    exported to; a dry run exports none.
     """
     with ExitStack() as stack:
         builder = _Builder(
@@ -71,6 +73,7 @@ def fix_images(
             files=files,
             held=held or stack,
             variables=build_variables,
+            caches=None if dry_run else build_caches,
         )
         files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
@@ -210,7 +213,9 @@ class _Builder:
         files: list[UnitFile],
         held: ExitStack,
         variables: Mapping[str, str] | None = None,
+        caches: Mapping[str, list[str]] | None = None,
     ) -> None:
+        self._caches = caches or {}
         self._held = held
         self._variables = variables or {}
         self._secrets = secrets
@@ -265,7 +270,13 @@ class _Builder:
             tag = image_prefix(self._application) + default.removeprefix("localhost/")
             local = [tag, *(one for one in wanted.tags if one != default)]
         bases = self._build_bases(folder, name, wanted)
-        source = self._build_on(bases, folder, name, self._platform.applied(wanted), local)
+        wanted = self._platform.applied(wanted)
+        source = self._build_on(bases, folder, name, wanted, local)
+        if name in self._caches:
+            try:
+                docker.export_cache(name, wanted, folder, self._caches[name])
+            except docker.ImageError as error:
+                warn(f"warning: the cache of {name} was not exported to build.cache_to: {error}")
         outcome = _push(self._session, name, source, tag, self._dry_run)
         self.sources[outcome.pinned] = source
         self.by_tag |= dict.fromkeys(map(names.canonical, local), outcome.pinned)

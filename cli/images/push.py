@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Protocol
 
@@ -15,11 +15,14 @@ from actors.images.layers import packed
 from actors.operator.verbs import image as image_verbs
 from actors.operator.verbs.image import Begun, PushArguments
 from fleet.images import names
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
 
 from ..output import show
 from ..session import ClientSession, warn
 from . import docker
-from .archive import open_archive
+from ._engine_image import EngineImage, NotPushed
+from .archive import Layered, open_archive
 
 #: Seconds that the cluster has to begin a push: it may have to remove unused images first.
 BEGIN_S = 180.0
@@ -56,13 +59,44 @@ def push_from_engine(session: ClientSession, source: str, name: str, dry_run: bo
     known = session.fetch(image_verbs.SHOW.query(name))
     if known is not None and known.source == source and known.machines and not known.lacks_copies:
         return Outcome(known.name, known.digest, known.size, 0, known.machines)
+    with _read(session, source, name, shows_progress) as image:
+        if dry_run:
+            return Outcome(names.canonical(name), image.digest, sum(image.blobs.values()), 0, [])
+        return push(session, image, name, source, shows_progress)
+
+
+@contextmanager
+def _read(session: ClientSession, source: str, name: str, shows_progress: bool) -> Iterator[Layered]:
+    """Take from the engine the layers that the cluster lacks, or else the whole image."""
+    contents = docker.contents(source)
+    sizes = _known_sizes(session, name, contents.layers)
+    with tempfile.TemporaryDirectory(prefix="argosy-image-") as folder:
+        image = None
+        # Pushing needs a tag, and removing that would delete an image that has no other.
+        if sizes is not None and contents.repo_tags:
+            with _progress(f"{name}: reading new layers", None, shows_progress) as advance, suppress(NotPushed):
+                image = EngineImage(source, contents.layers, sizes, Path(folder), advance)
+        if image is not None:
+            yield image
+            return
     with tempfile.TemporaryDirectory(prefix="argosy-image-") as folder:
         path = Path(folder) / "image.tar"
-        docker.save(source, path)
+        with _progress(f"{name}: docker save", contents.size, shows_progress) as advance:
+            docker.save(source, path, advance)
         with open_archive(path, name) as archive:
-            if dry_run:
-                return Outcome(names.canonical(name), archive.digest, sum(archive.blobs.values()), 0, [])
-            return push(session, archive, name, source, shows_progress)
+            yield archive
+
+
+def _known_sizes(session: ClientSession, name: str, layers: list[str]) -> dict[str, int] | None:
+    """The sizes of those layers that the cluster has; None if the host is too old to tell, or fails to."""
+    try:
+        return session.try_fetch(image_verbs.LAYERS.query(name, layers))
+    except (RemoteError, ClientTimeout, UnreachableError):
+        return None
+
+
+def _progress(what: str, total: int | None, is_shown: bool) -> AbstractContextManager[Callable[[int], None]]:
+    return show.progress(what, total) if is_shown and total != 0 else nullcontext(lambda size: None)
 
 
 def push(session: ClientSession, archive: Source, name: str, source: str, shows_progress: bool) -> Outcome:
@@ -74,7 +108,7 @@ def push(session: ClientSession, archive: Source, name: str, source: str, shows_
         warn(warning)
     missing = [digest for digest in archive.blobs if digest in begun.missing]
     total = sum(archive.blobs[digest] for digest in missing)
-    with show.progress(name, total) if shows_progress and total else nullcontext(lambda size: None) as advance:
+    with _progress(name, total, shows_progress) as advance:
         sent = sum(_send(session, archive, name, begun, digest, advance) for digest in missing)
     arguments = PushArguments(name, archive.manifest, archive.platform, begun.ticket, begun.machines, source)
     while not session.fetch(image_verbs.COPY.query_of(arguments)):  # each call waits for some seconds
@@ -89,7 +123,7 @@ def _send(
     sent = 0
     for offset, data, is_last in archive.parts(digest, LAYER.piece_bytes_max):
         piece = packed(digest, offset, data, is_last)
-        session.call(image_verbs.WRITE(name, begun.ticket, begun.machines[0], piece))
+        session.post(image_verbs.WRITE(name, begun.ticket, begun.machines[0], piece), begun.window)
         sent += len(piece.data)
         advance(len(data))
     return sent

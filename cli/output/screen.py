@@ -67,7 +67,7 @@ def table(lines: Sequence[Sequence[str]]) -> Table:
 
 
 @contextmanager
-def transfer(what: str, total: int) -> Iterator[Callable[[int], None]]:
+def transfer(what: str, total: int | None) -> Iterator[Callable[[int], None]]:
     """A progress bar for bytes that arrive."""
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn(), TimeRemainingColumn())
     with Progress(*columns, console=console, transient=True) as bar:

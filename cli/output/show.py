@@ -144,7 +144,7 @@ def lines(rows: Iterable[Mapping[str, Any]], columns: Columns) -> list[list[str]
 
 
 @contextmanager
-def progress(what: str, total: int) -> Iterator[Callable[[int], None]]:
+def progress(what: str, total: int | None) -> Iterator[Callable[[int], None]]:
     """A bar for bytes that arrive, in a terminal; nothing when piped."""
     if not sys.stdout.isatty():
         yield lambda size: None

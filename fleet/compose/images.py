@@ -147,6 +147,8 @@ def _write_build(context: Context, unit: Unit, build: Build, passwords: Password
                 "secrets", "Secret", [f"id={grant.target or grant.source},src={context.relative(content.file)}"]
             )
     _add_options(context, unit, build, text)
+    if build.cache_to:
+        context.build_caches[f"{unit.stem}.build"] = build.cache_to
 
 
 def _add_secret_variable(context: Context, text: UnitText, grant: Grant, variable: str) -> None:

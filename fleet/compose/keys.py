@@ -47,7 +47,7 @@ IGNORED: _Table = {
         **_all("blkio_config cgroup_parent mem_swappiness oom_kill_disable storage_opt", _NO_SETTING),
     },
     model.Build: {
-        **_all("tags cache_to provenance sbom", "the image is pushed only to the cluster"),
+        **_all("tags provenance sbom", "the image is pushed only to the cluster"),
         **_all("no_cache_filter ulimits", "builds have no such setting"),
         "isolation": _WINDOWS,
     },

@@ -51,6 +51,7 @@ class Build(Struct):
     pull: bool = False
     no_cache: bool = False
     cache_from: list[str] = []
+    cache_to: list[str] = []
     additional_contexts: dict[str, str] = {}
     extra_hosts: list[str] = []
     shm_size: int = 0

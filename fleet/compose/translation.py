@@ -115,6 +115,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         offered_routes=offered_routes,
         reading=reading,
         build_variables=context.build_variables,
+        build_caches=context.build_caches,
         dropped_choices=tuple(context.dropped_choices),
         shared_networks=tuple(networks.shared.values()),
     )

@@ -17,6 +17,7 @@ class Survey(Struct, frozen=True):
 
     present: list[str]  # the digests of blobs
     room: int  # the bytes that it can still take; negative if its disk is too full already
+    window: int = 1  # the pieces that a client may send before the first of them is answered
 
 
 class LocalImage(Struct, frozen=True):
@@ -50,7 +51,10 @@ class Layers(Protocol):
         """End a claim, and delete its incomplete blobs."""
 
     def write(self, ticket: str, digest: str, offset: int, data: bytes, is_last: bool) -> None:
-        """Store a part of a claimed blob; the blob becomes visible once it is complete, verified and synced."""
+        """Store a part of a claimed blob; the blob becomes visible once it is complete, verified and synced.
+
+        The parts within the window of :class:`Survey` may come in any order.
+        """
 
     def read(self, digest: str, offset: int, count: int) -> tuple[bytes, bool] | None:
         """A part of a blob, and whether it is the last; None if the blob is missing, or was damaged and is deleted."""

@@ -13,7 +13,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from weakref import WeakValueDictionary
 
@@ -32,15 +32,37 @@ CLAIM_S = 600.0
 CLAIMS_MAX = 64
 #: Seconds for which a blob that was verified is served without another check.
 VERIFIED_S = 600.0
+#: The pieces that a client may have under way.  They keep 100 Mbit/s busy over a round trip of 200 ms.
+WINDOW = 8
 _TICKET = re.compile(r"[0-9a-f]{32}")
+
+
+@dataclass(slots=True)
+class _Incoming:
+    """A blob that is being written."""
+
+    #: The bytes up to the first gap, and their hash.
+    written: int = 0
+    hashed: hashlib._Hash = field(default_factory=hashlib.sha256)
+    #: By their offsets, the sizes of the pieces that have overtaken another.
+    early: dict[int, int] = field(default_factory=dict)
+
+    def extend(self, data: bytes, path: Path) -> None:
+        """Count data that was written at the first gap, and the early pieces that follow it in the file."""
+        while data:
+            self.hashed.update(data)
+            self.written += len(data)
+            if self.written not in self.early:
+                return
+            with open(path, "rb") as file:
+                data = os.pread(file.fileno(), self.early.pop(self.written), self.written)
 
 
 @dataclass(slots=True)
 class _Claim:
     blobs: dict[str, int]
     used: float
-    #: for each blob that is being written: the bytes so far, and their hash
-    hashes: dict[str, tuple[int, hashlib._Hash]]
+    incoming: dict[str, _Incoming]
 
 
 class LayerFiles(Layers):
@@ -83,7 +105,7 @@ class LayerFiles(Layers):
             self._end_unused_claims()
             present = [digest for digest, size in blobs.items() if _size(self._path(digest)) == size]
             self._compressed.trim(needed=sum(size for digest, size in blobs.items() if digest not in present))
-            return Survey(present, self._space(self._folder).room - self._reserved(but=blobs))
+            return Survey(present, self._space(self._folder).room - self._reserved(but=blobs), WINDOW)
 
     def _reserved(self, but: Collection[str]) -> int:
         """The bytes that claims are still to write, other than those of some blobs."""
@@ -107,8 +129,8 @@ class LayerFiles(Layers):
                 raise CodedError("overloaded", f"pushes_max: {CLAIMS_MAX} pushes are unfinished; try again later")
             if sum(blobs[digest] for digest in missing) > max(survey.room, 0):
                 raise self._no_space()
-            hashes = self._claims[ticket].hashes if ticket in self._claims else {}
-            self._claims[ticket] = _Claim(dict(blobs), self._clock(), hashes)
+            incoming = self._claims[ticket].incoming if ticket in self._claims else {}
+            self._claims[ticket] = _Claim(dict(blobs), self._clock(), incoming)
             self._removable.difference_update(blobs)
             return missing
 
@@ -145,24 +167,29 @@ class LayerFiles(Layers):
             if _size(self._path(digest)) == size:  # the last piece was repeated, or another push was faster
                 path.unlink(missing_ok=True)
                 return
-            written, hashed = claim.hashes[digest] if offset and digest in claim.hashes else (0, hashlib.sha256())
-            if offset > written:
+            blob = claim.incoming.setdefault(digest, _Incoming())
+            if not offset:
+                blob = claim.incoming[digest] = _Incoming(early=blob.early)
+            if offset > blob.written and len(blob.early) >= WINDOW:
                 raise BadRequest(f"the pieces of {digest} are not in order")
             if self._space(self._folder).room < len(data):
                 self.release(ticket)
                 raise self._no_space()
-            new = data[written - offset :]  # a piece whose answer was lost is sent again
-            self._append(path, written, new)
-            hashed.update(new)
-            claim.hashes[digest] = written + len(new), hashed
-            if is_last:
-                del claim.hashes[digest]
-                self._complete(path, digest, f"sha256:{hashed.hexdigest()}")
+            if offset > blob.written:
+                self._store(path, offset, data)
+                blob.early[offset] = len(data)
+                return
+            new = data[blob.written - offset :]  # a piece whose answer was lost is sent again
+            self._store(path, blob.written, new)
+            blob.extend(new, path)
+            if blob.written == size:
+                del claim.incoming[digest]
+                self._complete(path, digest, f"sha256:{blob.hashed.hexdigest()}")
 
-    def _append(self, path: Path, offset: int, data: bytes) -> None:
+    def _store(self, path: Path, offset: int, data: bytes) -> None:
         for folder in (self._folder, self._blobs, self._incoming):
             folder.mkdir(mode=0o700, exist_ok=True)
-        with open(path, "r+b" if offset else "wb") as file:
+        with open(path, "r+b" if path.exists() else "wb") as file:
             file.seek(offset)
             file.write(data)
             file.flush()

@@ -119,6 +119,24 @@ def test_a_client_asks_the_control_actor(listener: Listener, cluster: Cluster) -
     client.close()
 
 
+def test_posts_do_not_wait_for_answers_until_their_window_is_full(listener: Listener, cluster: Cluster) -> None:
+    """The window begins at the oldest request without an answer."""
+    with closing(Client([listener.endpoint], credentials(cluster))) as client:
+        for message in ("first", "wait", "second", "third"):
+            client.post(message, PATIENCE_S, window=3)
+        with pytest.raises(ClientTimeout):
+            client.post("fourth", 0.05, window=3)
+
+
+def test_an_ask_waits_for_the_posts_and_raises_their_error(listener: Listener, cluster: Cluster) -> None:
+    with closing(Client([listener.endpoint], credentials(cluster))) as client:
+        for message in ("first", "boom", "second"):
+            client.post(message, PATIENCE_S, window=3)
+        with pytest.raises(RemoteError, match="boom"):
+            client.ask("x", PATIENCE_S)
+        assert client.ask("x", PATIENCE_S) == ["client", "x"]
+
+
 def test_a_refusal_comes_with_code_and_text(listener: Listener, cluster: Cluster) -> None:
     """And the link stays usable."""
     client = Client([listener.endpoint], credentials(cluster))

@@ -8,7 +8,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from fleet.images import names
-from fleet.images.manifest import Blobs
+from fleet.images.manifest import LAYERS_MAX, Blobs, Digest
 
 from ...blobs.pieces import Piece
 from ..arguments import Arguments
@@ -39,6 +39,12 @@ class TagArguments(Arguments, frozen=True):
         return names.application_of(self.name)
 
 
+class LayersArguments(TagArguments, frozen=True):
+    """``digests``: those of the layers of an image that is about to be pushed."""
+
+    digests: Annotated[list[Digest], Meta(max_length=LAYERS_MAX)]
+
+
 class BeginArguments(TagArguments, frozen=True):
     """``platform``: as in ``linux/amd64``."""
 
@@ -53,6 +59,7 @@ class Begun(Struct, frozen=True):
     machines: list[str]  # the ids of those that will keep the image
     missing: list[str]  # the blobs that the client must send
     warnings: list[str]
+    window: int = 1  # the pieces that the client may send before the first of them is answered
 
 
 class WriteArguments(TagArguments, frozen=True):
@@ -195,6 +202,7 @@ class Stock(Struct, frozen=True):
 
 
 SHOW = Verb("image.show", TagArguments).answering(optional(Pushed))
+LAYERS = Verb("image.layers", LayersArguments).answering(dict[str, int])
 BEGIN = Verb("image.begin", BeginArguments).answering(Begun)
 WRITE = Verb("image.write", WriteArguments).answering(type(None))
 COPY = Verb("image.copy", PushArguments).answering(bool)

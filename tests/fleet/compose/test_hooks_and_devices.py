@@ -121,3 +121,10 @@ def test_a_build_secret_from_a_variable_stays_on_the_workstation() -> None:
     assert "Secret=id=npm,env=TOKEN" in lines(found, "web.build")
     assert found.build_variables == {"TOKEN": "t0ken"} and not found.secrets and "t0ken" not in str(found.files)
     assert "the variable OTHER is not set" in projects.refusal(services, secrets={"npm": {"environment": "OTHER"}})
+
+
+def test_the_target_of_a_build_cache_changes_no_unit() -> None:
+    build = {"context": HOME, "dockerfile_inline": "FROM a"}
+    found = project({"web": {"build": build | {"cache_to": ["type=gha,mode=max"]}}})
+    assert found.build_caches == {"web.build": ["type=gha,mode=max"]}
+    assert found.files == project({"web": {"build": build}}).files

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -38,7 +39,6 @@ def test_a_blob_is_visible_once_it_is_complete_and_only_to_its_owner(files: Laye
         ((OTHER, DIGEST, 0, DATA, True), "push the image again"),
         ((TICKET, digest_of(b""), 0, b"", True), "does not have the size"),
         ((TICKET, DIGEST, 0, DATA + b"!", False), "does not have the size"),
-        ((TICKET, DIGEST, 4, DATA[4:], True), "not in order"),
         ((TICKET, DIGEST, 0, DATA[::-1], True), "has another digest"),
     ],
 )
@@ -47,6 +47,29 @@ def test_only_what_was_claimed_is_stored(
 ) -> None:
     with pytest.raises(ArgosyError, match=error):
         files.write(*piece)
+    assert not files.sizes()
+
+
+@pytest.mark.parametrize("offsets", list(permutations((0, 3, 6))))
+def test_pieces_may_overtake_each_other(files: LayerFiles, offsets: tuple[int, ...]) -> None:
+    for offset in offsets:
+        assert not files.sizes()
+        files.write(TICKET, DIGEST, offset, DATA[offset:] if offset == 6 else DATA[offset : offset + 3], offset == 6)
+    assert files.read(DIGEST, 0, 100) == (DATA, True)
+
+
+def test_no_more_pieces_overtake_than_the_window_has(files: LayerFiles) -> None:
+    window = files.survey({}).window
+    for offset in range(1, window + 1):
+        files.write(TICKET, DIGEST, offset, DATA[offset : offset + 1], False)
+    with pytest.raises(ArgosyError, match="not in order"):
+        files.write(TICKET, DIGEST, window + 1, DATA[window + 1 :], True)
+
+
+def test_an_early_piece_is_verified_too(files: LayerFiles) -> None:
+    files.write(TICKET, DIGEST, 4, DATA[:3:-1], True)
+    with pytest.raises(ArgosyError, match="has another digest"):
+        files.write(TICKET, DIGEST, 0, DATA[:4], False)
     assert not files.sizes()
 
 

@@ -61,6 +61,7 @@ def open_yard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]
             monkeypatch.setattr(ClientSession, "try_ask", try_ask)
             monkeypatch.setattr(docker, "present", yard.own_images)
             monkeypatch.setattr(docker, "save", yard.save)
+            monkeypatch.setattr(docker, "contents", lambda image: docker.Contents(size=1))
             return yard
 
         yield make
@@ -83,6 +84,14 @@ def test_a_push_sends_only_the_layer_that_changed(open_yard: Open, size: int) ->
     assert second["machines"] == first["machines"]
     assert yard.push("again", base, noise(3, MIB))["sent"] == 0
     assert yard.push("text", b"text" * MIB)["sent"] < MIB // 10
+
+
+def test_the_cluster_tells_the_sizes_of_the_layers_of_all_its_images(open_yard: Open) -> None:
+    yard = open_yard(1)
+    yard.push("web:1", BASE)
+    yard.push("other:1", TOP)
+    sizes = yard.ask("image.layers", {"name": "web:2", "digests": [digest_of(one) for one in (BASE, TOP, OTHER)]})
+    assert sizes == {digest_of(BASE): len(BASE), digest_of(TOP): len(TOP)}
 
 
 def test_a_lost_copy_is_replaced_and_agents_get_the_image_meanwhile(open_yard: Open) -> None:

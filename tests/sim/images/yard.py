@@ -166,7 +166,7 @@ class Yard(Shell):
     def own_images(self, tags: list[str]) -> dict[str, Present]:
         return self.own
 
-    def save(self, image: str, path: Path) -> None:
+    def save(self, image: str, path: Path, advance: Callable[[int], None]) -> None:
         """Stands for ``docker save``: the only layer of an image is its id."""
         write_archive(path, [image.encode()])
 

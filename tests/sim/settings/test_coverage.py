@@ -175,7 +175,7 @@ VERBS = {
         access.list access.log app.await-run app.backups app.check-data app.check-updates app.lost-images app.observe
         app.plan-data-rollback app.plan-restore app.plan-takeover app.plan-update app.rehearsal-obstacles
         app.rehearsal-subjects cluster.backups cluster.plan-settings cluster.plan-takeover cluster.settings
-        cluster.snapshot file.compare file.written image.resolve image.show image.unused image.volumes
+        cluster.snapshot file.compare file.written image.layers image.resolve image.show image.unused image.volumes
         machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
         secret.users

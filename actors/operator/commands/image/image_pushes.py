@@ -6,6 +6,7 @@ until then only their claims protect the blobs, so whatever an interrupted push 
 
 from __future__ import annotations
 
+import re
 from functools import partial
 
 import msgspec
@@ -28,14 +29,17 @@ from transport.errors import LinkLostError
 
 from ....blobs.kinds import LAYER
 from ....images import stored
+from ....replica.parts import in_parts
 from ...app_rights import check_tag
 from ...call import Call
 from ...command import Command
 from ...verbs import blob
 from ...verbs import image as image_verbs
-from ...verbs.image import BeginArguments, Begun, PushArguments, Pushed, TagArguments, WriteArguments
+from ...verbs.image import BeginArguments, Begun, LayersArguments, PushArguments, Pushed, TagArguments, WriteArguments
 from ..unit.edits import EDIT_TRIES
 from .image_hosts import CLEAN_S, STEP_S
+
+_DIGEST = re.compile(names.DIGEST.pattern.encode())
 
 
 def _tag(name: str) -> str:
@@ -85,6 +89,22 @@ async def show(call: Call, args: TagArguments) -> Pushed | None:
 
 
 # -- before the data ------------------------------------------------------------------------------------
+
+
+async def layers(call: Call, args: LayersArguments) -> dict[str, int]:
+    """The sizes of those layers that pushed images have.  With them, a client need not read these layers."""
+    unknown = {digest.encode() for digest in args.digests}
+
+    def find(store: Store, low: bytes, high: bytes) -> list[tuple[str, int]]:
+        sizes = []
+        for _, item in store.range(low, high):
+            for digest in unknown.intersection(_DIGEST.findall(item.value)):
+                if (size := ImageRecord.load(item.value).blobs.get(digest.decode())) is not None:
+                    sizes.append((digest.decode(), size))
+                    unknown.remove(digest)
+        return sizes
+
+    return dict(await in_parts(call.actor, call.read, IMAGES, find))
 
 
 def _check_machines(call: Call, args: BeginArguments) -> list[str]:
@@ -170,7 +190,8 @@ async def begin(call: Call, args: BeginArguments) -> Begun:
     present = {digest for survey in surveys.values() for digest in survey.present}
     if count < copies.COPIES and sum(one.role != "agent" for one in call.fleet.machines().values()) > 1:
         warnings.append(f"only {call.fleet.machine_name(chosen[0])} keeps {args.name}, until another voter is up")
-    return Begun(ticket, chosen, [digest for digest in blobs if digest not in present], warnings)
+    missing = [digest for digest in blobs if digest not in present]
+    return Begun(ticket, chosen, missing, warnings, surveys[chosen[0]].window)
 
 
 # -- the data, and the record ---------------------------------------------------------------------------
