@@ -72,12 +72,12 @@ class Project(Struct, frozen=True):
     dropped_choices: tuple[ChoiceKey, ...] = ()
     #: the variables that the secrets of its builds come from; they stay on this computer
     build_variables: dict[str, str] = {}
-    #: By ``.build`` file, where its cache is exported to.  That concerns only the client, so no unit contains it.
-    build_caches: dict[str, list[str]] = {}
     #: the names of the networks in its Compose file that other projects may have too
     shared_networks: tuple[str, ...] = ()
     #: the options with which its Compose files were read
     invocation: Invocation | None = None
+    #: By ``.build`` file, where its cache is exported to.  That concerns only the client, so no unit contains it.
+    build_caches: dict[str, list[str]] = {}
 
 
 def check_name(name: str) -> str:

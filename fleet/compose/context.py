@@ -115,9 +115,9 @@ class Context:
     imports: list[Import] = field(default_factory=list)
     _shippable: dict[str, bool] = field(default_factory=dict)
     build_variables: dict[str, str] = field(default_factory=dict)
-    build_caches: dict[str, list[str]] = field(default_factory=dict)
     #: the stored choices that no longer apply, and that the next release lacks
     dropped_choices: list[ChoiceKey] = field(default_factory=list)
+    build_caches: dict[str, list[str]] = field(default_factory=dict)
 
     def add_companion(self, file: str, section: str, place: Place) -> UnitText:
         """Begin a file such as ``data.volume``."""

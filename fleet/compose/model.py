@@ -51,13 +51,13 @@ class Build(Struct):
     pull: bool = False
     no_cache: bool = False
     cache_from: list[str] = []
-    cache_to: list[str] = []
     additional_contexts: dict[str, str] = {}
     extra_hosts: list[str] = []
     shm_size: int = 0
     ssh: list[str] = []
     secrets: list[Grant] = []
     platforms: list[str] = []
+    cache_to: list[str] = []
 
 
 class Dependency(Struct):
