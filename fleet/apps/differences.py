@@ -145,6 +145,11 @@ class Version:
             self._add(label, value.partition(",")[0], value)
         elif key == "Volume":
             self._add(label, value.split(":")[:2][-1], value)
+        elif key == "Update" and self._is_compose:
+            for part in value.split(", "):  # The deadline follows from the health check.
+                self._add(_DERIVED["TimeoutStartSec"] if part.startswith("deadline ") else label, "", part)
+        elif (key, value) == ("Spread", "machine") and self._is_compose:  # Every service with replicas has it.
+            return
         elif key in _ASSIGNMENTS:
             for word in quoting.split(value, lenient=True):
                 name, equals, _ = word.partition("=")
@@ -185,17 +190,29 @@ def service_of(application: str, unit: str) -> str:
     return unit.removeprefix(f"{application}-").removesuffix(".service").removesuffix("@")
 
 
+def other_form(unit: str) -> str:
+    """Return the unit of the same Compose service with replicas if it has none, and without them if it has."""
+    return unit.replace("@.", ".") if "@." in unit else "@.".join(unit.rsplit(".", 1))
+
+
 def describe(application: str, old: Version, new: Version) -> list[str]:
     """Return a phrase for each difference, such as ``environment DEBUG added``.  There is always at least one."""
-    phrases = list(_about_image(old, new))
-    derived: list[str] = []
-    for label in sorted({*old.entries, *new.entries}):
-        found = derived if label in _DERIVED.values() else phrases
-        found.extend(_about_key(label, old.entries.get(label, {}), new.entries.get(label, {})))
+    derived = list(_about_keys(old, new, are_derived=True))
     followed = [unit for unit, version in new.restarts_with.items() if old.restarts_with.get(unit) != version]
     if followed:
         derived.append(f"restarts with {_listed(service_of(application, unit) for unit in followed)}")
-    return phrases or derived or ["its unit file changed"]
+    return written_changes(old, new) or derived or ["its unit file changed"]
+
+
+def written_changes(old: Version, new: Version) -> list[str]:
+    """Return the phrases for the differences that do not merely follow from others."""
+    return [*_about_image(old, new), *_about_keys(old, new, are_derived=False)]
+
+
+def _about_keys(old: Version, new: Version, are_derived: bool) -> Iterator[str]:
+    for label in sorted({*old.entries, *new.entries}):
+        if (label in _DERIVED.values()) == are_derived:
+            yield from _about_key(label, old.entries.get(label, {}), new.entries.get(label, {}))
 
 
 def _about_image(old: Version, new: Version) -> Iterator[str]:

@@ -9,6 +9,10 @@ from fleet.container.engine_keys import ROWS
 
 from ..compose.projects import project
 
+QUICK = {"test": ["CMD", "true"], "interval": "10s", "timeout": "5s", "retries": 5}
+SLOW = QUICK | {"interval": "2m"}
+MONITORED = {"restart": "always", "deploy": {"update_config": {"monitor": "2s"}}}
+
 
 def phrases(old, new, is_compose=True):
     return "; ".join(describe("shop", Version("shop", old, is_compose), Version("shop", new, is_compose)))
@@ -28,6 +32,9 @@ def phrases(old, new, is_compose=True):
         ({}, {"ports": [{"target": 80, "published": "81", "protocol": "tcp"}]}, "ports 81:80 added"),
         ({}, {"volumes": [{"type": "bind", "source": "/srv/a", "target": "/a"}]}, "volumes /a added"),
         ({}, {"healthcheck": {"test": ["CMD", "true"], "interval": "5s"}}, "healthcheck added"),
+        ({"healthcheck": QUICK}, {"healthcheck": QUICK | {"interval": "60s"}}, "healthcheck changed"),
+        ({"healthcheck": QUICK} | MONITORED, {"healthcheck": SLOW} | MONITORED, "healthcheck changed"),
+        ({"healthcheck": SLOW, "restart": "always"}, {"healthcheck": SLOW} | MONITORED, "deploy.update_config added"),
         ({"mem_limit": "67108864"}, {"mem_limit": "134217728"}, "mem_limit changed"),
         ({}, {"mem_reservation": "67108864"}, "mem_reservation added"),
         ({"restart": "always"}, {}, "restart removed"),

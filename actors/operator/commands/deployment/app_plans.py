@@ -144,8 +144,14 @@ def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool, is_roll
     service = differences.service_of(draft.name, row.unit)
     part = draft.new.parts.get(row.unit)
     stored = call.fleet.unit(row.unit)
+    other = differences.other_form(row.unit) if is_compose else ""
+    if part is None and other in draft.new.parts:
+        is_replaced = draft.changes.get(other) is Change.CREATE
+        return ServiceChange(service, ["its instances get new names" if is_replaced else "extra instances removed"])
     if part is None:
         return ServiceChange(service, ["removed"])
+    if row.change == Change.CREATE and draft.changes.get(other) is Change.DESTROY:
+        return _change_of_form(call, draft, row.unit, other)
     if row.change == Change.CREATE or stored is None:
         details = [f"new, on {row.machine}" if row.machine else "new", row.reason]
         return ServiceChange(service, list(filter(None, details)), HAS_ROUTES in facts_of([part.content]))
@@ -165,6 +171,17 @@ def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool, is_roll
     if row.reason != _usual_reason(draft, row.unit, is_rollback):
         details.append(row.reason)
     return ServiceChange(service, details or ["starts again"], changes_routes)
+
+
+def _change_of_form(call: Call, draft: Draft, unit: str, previous: str) -> ServiceChange:
+    """Describe a Compose service that gains or loses ``deploy.replicas``, and thereby gets another unit."""
+    part = draft.new.parts[unit]
+    stored = call.fleet.unit(previous)
+    old = differences.Version(draft.name, unmarked((stored or part).content), True)
+    new = differences.Version(draft.name, unmarked(part.content), True)
+    details = [f"deploy.replicas {'removed' if part.replicas is None else 'added'}"]
+    details += differences.written_changes(old, new)
+    return ServiceChange(differences.service_of(draft.name, unit), details, old.routes != new.routes)
 
 
 async def _known_notes(call: Call, draft: Draft) -> list[str]:

@@ -31,6 +31,15 @@ def test_old_notes_are_left_out_unless_everything_is_asked_for(desk):
         assert RESTARTS in output and EXPOSED in output
 
 
+def test_a_service_that_gains_or_loses_replicas_is_neither_removed_nor_new(desk):
+    desk.run("app deploy .")
+    desk.edit("  worker:\n", "  worker:\n    scale: 2\n    init: true\n")
+    lines = ["worker: its instances get new names", "worker: deploy.replicas added; init added"]
+    assert desk.run("app deploy .").splitlines()[:2] == lines
+    desk.edit("    scale: 2\n", "")
+    assert desk.run("app deploy .").splitlines()[:2] == ["worker: deploy.replicas removed", lines[0]]
+
+
 def test_an_adopted_path_is_not_said_to_pin_its_service(desk):
     desk.edit('"rows:/rows"', '"/srv/rows:/rows", "/srv/logs:/logs"')
     assert "not replicated: /srv/logs, /srv/rows" in desk.run("app plan .", status=1)
