@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from itertools import count
 
 from kernel.findings import Findings
 
@@ -58,7 +59,7 @@ def wanted_by(spec: UnitSpec, machine: str, recorded: str, replicated: Mapping[s
         source = folder_of(use.source, replicated) or use.source
         stores.append(Store(source, key if is_own else f"{key}/{spec.application}"))
     default = generate(unit, machine) if spec.is_global else recorded or generate(unit)
-    return HostName(default, tuple(dict.fromkeys(stores)))
+    return HostName(default, tuple(dict.fromkeys(stores)), "" if default == generate(unit) else generate(unit))
 
 
 def _written(spec: UnitSpec) -> list[Use]:
@@ -100,6 +101,16 @@ def predecessors(specs: Sequence[UnitSpec], live: Sequence[UnitSpec]) -> dict[st
         if giver:
             heirs[giver] = instance_of(spec.name.full)
     return {heir: giver for giver, heir in heirs.items()}
+
+
+def substitutes(new_units: Iterable[str], taken: Collection[str]) -> dict[str, str]:
+    """Return another name for each new instance whose generated one a renamed service has taken along."""
+    found = {}
+    for unit in new_units:
+        if generate(unit) in taken:
+            candidates = (generate(unit, str(number)) for number in count(2))
+            found[instance_of(unit)] = next(name for name in candidates if name not in taken)
+    return found
 
 
 def _places(spec: UnitSpec) -> list[tuple[str, str, str]]:

@@ -33,6 +33,8 @@ class HostName:
     #: The name to use if neither the data nor the machine knows one.
     default: str
     stores: tuple[Store, ...] = ()
+    #: The name that is generated for the unit, if it has another. A renamed service may have taken it along.
+    passed_on: str = ""
 
 
 class Traces(Struct, frozen=True):
@@ -79,7 +81,7 @@ def choose(wanted: HostName, traces: Sequence[Traces], last: Naming) -> Naming:
     ``traces`` has an entry for each store, and ``last`` is the name of the unit's previous container on this machine.
     If those disagree, the name with the newest data wins, and otherwise the first mark.
     """
-    marked = [_own_mark(store, found) for store, found in zip(wanted.stores, traces, strict=True)]
+    marked = [_own_mark(store, found, wanted.passed_on) for store, found in zip(wanted.stores, traces, strict=True)]
     known = [naming for naming in (*marked, last, Naming(wanted.default)) if naming.name]
     filed = {name: changed for found in traces for name, changed in found.filed.items()}
     chosen = max(known, key=lambda naming: filed.get(naming.name, -1.0))
@@ -89,10 +91,15 @@ def choose(wanted: HostName, traces: Sequence[Traces], last: Naming) -> Naming:
     return Naming(chosen.name, max(sorted(unread), key=filed.__getitem__, default=""))
 
 
-def _own_mark(store: Store, found: Traces) -> Naming:
-    """Return an instance's mark. The copy of an external volume or path has it under its source's longer key."""
+def _own_mark(store: Store, found: Traces, passed_on: str) -> Naming:
+    """Return an instance's mark. The copy of an external volume or path has it under its source's longer key.
+
+    A mark with the name ``passed_on`` is left over from before a rename, if another writer has that name too.
+    """
     keys = sorted(key for key in found.marks if store.key in (key, key.partition("/")[0]))
-    return Naming.of_mark(found.marks[keys[0]]) if keys else Naming()
+    own = Naming.of_mark(found.marks[keys[0]]) if keys else Naming()
+    others = {Naming.of_mark(mark).name for key, mark in found.marks.items() if key not in keys}
+    return Naming() if own.name == passed_on and own.name in others else own
 
 
 def marked_names(found: Traces) -> set[str]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps.host_names import keeps_name, predecessors, wanted_by
-from fleet.container.host_names import HostName, Naming, Store, Traces, choose
+from fleet.apps.host_names import keeps_name, predecessors, substitutes, wanted_by
+from fleet.container.host_names import HostName, Naming, Store, Traces, choose, generate
 from fleet.unitfile import dialect, parser
 from fleet.unitfile.spec import UnitSpec
 
@@ -35,6 +35,19 @@ def spec(unit: str, lines: str = "") -> UnitSpec:
 def test_some_containers_get_their_name_elsewhere(line: str) -> None:
     assert keeps_name(spec("shop-web"))
     assert not keeps_name(spec("shop-web", line))
+
+
+def test_the_mark_from_before_a_rename_does_not_name_a_new_service() -> None:
+    inherited = generate("shop-worker.service")
+    [substitute] = substitutes(["shop-worker.service", "shop-web.service"], {inherited}).values()
+    assert substitute not in substitutes(["shop-worker.service"], {inherited, substitute}).values()
+    traces = [Traces({"worker@1": inherited, "thumbnails@1": inherited})]
+
+    def name_of(unit: str, recorded: str) -> str:
+        return choose(wanted_by(spec(unit, VOLUME), "m1", recorded, {}), traces, Naming()).name
+
+    assert name_of("shop-worker", substitute) == substitute
+    assert name_of("shop-thumbnails", "") == name_of("shop-worker", inherited) == inherited
 
 
 def test_instances_that_run_together_share_neither_a_name_nor_a_mark() -> None:

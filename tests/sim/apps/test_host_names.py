@@ -51,6 +51,18 @@ def test_a_migrated_service_keeps_its_name_when_it_is_renamed(shop: Site) -> Non
     assert shim_of(shop, "store").naming.name == NAME
 
 
+def test_a_new_service_does_not_get_the_name_that_a_renamed_one_has_taken_along(shop: Site) -> None:
+    shop.write(worker=MOUNT)
+    shop.deploy()
+    first_name = shim_of(shop, "worker").naming.name
+    shop.write(thumbnails=MOUNT)
+    shop.deploy()
+    shop.write(thumbnails=MOUNT, worker="")
+    shop.deploy()
+    assert shim_of(shop, "thumbnails").naming.name == first_name
+    assert shim_of(shop, "worker").naming.name not in ("", first_name)
+
+
 def test_a_server_that_a_signal_has_ended_is_not_healthy(shop: Site) -> None:
     shop.write(web={"restart": "no"})
     shop.deploy()

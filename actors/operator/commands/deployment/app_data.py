@@ -71,6 +71,10 @@ async def plan_data(
         predecessor = fleet.unit(unit)
         if predecessor is not None:
             plan.host_names[instance] = predecessor.host_name or generate(unit)
+    records = {unit: fleet.unit(unit) for part in new.parts.values() for unit in part.units}
+    taken = {*plan.host_names.values(), *(record.host_name for record in records.values() if record is not None)}
+    new_units = (unit for unit, record in records.items() if record is None and not is_timer(unit))
+    plan.host_names = host_names.substitutes(new_units, taken) | plan.host_names
     if search is not None:
         await _check_adoption(call, name, specs, search, plan)
     plan.warnings += path_volumes.new_parts(specs, live)
