@@ -13,6 +13,7 @@ from fleet.ingress.route_settings import RouteSettings
 from fleet.ingress.routes import host_of
 from fleet.ingress.table import RouteTable
 from fleet.records import ENDPOINTS, EndpointRecord, name_in
+from kernel.actor import Timer
 
 from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
@@ -42,6 +43,7 @@ class Sources:
         self.table = table
         self.notice = StopNotice(owner)
         self._handovers = Handovers(table)
+        self._goodbye: Timer | None = None  # until the streams of the next stopping instance are closed
         self._lost = LostInstances(owner, table, self._on_lost)
         self._owner = owner
         self._on_change = on_change
@@ -99,6 +101,10 @@ class Sources:
         handovers = self._handovers
         held = handovers.held(now)
         stopping = handovers.stopping(now)
+        signaled = handovers.signaled(now)
+        if self._goodbye is not None:
+            self._goodbye.cancel()
+        self._goodbye = self._owner.after(min(signaled.values()), self._on_change) if signaled else None
         servers = {**self.table.servers(), **self._closed}
         required = self.table.protections()
         return Wanted(
@@ -111,6 +117,7 @@ class Sources:
             required=required,
             shares_checks=shares_checks,
             paused=self._pauses.routes(),
+            signaled=frozenset(signaled),
         )
 
     def awaited_pauses(self) -> list[Order]:

@@ -6,6 +6,9 @@ from ..records import EndpointRecord
 from .proxy import HOLD_S
 from .table import RouteTable, instance_id
 
+#: The seconds that an instance has after its stop signal to close its streams itself.
+GOODBYE_S = 5.0
+
 
 class Handovers:
     """Follows the changes of a table's endpoints; each counts for :data:`HOLD_S` seconds."""
@@ -14,7 +17,7 @@ class Handovers:
         self._table = table
         self._routes: dict[str, float] = {}  # with the time of the last change
         self._failing: dict[str, float] = {}  # those of them that lose instances unannounced, and since when
-        self._stopping: dict[str, float] = {}  # by instance
+        self._stopping: dict[str, float] = {}  # by instance, from when on its streams are closed
 
     def note(self, key: bytes, before: EndpointRecord | None, after: EndpointRecord | None, now: float) -> None:
         """An endpoint has changed.  A new one counts too: without a health check, it may not be listening yet."""
@@ -28,7 +31,7 @@ class Handovers:
         if after is not None:
             self._stopping.pop(instance_id(key), None)
         elif before is not None and before.withdrawal:
-            self._stopping[instance_id(key)] = now
+            self._stopping[instance_id(key)] = now + GOODBYE_S
 
     def note_route(self, route: str, now: float) -> None:
         """The record of a route has changed: it may have passed to a service that does not run yet."""
@@ -47,10 +50,14 @@ class Handovers:
         expecting = (route for route in self._routes if now - self._failing.get(route, now) < HOLD_S)
         return frozenset(route for route in expecting if route in records and not records[route].is_stopped)
 
+    def signaled(self, now: float) -> dict[str, float]:
+        """The instances that may still close their streams themselves, each with the seconds that it has left."""
+        return {instance: due - now for instance, due in self._stopping.items() if due > now}
+
     def stopping(self, now: float) -> frozenset[str]:
-        """The instances whose withdrawal has ended."""
+        """The instances that have had their time to close their streams."""
         self._stopping = _recent(self._stopping, now)
-        return frozenset(self._stopping)
+        return frozenset(instance for instance, due in self._stopping.items() if due <= now)
 
 
 def _recent(times: dict[str, float], now: float) -> dict[str, float]:

@@ -90,6 +90,8 @@ class Wanted:
     paused: frozenset[str] = frozenset()
     #: the program has been updated; this is set for one call, and the proxy then reloads as soon as it can
     must_reload: bool = False
+    #: instances that have got their stop signal; they join ``stopping`` when they have had time to close their streams
+    signaled: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

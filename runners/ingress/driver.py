@@ -137,7 +137,8 @@ class Driver:
                 self._objection = ""
             if self._working is not None and self._working[0] == worker.identity:
                 self._save_when_quiet(self._working[1], servers)
-        busy = worker.collect(wanted.stopping) | self._old_workers.busy(processes.old_workers, servers, wanted.stopping)
+        busy = worker.collect(wanted.stopping, wanted.signaled)
+        busy |= self._old_workers.busy(processes.old_workers, servers, wanted.stopping)
         is_pending = is_stale and not (processes.has_failed or self._objection)
         instances = frozenset(map(haproxy.instance_of, busy))
         has_layout = layout is not None and worker.identity == self._identity

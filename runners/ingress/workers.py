@@ -141,14 +141,14 @@ class CurrentWorker:
         self._used[backend].discard(name)
         self._leaving[backend, name] = 0.0
 
-    def collect(self, stopping: Collection[str] = ()) -> set[str]:
+    def collect(self, stopping: Collection[str] = (), signaled: Collection[str] = ()) -> set[str]:
         """Delete the drained servers that are unused; returns the names of those that have requests.
 
-        ``stopping``: the instances whose streams are closed.
+        ``stopping``: the instances whose streams are closed.  ``signaled``: those that may still close theirs.
         """
         now = time.monotonic()
         leaving = set(self._leaving)
-        self._finishing = (self._finishing & leaving) | _of_instances(leaving, stopping)
+        self._finishing = (self._finishing & leaving) | _of_instances(leaving, {*stopping, *signaled})
         due = [server for server, when in self._leaving.items() if when <= now]
         found = open_requests.read(self._control, {backend for backend, _ in due})
         open_requests.close(self._control, _of_instances(found.streaming.intersection(due), stopping))

@@ -51,6 +51,7 @@ class Ingress:
         self.held: set[str] = set()
         self.paused: set[str] = set()
         self.stopping: set[str] = set()
+        self.signaled: set[str] = set()
         self._folder, self._stack = folder, stack
         self._backends: dict[str, Backend] = {}
         self.restart_host()
@@ -126,6 +127,7 @@ class Ingress:
             dict(self.required),
             self.shares_checks,
             frozenset(self.paused),
+            signaled=frozenset(self.signaled),
         )
 
     @staticmethod

@@ -181,9 +181,9 @@ def test_a_post_finishes_although_its_stopping_instance_accepts_no_more(
 ) -> None:
     status = threads.submit(order, shop, version)
     shop.replace_during_order()
-    shop.ingress.stopping.add(shop.name)
+    shop.ingress.signaled.add(shop.name)
     shop.ingress.apply()
-    shop.ingress.stopping.remove(shop.name)  # The host forgets a stop long before a grace period may end.
+    shop.ingress.signaled.remove(shop.name)  # The host forgets a stop long before a grace period may end.
     shop.go_silent()
     wait_until("the checks to fail", lambda: status.done() or shop.down_s() >= 1)
     shop.may_answer.set()

@@ -231,6 +231,8 @@ def test_streams_are_not_waited_for_and_end_with_the_stop(
         assert ingress.route(host).busy == {name}
         assert finish(request) == name
         wait_until("the confirmation", lambda: not ingress.apply().busy)
+        ingress.signaled.add(name)
+        ingress.apply()
         if opened is websocket:
             first.sendall(b"ping")
             assert first.recv(4) == b"ping"

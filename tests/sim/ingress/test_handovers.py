@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.ingress.ingress import IDLE_S
+from fleet.ingress.handovers import GOODBYE_S
 from fleet.ingress.proxy import HOLD_S, Done, Wanted
 from kernel.sim import Faults, World
 
@@ -74,12 +75,15 @@ def test_a_route_that_a_release_drops_is_removed(edge: Edge) -> None:
     edge.wait(lambda: not edge.routes())
 
 
-def test_a_stop_holds_nothing_and_closes_streams_after_the_delay(edge: Edge, told: list[str]) -> None:
+def test_a_stop_holds_nothing_and_lets_the_instance_close_its_streams_first(edge: Edge, told: list[str]) -> None:
     instances = edge.proxies["m1"].instances(ROUTE)
     edge.do("unit.stop", "shop-web", no_block=True)
     edge.world.run(2)
-    assert told[-1] == "fails" and not wanted(edge).stopping
-    edge.wait(lambda: wanted(edge).stopping == instances, 2)
+    assert told[-1] == "fails" and not wanted(edge).signaled
+    edge.wait(lambda: wanted(edge).signaled == instances, 2)
+    edge.world.run(GOODBYE_S - 0.2)
+    assert not wanted(edge).stopping
+    edge.wait(lambda: wanted(edge).stopping == instances, 0.3)
 
 
 def test_an_instance_that_does_not_return_is_awaited_for_a_limited_time(edge: Edge, told: list[str]) -> None:
