@@ -32,7 +32,7 @@ from ..network import current_engine
 from .test_image_stores import engine
 
 __all__ = ["engine"]
-pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 _BASE_BYTES = 3 * MIB
 _NEW_LAYERS, _SAVE = "reading new layers", "docker save"
 

@@ -33,7 +33,7 @@ from ..engine import EngineHere, missing
 from ..network import current_engine
 from ..registry import Registry
 
-pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
 @pytest.fixture(scope="module", params=["classic", "containerd"])

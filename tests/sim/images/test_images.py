@@ -67,7 +67,7 @@ def open_yard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]
         yield make
 
 
-@pytest.mark.parametrize("size", [3, pytest.param(120, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("size", [3, 120])
 def test_a_push_sends_only_the_layer_that_changed(open_yard: Open, size: int) -> None:
     yard, base, sent = open_yard(), noise(1, (size - 1) * MIB), []
     first = yard.push("web:1", base, noise(2, MIB))
@@ -109,7 +109,6 @@ def test_a_lost_copy_is_replaced_and_agents_get_the_image_meanwhile(open_yard: O
     assert "no machine that answers has it" in yard.download("a1", digest_of(b"unknown")).problem
 
 
-@pytest.mark.thorough
 def test_the_copies_leave_machines_that_are_drained_and_removed(open_yard: Open) -> None:
     yard = open_yard(5)
     first = yard.push("web:1", BASE, TOP)["machines"]
