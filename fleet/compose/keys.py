@@ -51,7 +51,6 @@ IGNORED: _Table = {
         **_all("no_cache_filter ulimits", "builds have no such setting"),
         "isolation": _WINDOWS,
     },
-    model.Health: {"start_interval": "the engine's default applies during start_period"},
     model.Deploy: {
         "endpoint_mode": "a service's name always resolves to its virtual IP",
         "rollback_config": "a rollback follows update_config",

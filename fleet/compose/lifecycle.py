@@ -18,6 +18,7 @@ from .process import Hider
 #: The engine's defaults for a health check: its interval and timeout in seconds, and its retries.
 _HEALTH_S = 30.0
 _RETRIES = 3
+_START_INTERVAL_SINCE = "0.9.0"
 _CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any", "on-failure": "on-failure", "false": "none"}
 _RESTARTS = {"none": "no", "any": "always", "on-failure": "on-failure"}
 
@@ -34,7 +35,7 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
         text.add_switch("", "Service.RemainAfterExit", True)
         text.note("", "is a job: it runs to completion before the services that depend on it are updated")
     _time_limit(unit)
-    _health(unit, hider)
+    _health(context, unit, hider)
     if is_awaited and not unit.is_job:
         _await_health(unit)
     _restart(unit)
@@ -115,7 +116,7 @@ def _add_systemd_dependency(unit: Unit, other: Unit, is_required: bool, restarts
         unit.text.add("depends_on", f"Unit.{key}", " ".join(other.instances()))
 
 
-def _health(unit: Unit, hider: Hider) -> None:
+def _health(context: Context, unit: Unit, hider: Hider) -> None:
     health = unit.service.healthcheck
     text = unit.text
     origin = "healthcheck"
@@ -132,6 +133,14 @@ def _health(unit: Unit, hider: Hider) -> None:
     for key, span in spans.items():
         text.add(origin, f"Health{key}", _span(_seconds(unit, origin, span)))
     text.add(origin, "HealthRetries", min(health.retries, compose_starts.RETRIES_MAX))
+    if not health.start_interval:
+        return
+    if not health.start_period:
+        text.note(origin, "start_interval has no effect without start_period")
+    elif context.source.is_since(_START_INTERVAL_SINCE):
+        text.add(origin, "HealthStartInterval", _span(_seconds(unit, origin, health.start_interval)))
+    else:
+        text.note(origin, f"start_interval has no effect until all machines have Argosy {_START_INTERVAL_SINCE}")
 
 
 def _await_health(unit: Unit) -> None:

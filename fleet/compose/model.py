@@ -77,6 +77,7 @@ class Health(Struct):
     timeout: str = ""
     start_period: str = ""
     retries: int = 0
+    start_interval: str = ""
 
     @property
     def is_disabled(self) -> bool:

@@ -30,6 +30,13 @@ def test_the_three_conditions_of_depends_on() -> None:
     assert "it waits until cache is healthy" in notes(found)
 
 
+def test_start_interval_reaches_the_engine_if_there_is_a_start_period() -> None:
+    health = {"test": ["CMD", "true"], "start_interval": "1s"}
+    found = project({"web": {"healthcheck": health | {"start_period": "1m"}}})
+    assert created(found)["Healthcheck"]["StartInterval"] == 10**9 and "start_interval" not in notes(found)
+    assert "start_interval has no effect without start_period" in notes(project({"web": {"healthcheck": health}}))
+
+
 @pytest.mark.parametrize("restart", ["always", "no"])
 def test_only_a_service_that_restarts_starts_before_the_other_is_healthy(restart: str) -> None:
     web = {"restart": restart, "depends_on": {"db": {"condition": "service_started"}}}

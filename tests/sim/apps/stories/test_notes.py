@@ -40,6 +40,21 @@ def test_a_service_that_gains_or_loses_replicas_is_neither_removed_nor_new(desk)
     assert desk.run("app deploy .").splitlines()[:2] == ["worker: deploy.replicas removed", lines[0]]
 
 
+def test_a_start_interval_that_0_8_has_ignored_restarts_nothing(desk, monkeypatch):
+    check = "    healthcheck: {test: 'true', start_period: 1m}\n"
+    desk.edit("  worker:\n", "  worker:\n" + check.replace("1m", "1m, start_interval: 1s"))
+    with monkeypatch.context() as patch:
+        patch.setattr("cli.apps.loading.machine_versions", lambda session: {"m1": "0.8.0"})
+        assert "start_interval has no effect until" in desk.run("app deploy .")
+    assert "nothing to change" in desk.run("app deploy .")
+    desk.edit("  web:\n", "  web:\n" + check)
+    assert desk.run("app deploy .").startswith("web: healthcheck added\n")
+    desk.edit("1m}", "1m, start_interval: 2s}")
+    assert desk.run("app deploy .").startswith("web: healthcheck changed\n")
+    desk.edit("  worker:\n", "  worker:\n    init: true\n")
+    assert desk.run("app deploy .").startswith("worker: healthcheck changed; init added\n")
+
+
 def test_an_adopted_path_is_not_said_to_pin_its_service(desk):
     desk.edit('"rows:/rows"', '"/srv/rows:/rows", "/srv/logs:/logs"')
     assert "not replicated: /srv/logs, /srv/rows" in desk.run("app plan .", status=1)
