@@ -6,6 +6,7 @@ An agent can read only its own orders, so the answer is stored there. See ``flee
 from __future__ import annotations
 
 import logging
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -18,18 +19,19 @@ from fleet.records import (
     Desired,
     Drain,
     Orders,
-    PlaceRecord,
     ReleaseRollout,
     key_of,
 )
 from fleet.records.clearances import Clearance
 from fleet.records.machines import Quarantine
-from fleet.scheduling import placement
+from fleet.scheduling.placement import Candidate
 from fleet.troubles.report import some
 from fleet.updates.fitness import UNITS_MAX
-from fleet.updates.second_test import Arrival, Condition, SecondTest, arrival_of
+from fleet.updates.second_test import Arrival, Condition, SecondTest
 from fleet.version import JUDGES_UPDATES, older_voters
 
+from ._arrivals import describe_arrival
+from ._eviction import Eviction, Urgency, evict, has_unnamed_volumes
 from .decisions import Pass
 from .new_jobs import awaited_reboot, is_job, reboot_hold
 from .relations import awaited_job
@@ -82,7 +84,7 @@ class Clearances:
 
         test = self._tests.setdefault(machine, SecondTest())
         services = [unit for unit, file_hash in clearance.services.items() if _is_wanted(view, unit, file_hash)]
-        arrivals = [_arrival(view, unit) for unit in services if _has_left(view, unit, machine)]
+        arrivals = [describe_arrival(view, unit) for unit in services if _has_left(view, unit, machine)]
         passed = test.observe(arrivals, now)
         if _is_companion_leaving(view, machine, services, arrivals):
             test.await_departure(now)
@@ -136,8 +138,9 @@ def _with_work(view: View, machine: str, order: Orders, work: RunningWork) -> Cl
             view.departures.endangered.setdefault(name, set()).add(machine)
         found = work.interrupted_by(machine, clearance.services)
         for unit in sorted(units) if not found and order.drain is None else ():
-            if job := awaited_job(view, unit, machine):
-                found.append(f"the job {job}, without which {unit} could not start again")
+            if awaited := awaited_job(view, unit, machine):
+                kind = "job" if is_job(view, awaited) else "service"
+                found.append(f"the {kind} {awaited}, without which {unit} could not start again")
     return replace(clearance, request=order.request, work=some(found))
 
 
@@ -149,11 +152,13 @@ def divert_jobs(turn: Pass) -> None:
             continue
         if view.units[unit].desired is not Desired.LAUNCHED or reboot_hold(view, unit, machine, item)[0] is None:
             continue
-        view.unassume(unit, machine)
-        target = placement.choose(view.specs[unit], view.placements).machine
-        view.assume(unit, machine)
-        if target and not awaited_reboot(view, unit, target):
-            turn.leave(unit, machine, "its machine is about to reboot", "rebalance")
+        why = "its machine is about to reboot"
+        is_better = partial(_lets_start, view, unit)
+        evict(turn, Eviction(view.specs[unit], machine, Urgency.OPTIONAL, why, "rebalance", is_better=is_better))
+
+
+def _lets_start(view: View, job: str, machine: Candidate) -> bool:
+    return not awaited_reboot(view, job, machine.id)
 
 
 # -- the second test ----------------------------------------------------------------------------------
@@ -165,6 +170,7 @@ def _movable_services(view: View, machine: str) -> dict[str, str]:
         unit
         for unit in view.ranked(drain_targets(view, machine))
         if (machine, unit) in view.places and not is_job(view, unit)
+        if not has_unnamed_volumes(view, view.specs[unit], machine)
         if view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit) and not view.is_over(unit)
     ]
     return {unit: view.units[unit].hash for unit in services[:UNITS_MAX]}
@@ -190,17 +196,6 @@ def _is_companion_leaving(view: View, machine: str, services: list[str], arrival
         for unit in services
         if view.specs[unit].application in applications
     )
-
-
-def _arrival(view: View, unit: str) -> Arrival:
-    limit_s = view.specs[unit].update.deadline
-    machine = min(view.placed.get(unit, ()), default="")
-    if machine not in view.alive:
-        return Arrival(unit, "", Condition.WAITING, "no live machine has taken it", limit_s)
-    place = PlaceRecord.load(view.places[machine, unit].value)
-    if place.hold:
-        return Arrival(unit, machine, Condition.WAITING, place.hold, limit_s)
-    return arrival_of(unit, machine, view.units[unit], view.states(unit).get(machine), limit_s)
 
 
 def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival], failures: list[Arrival]) -> None:

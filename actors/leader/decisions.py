@@ -16,13 +16,15 @@ from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.ingress.pauses import PAUSES
-from fleet.records import ALIVE, PLACES, STATES, key_of
+from fleet.records import ALIVE, PLACES, STATES, Desired, Move, PlaceRecord, PlannedMove, key_of
+from fleet.records.units import Sequel
 
 from . import pauses
 from .inventory import LOST
 from .leader_actor import Transaction
 from .losses import Losses
 from .relations import place_value
+from .running_work import RunningWork
 from .view import View
 
 logger = logging.getLogger("argosy.scheduler")
@@ -105,6 +107,14 @@ class Pass:
         self.final: set[str] = set()
         #: whether it has begun to move volumes; only one operation begins at a time
         self.moves_volumes = False
+        #: the block volumes to which it has given new homes
+        self.rehomed: set[str] = set()
+        #: units that were asked to leave their machines and stay, and why
+        self.staying: dict[str, str] = {}
+        #: the moves of those that wait for an image outside a drain
+        self.awaiting_images: dict[str, PlannedMove] = {}
+        #: the running jobs, once a guard has needed them
+        self.work: RunningWork | None = None
         #: replicated volumes that do not exist yet, and what their units wait for
         self.uncreated: dict[str, str] = {}
         #: drained machines whose clearances this pass changes; their units stay until the next one
@@ -126,7 +136,7 @@ class Pass:
         return next((why for volume, why in self.uncreated.items() if unit in users.get(volume, ())), "")
 
     def leave(self, unit: str, machine: str, why: str, reason: Reason, if_unclaimed: bool = False) -> None:
-        """Take a unit off a live machine; it is placed elsewhere once it has ended there.
+        """Take a unit off a live machine; it is placed elsewhere once it has ended there.  Phases call ``evict``.
 
         With ``if_unclaimed``, the change is not written if the machine claims the unit first.
         """
@@ -135,9 +145,30 @@ class Pass:
         pause = pauses.begin(self.view, unit, machine)
         if pause:
             self.paused.append(unit)
-        self._delete_place(unit, machine, conditions, self.view.moved(unit, machine, "", why, reason) + pause)
+        move = self.view.stored_move(unit, self._departure(unit, machine, why, reason))
+        self._delete_place(unit, machine, conditions, move + pause)
         self.view.unplace(unit, machine)
         self.moved[reason] += 1
+
+    def _departure(self, unit: str, machine: str, why: str, reason: Reason) -> Move:
+        """Describe a unit's departure from a live machine, and what has to follow it."""
+        view = self.view
+        spec = view.specs[unit]
+        wanted = view.units[unit]
+        if not spec.is_service or wanted.desired is not Desired.LAUNCHED:
+            return Move(round(view.now, 3), machine, "", why, reason)
+        place = PlaceRecord.load(view.places[machine, unit].value)
+        run = (place.hash, place.run) if place.launched else None
+        ties = view.placements.ties
+        former = ties.home_after(Sequel.RETURN, [user.name.full for user in (spec, *view.placements.in_pod(spec))])
+        sequel = Sequel.NONE
+        if ties.data_home(unit) == machine and machine in view.draining:
+            sequel = Sequel.DATA
+        elif former and former != machine:
+            return Move(round(view.now, 3), machine, "", why, reason, run, Sequel.RETURN, former)
+        elif reason in ("drain", "rebalance") and view.is_well(unit):
+            sequel = Sequel.TRIAL
+        return Move(round(view.now, 3), machine, "", why, reason, run, sequel, machine if sequel else "")
 
     def update_pauses(self) -> None:
         """Resume the routes whose services are back, and pause those that a shutdown is about to affect."""

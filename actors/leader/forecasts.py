@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brain.store import Item
-from fleet.records import StateRecord
+from fleet.records import PlannedMove, StateRecord
 
 from .site_spares import with_site_spares
 from .successors import Forecast, forecast, holds_drain
@@ -19,6 +19,8 @@ class Forecasts:
     def __init__(self) -> None:
         #: Machines that have reported a failed pull, until a forecast finds none.
         self.failing_pulls: set[str] = set()
+        #: The moves outside drains that wait for an image, by unit.
+        self.planned: dict[str, PlannedMove] = {}
 
     def note_state(self, machine: str, item: Item | None) -> None:
         """Take the changed state of one of a machine's units."""
@@ -28,11 +30,12 @@ class Forecasts:
     def urgent_machines(self, view: View) -> list[str]:
         """Return the machines whose units may be waiting for an image on another."""
         drained = sorted(machine for machine in view.draining if holds_drain(view, machine))
-        return drained + sorted(self.failing_pulls)[:_FAILING_PULLS_MAX]
+        sources = sorted({move.source for move in self.planned.values()})
+        return drained + sources + sorted(self.failing_pulls)[:_FAILING_PULLS_MAX]
 
     def of(self, view: View, machine: str) -> Forecast:
         """Return where the containers of a machine would move, after its own loss and after that of its site."""
-        found = forecast(view, machine)
+        found = forecast(view, machine, self.planned)
         if any(need.failure for need in found.needs):
             self.failing_pulls.add(machine)
         else:

@@ -77,6 +77,8 @@ class Setbacks:
         self._lost: dict[str, tuple[tuple[str, float], ...]] = {}  # by unit: the machines that it lost, and when
         self._losses = Counter[tuple[str, float]]()  # the number of moves, by machine and time
         self._failures: dict[str, list[Move]] = {}  # by unit
+        #: the last move of each unit for which that has a sequel
+        self.open_moves: dict[str, Move] = {}
         for key, item in moves.items():
             self.update(key, item)
 
@@ -84,6 +86,9 @@ class Setbacks:
         """Update the moves of a unit; None: they were deleted."""
         unit = name_in(MOVES, key)
         moves = moves_of(item)
+        self.open_moves.pop(unit, None)
+        if moves and moves[-1].sequel:
+            self.open_moves[unit] = moves[-1]
         self._failures.pop(unit, None)
         for loss in self._lost.pop(unit, ()):
             self._losses[loss] -= 1
@@ -190,13 +195,15 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
             found.machines[machine] = known
     found.units = {unit: spec for unit, spec in specs.items() if spec is not None}
     found.failed_on = setbacks.failed_on(now)
+    found.ties.open_moves = setbacks.open_moves
     places = items(PLACES)
     for key in places:
         machine, unit = names_in(PLACES, key)
         if machine in found.machines:
             found.place(unit, machine)
-    for key in items(STATES):
+    for key, item in items(STATES).items():
         machine, unit = names_in(STATES, key)
+        found.ties.note_state(machine, unit, item.value)
         if machine in found.machines and key_of(PLACES, machine, unit) not in places:
             keep(found.leaving, machine, unit, True)
     for key, item in items(VOLUMES).items():

@@ -3,29 +3,32 @@
 from __future__ import annotations
 
 import dataclasses
-from itertools import islice
 
 from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
 from fleet.ingress.records import UNIT as INGRESS_UNIT
-from fleet.records import REBALANCE, Desired, Drain, RebalancePlan
+from fleet.records import REBALANCE, Desired, RebalancePlan
 from fleet.scheduling import impairments, placement
+from fleet.scheduling._ties import bound_addresses
+from fleet.storage import homes
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
 from . import pauses, sidecars
+from ._eviction import Eviction, Takes, Urgency, awaits_image, evict, next_machine, too_many_down
 from .decisions import Pass
 from .inventory import FAILED_THERE
-from .movable import move_along
-from .relations import awaited_job, must_linger
+from .relations import must_linger
 from .view import View
 
 #: Reschedule= counts the failures within this time; the delay before a move doubles with each.
 RESCHEDULE_WINDOW_S = 3600.0
 RESCHEDULE_S = 5.0
 RESCHEDULE_S_MAX = 300.0
+#: Seconds after which a rebalancing skips a move that is still waiting.
+_REBALANCE_WAIT_S = 900.0
 
 
 def drop_unwanted(turn: Pass) -> None:
@@ -43,7 +46,8 @@ def drop_unwanted(turn: Pass) -> None:
             if why and _awaits_storage(turn, spec, machine):
                 turn.waiting.add(unit)
             elif why and not sidecars.must_wait(view, unit, machine):
-                turn.leave(unit, machine, why, "constraint")
+                is_drained = machine in view.draining and view.is_well(unit)  # It follows a volume or another unit.
+                evict(turn, Eviction(spec, machine, Urgency.FORCED, why, "drain" if is_drained else "constraint"))
 
 
 def _awaits_storage(turn: Pass, spec: UnitSpec, machine: str) -> bool:
@@ -63,14 +67,8 @@ def leave_halted(turn: Pass) -> None:
         state = view.states(unit).get(machine)
         if machine not in view.shutting_down or spec is None or state is None or not state.is_halted:
             continue
-        stays = (
-            spec.is_global
-            or spec.lost_after
-            or view.placements.volumes.is_home(spec, machine)
-            or spec.type == "oneshot"
-        )
-        if not stays and not must_stay(view, unit, machine):
-            turn.leave(unit, machine, "its machine is shutting down", "drain")
+        if spec.is_service and not spec.lost_after and not view.placements.volumes.is_home(spec, machine):
+            evict(turn, Eviction(spec, machine, Urgency.RESCUE, "its machine is shutting down", "drain"))
 
 
 def leave_stalled(turn: Pass) -> None:
@@ -84,12 +82,13 @@ def leave_stalled(turn: Pass) -> None:
         spec = view.specs.get(unit)
         if known is None or not known.is_stalled or spec is None or spec.is_global or spec.volumes:
             continue
-        if machine in view.states(unit) or must_stay(view, unit, machine):
+        if machine in view.states(unit):
             continue
         if turn.losses.is_cold_start:
             turn.waiting.add(unit)
         else:
-            turn.leave(unit, machine, "its machine has stalled before it could start", "constraint", if_unclaimed=True)
+            why = "its machine has stalled before it could start"
+            evict(turn, Eviction(spec, machine, Urgency.RESCUE, why, "constraint", if_unclaimed=True))
 
 
 def drain(turn: Pass) -> None:
@@ -108,61 +107,29 @@ def drain(turn: Pass) -> None:
         clearance = view.order(machine).clearance
         is_testing = clearance is not None and bool(clearance.services) and order.by is not None
         is_late = view.now >= order.stops_at and not is_testing
-        may_wait = order.by is not None or not is_late  # An updater before 0.8.0 drops ``images`` when it writes.
         units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
-        movable = [unit for unit in units if (spec := view.specs.get(unit)) is not None and not spec.is_global]
+        movable = [unit for unit in units if unit in view.specs and unit not in view.globals]
         turn.is_pending = turn.is_pending or bool(movable)
-        if movable and not is_late and pauses.awaits_address(view, machine, order.since):
-            continue
-        for unit in movable:
-            if may_wait and awaits_image(view.specs[unit], order):
-                continue
-            if not is_late and (awaited_job(view, unit, machine) or pauses.awaits_chain(view, unit, turn.paused)):
-                continue
-            if is_late or not must_stay(view, unit, machine):
-                reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
-                turn.leave(unit, machine, reason, "drain")
-            elif not too_many_down(view, unit):
-                move_along(turn, view.specs[unit], machine)
+        why = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
+        specs = [view.specs[unit] for unit in movable]
+        for spec in sorted(specs, key=lambda spec: bool(homes.block_volumes(spec, here))):  # As ``Trial`` forecasts it.
+            # An updater before 0.8.0 drops ``images`` when it writes.
+            is_due = is_late and not (order.by is not None and awaits_image(spec, order))
+            urgency = Urgency.FORCED if is_due else Urgency.OPTIONAL
+            evict(turn, Eviction(spec, machine, urgency, why, "drain", Takes.BLOCK_OR_MOVABLE, drain=order))
         if is_testing or (not is_late and pauses.needs_ingress(view, machine)):
             continue
         leaving = here.leaving.get(machine, set())
-        if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):
+        if not movable and all(unit in view.globals for unit in leaving):
             for unit in units:
                 if unit != INGRESS_UNIT or not order.admits_ingress:
                     turn.remove(unit, machine)
 
 
-def awaits_image(spec: UnitSpec, order: Drain) -> bool:
-    """Whether a unit stays on a drained machine because an image may be missing where it would go."""
-    if order.images is None:
-        return spec.container is not None
-    return order.is_paused or spec.name.full in order.images.waiting
-
-
-def too_many_down(view: View, unit: str) -> str:
-    """Why MaxUnavailable= keeps a unit running for now; empty if it does not."""
-    spec = view.specs[unit]
-    if spec.name.template and view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit):
-        down = view.unavailable(spec.name.template)
-        setting = f"{spec.max_unavailable_percent}%" if spec.max_unavailable_percent else spec.max_unavailable
-        if down is None:
-            return f"MaxUnavailable={setting}: the other instances are being checked"
-        if len(down) >= spec.unavailable_of(view.launched_count(spec.name.template)):
-            return f"MaxUnavailable={setting}: {', '.join(islice(down, 3))} must run first"
-    return ""
-
-
 def must_stay(view: View, unit: str, machine: str) -> str:
-    """Why a unit cannot leave a machine yet; empty if it can."""
-    if why := too_many_down(view, unit):
-        return why
-    view.unassume(unit, machine)
-    target, refusals = placement.choose(view.specs[unit], view.placements)
-    view.assume(unit, target if target and target != machine else machine)
-    if not target or target == machine:
-        return "no other machine qualifies: " + "; ".join(sorted(set(refusals.values()))[:3])
-    return ""
+    """Why a unit has no room to leave a machine; empty if it has.  :func:`evict` applies further guards."""
+    target = next_machine(view, view.specs[unit], machine, "drain").machine
+    return too_many_down(view, unit) or ("" if target else "no other machine qualifies")
 
 
 def rebalance(turn: Pass, item: Item | None) -> None:
@@ -174,20 +141,20 @@ def rebalance(turn: Pass, item: Item | None) -> None:
     turn.is_pending = True
     if view.now < plan.next:
         return
+    why = "it follows its data" if plan.follows_data else "rebalanced"
     left = list(plan.moves)
+    stay = None
     while left:
-        unit = left[0].unit
-        machine = left[0].source
-        if (machine, unit) in view.places and machine in view.alive and view.specs.get(unit) is not None:
-            if too_many_down(view, unit):
-                return
-            if not must_stay(view, unit, machine):
-                turn.leave(unit, machine, "it follows its data" if plan.follows_data else "rebalanced", "rebalance")
-            del left[0]
+        unit, machine, _ = left.pop(0)
+        if (machine, unit) in view.places and machine in view.alive and unit in view.specs:
+            stay = evict(turn, Eviction(view.specs[unit], machine, Urgency.OPTIONAL, why, "rebalance"))
             break
-        del left[0]
     following = replace(plan, moves=tuple(left), next=round(view.now + 60.0 / plan.per_minute, 3))
-    change = commands.put(REBALANCE, following.dump()) if left else commands.delete(REBALANCE)
+    if stay is not None and stay.is_brief and not plan.next:
+        following = replace(plan, next=round(view.now, 3))  # The wait of the first move counts from now.
+    elif stay is not None and stay.is_brief and view.now < plan.next + _REBALANCE_WAIT_S:
+        return
+    change = commands.put(REBALANCE, following.dump()) if following.moves else commands.delete(REBALANCE)
     turn.steps.add([commands.modified_at(REBALANCE, item.mod)], [change])
 
 
@@ -210,7 +177,20 @@ def leave_failed(turn: Pass) -> None:
                 turn.waiting.add(unit)
                 continue
             view.placements.failed_on.setdefault(unit, set()).add(machine)
-            if must_stay(view, unit, machine):
+            if evict(turn, Eviction(spec, machine, Urgency.RESCUE, f"{FAILED_THERE}: {state.result}", "failed")):
                 turn.waiting.add(unit)
-            else:
-                turn.leave(unit, machine, f"{FAILED_THERE}: {state.result}", "failed")
+
+
+def leave_unbound(turn: Pass) -> None:
+    """A service that cannot bind its port leaves as soon as another machine has the address."""
+    view = turn.view
+    for machine, unit, _ in view.places_of(view.watched.intersection(turn.units)):
+        spec = view.specs[unit]
+        if machine in view.alive and bound_addresses(spec) and spec.is_service and _is_down(view, unit):
+            turn.waiting.add(unit)
+            if why := view.placements.ties.address_refusal(spec, machine):
+                evict(turn, Eviction(spec, machine, Urgency.RESCUE, why, "constraint", Takes.BLOCK_OR_MOVABLE))
+
+
+def _is_down(view: View, unit: str) -> bool:
+    return view.units[unit].desired is Desired.LAUNCHED and not view.is_well(unit)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -14,6 +15,7 @@ from fleet.container.section import named_volumes
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.criteria import FAILOVER
+from fleet.scheduling.placement import Candidate
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import movable, old_copies
 
@@ -34,7 +36,9 @@ def free(turn: Pass, spec: UnitSpec) -> str:
     return ""
 
 
-def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
+def move_along(
+    turn: Pass, spec: UnitSpec, source: str, is_better: Callable[[Candidate], bool] = lambda _: True
+) -> bool:
     """Begin to move the volumes of a unit from a live machine to one that takes the unit, if that can be done now."""
     view = turn.view
     state = turn.view.placements
@@ -49,7 +53,7 @@ def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
     last = view.kept(LAST_VOLUME_OPERATION, "")
     revision = last.mod if last is not None else 0
     operation = movable.move(f"after{revision}", volumes, source, _target(view, spec), state)
-    if operation is None:
+    if operation is None or not is_better(state.machines[operation.target]):
         return False
     guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision)]
     steps = [

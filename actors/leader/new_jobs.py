@@ -16,9 +16,14 @@ JOB_WAIT_S = 600.0
 
 
 def is_job(view: View, unit: str) -> bool:
-    """Return whether a unit is expected to end: it is a oneshot, or a timer starts it and nothing restarts it."""
+    """Return whether a unit is expected to end, given the timers that are stored."""
     spec = view.specs.shared.get(unit)
-    return spec is not None and (spec.type == "oneshot" or (view.timers_of[unit] > 0 and not spec.retries))
+    return spec is not None and spec.is_expected_to_end(view.timers_of[unit] > 0)
+
+
+def is_service(view: View, unit: str) -> bool:
+    """Return whether a unit is meant to stay up on one machine, given the timers that are stored."""
+    return unit in view.specs and unit not in view.globals and not is_job(view, unit)
 
 
 def needs_of(spec: UnitSpec) -> set[str]:

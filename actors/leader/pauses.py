@@ -33,7 +33,7 @@ _ADDRESS_S = 60.0
 def begin(view: View, unit: str, machine: str) -> list[Operation]:
     """Return the write that pauses the routes which need a unit that is about to leave a machine, if there are any."""
     spec = view.specs.get(unit)
-    if not view.items(ROUTES) or spec is None or spec.is_global or spec.type == "oneshot":
+    if not view.items(ROUTES) or spec is None or not spec.is_service:
         return []
     state = view.states(unit).get(machine)
     if state is None or state.endpoint is None or not view.is_well(unit) or _is_paused(view, unit, state.fence):

@@ -15,6 +15,7 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
 from . import movable, replicated
+from ._eviction import Eviction, Urgency, evict
 from .decisions import Pass
 from .inventory import moves_of
 from .relations import has_lost_its_work, place_value
@@ -84,8 +85,8 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             continue
         places = sorted(view.placed.get(unit, ()))
         alive = [machine for machine in places if machine in view.alive]
-        for machine in alive[1:]:
-            turn.leave(unit, machine, "it runs once from now on", "constraint")  # it was a global unit
+        for machine in alive[1:]:  # it was a global unit
+            evict(turn, Eviction(spec, machine, Urgency.FORCED, "it runs once from now on", "constraint"))
         if alive:
             continue
         if spec.type == "oneshot" and unit not in view.holders and has_lost_its_work(view, unit):
@@ -172,6 +173,8 @@ def is_stranded(view: View, unit: str) -> bool:
     state = view.placements
     if spec is None:
         return False
+    if state.ties.data_home(unit) and unit not in state.where:
+        return True
     if any(not one.phase.is_over for volume in spec.volumes for one in state.volumes.operations(volume)):
         return True
     for key in view.impaired if spec.container is not None else ():
@@ -216,10 +219,11 @@ def _make_room(turn: Pass, unit: str, spec: UnitSpec) -> None:
     """Evict units of lower Priority= for one that does not fit; it is placed when they have stopped."""
     view = turn.view
     target, victims = placement.preempt(spec, view.placements)
-    if not all((target, victim) in view.places and victim in view.units for victim in victims):
+    if not all((target, victim) in view.places and victim in view.specs for victim in victims):
         return  # one of them was placed in this pass: the next pass sees it
     for victim in victims:
-        turn.leave(victim, target, f"makes room for {unit}, whose Priority= is higher", "preempted")
+        why = f"makes room for {unit}, whose Priority= is higher"
+        evict(turn, Eviction(view.specs[victim], target, Urgency.FORCED, why, "preempted"))
     if target:
         view.assume(unit, target)  # units of lower priority must not take the freed capacity
         view.placements.where.pop(unit, None)
@@ -229,5 +233,5 @@ def _replace(turn: Pass, unit: str, spec: UnitSpec, target: str) -> None:
     """Replaces=: the units that it names leave the machine that the unit was given."""
     view = turn.view
     for other in sorted(view.placements.on.get(target, ())) if spec.replaces else ():
-        if other != unit and matching(spec.replaces, other) and (target, other) in view.places and other in view.units:
-            turn.leave(other, target, f"{unit} replaces it here", "replaced")
+        if other != unit and matching(spec.replaces, other) and (target, other) in view.places and other in view.specs:
+            evict(turn, Eviction(view.specs[other], target, Urgency.FORCED, f"{unit} replaces it here", "replaced"))

@@ -7,8 +7,7 @@ from fleet.scheduling._machine_condition import is_sound
 from fleet.updates.probes import MachineProbe
 
 from .decisions import Pass
-from .leaving import too_many_down
-from .new_jobs import is_job
+from .new_jobs import is_service
 from .relocation import relocate
 
 
@@ -18,11 +17,11 @@ def leave_quarantined(turn: Pass) -> None:
     for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
         quarantine = view.order(machine).quarantine if machine in view.impaired else None
         spec = view.specs.get(unit)
-        if not quarantine or spec is None or spec.is_global or is_job(view, unit) or spec.one_off:
+        if not quarantine or spec is None or not is_service(view, unit):
             continue
         if view.units[unit].desired is not Desired.LAUNCHED or machine in view.draining:
             continue
         turn.waiting.add(unit)  # Its failure would not cause a pass.
         is_down = MachineProbe.NETWORK in quarantine.probes or not view.is_well(unit)
-        if is_down and machine in view.states(unit) and not too_many_down(view, unit):
+        if is_down and machine in view.states(unit):
             relocate(turn, spec, machine, is_sound, "an update has failed on its machine", "constraint")

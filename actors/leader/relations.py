@@ -6,15 +6,17 @@ from msgspec.structs import replace
 
 from brain.store import Item
 from fleet.apps.backups.tasks import is_backup
-from fleet.records import Desired, PlaceRecord
+from fleet.records import MOVES, Desired, PlaceRecord
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
 from fleet.scheduling.start_order import Instance
+from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import partitions
 from fleet.volumes.writes import beyond, written, written_by
 
 from ..stored_units import dumped
 from . import sidecars
+from .inventory import moves_of
 from .new_jobs import reboot_hold
 from .view import View
 
@@ -117,7 +119,7 @@ def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
     """Why a unit waits for a service that it starts after; a failure is named first."""
     spec = view.specs[unit]
     first = None
-    resumes = spec.retries and not spec.start_limit_interval_sec and _is_failing_over(view, unit, machine)
+    resumes = _restarts_forever(spec) and _has_run_elsewhere(view, unit, machine)
     for key in START_ORDER:
         for service in spec.related.get(key, ()):
             hold = start_order.hold(key, _awaited(view, service, machine), spec.retries, resumes)
@@ -128,26 +130,34 @@ def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
 
 
 def awaited_job(view: View, unit: str, machine: str) -> str:
-    """The unfinished job that would keep a healthy service from starting again; empty if there is none."""
+    """The unfinished job or unhealthy service that would keep a healthy service from starting again, if any."""
     spec = view.specs.get(unit)
     if spec is None or not spec.related or spec.type == "oneshot" or not view.is_well(unit):
         return ""
     for key in START_ORDER:
         for service in spec.related.get(key, ()):
             instance = _awaited(view, service, machine)
-            if instance is not None and instance.is_job and start_order.hold(key, instance, spec.retries) is not None:
-                return instance.unit
+            if instance is not None and (instance.is_job or instance.phase in (Phase.UNWELL, Phase.FAILED)):
+                if start_order.hold(key, instance, spec.retries, _restarts_forever(spec)) is not None:
+                    return instance.unit
     return ""
 
 
-def _is_failing_over(view: View, unit: str, machine: str) -> bool:
-    """Whether the current run of a service had been allowed to start on a machine that is now lost."""
-    spec = view.specs[unit]
-    if spec.is_global or spec.type == "oneshot":
+def _restarts_forever(spec: UnitSpec) -> bool:
+    return spec.retries and not spec.start_limit_interval_sec
+
+
+def _has_run_elsewhere(view: View, unit: str, machine: str) -> bool:
+    """Whether the current run of a service had been allowed to start on a machine that it has lost or left."""
+    run_id = view.units[unit].run_id
+    if not view.specs[unit].is_service:
         return False
     lost = (other for other in view.placed.get(unit, ()) if other != machine and other not in view.alive)
     places = (PlaceRecord.load(view.places[other, unit].value) for other in lost)
-    return any(place.launched and place.run_id == view.units[unit].run_id for place in places)
+    if any(place.launched and place.run_id == run_id for place in places):
+        return True
+    moves = moves_of(view.kept(MOVES, unit))
+    return bool(moves) and moves[-1].run == run_id
 
 
 def _awaited(view: View, service: str, near: str) -> Instance | None:

@@ -18,10 +18,8 @@ from fleet.storage.volumes import REPLICATED
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes.usage import asked_for
 
-from . import new_volumes, pauses
+from . import new_volumes
 from .decisions import Pass
-from .leaving import awaits_image, too_many_down
-from .relations import awaited_job
 from .view import View
 
 logger = logging.getLogger("argosy.scheduler")
@@ -63,7 +61,7 @@ def awaited_user(view: View, spec: UnitSpec) -> str:
 
 
 def move_volumes(turn: Pass) -> None:
-    """Move block volumes off lost and drained machines, and off those that refuse one of their units."""
+    """Move block volumes off lost machines, off those that refuse one of their units, and off emptied ones."""
     view = turn.view
     state = turn.view.placements
     known = state.volumes
@@ -76,23 +74,39 @@ def move_volumes(turn: Pass) -> None:
     ]
     turn.is_pending = turn.is_pending or bool(due)
     due += [volume for unit in turn.refused for volume in homes.block_volumes(view.specs[unit], state)]
-    seen: set[str] = set()
+    seen = set(turn.rehomed)
     for volume in due:
         if volume in seen:
             continue
         group = group_of(view, volume)
         seen.update(group.homes)
-        if group.homes and _may_move(turn, group) and (target := homes.choose(group, state)):
+        if (
+            group.homes
+            and not _awaits_drain(turn, group)
+            and _may_move(turn, group)
+            and (target := homes.choose(group, state))
+        ):
             is_running = any(spec.name.full in state.where for spec in group.units)
             _move(turn, group, target)
             if is_running:  # MaxUnavailable= must count these units first
                 return
 
 
-def move_group(turn: Pass, group: Group, target: str) -> None:
-    """Give block volumes a new home, unless something holds them. Their units follow."""
-    if _may_move(turn, group):
+def _awaits_drain(turn: Pass, group: Group) -> bool:
+    """Whether a drain is held, or has yet to evict the units, which then take their volumes along."""
+    view = turn.view
+    return any(
+        turn.is_drain_held(home) or any((home, spec.name.full) in view.places for spec in group.units)
+        for home in view.draining.intersection(group.homes.values()) - view.shutting_down
+    )
+
+
+def move_group(turn: Pass, group: Group, target: str) -> bool:
+    """Give block volumes a new home, unless something holds them, and return whether that was done."""
+    may_move = turn.rehomed.isdisjoint(group.homes) and _may_move(turn, group)
+    if may_move:
         _move(turn, group, target)
+    return may_move
 
 
 def group_of(view: View, volume: str) -> Group:
@@ -118,20 +132,7 @@ def _may_move(turn: Pass, group: Group) -> bool:
         elif home in view.shutting_down:  # it stops its units in their order
             if patience or any(state.is_busy for unit in units for state in view.states(unit).values()):
                 return False
-        elif home in view.draining:
-            order = view.order(home).drain
-            assert order is not None
-            if turn.is_drain_held(home):
-                return False
-            if view.now < order.stops_at and any(awaited_job(view, unit, home) for unit in units):
-                return False
-            placed = [spec for spec in group.units if (home, spec.name.full) in view.places]
-            awaits_chain = any(pauses.awaits_chain(view, spec.name.full, turn.paused) for spec in placed)
-            if awaits_chain or (placed and pauses.awaits_address(view, home, order.since)):
-                return False
-            if any(awaits_image(spec, order) for spec in placed) or any(too_many_down(view, unit) for unit in units):
-                return False
-        elif turn.losses.holds(home, lacks_storage, patience):
+        elif home not in view.draining and turn.losses.holds(home, lacks_storage, patience):
             return False
     is_stored = all(view.kept(VOLUMES, f"{home}/{volume}") is not None for volume, home in group.homes.items())
     return is_stored and not homes.is_busy(group, view.placements)
@@ -145,6 +146,7 @@ def _move(turn: Pass, group: Group, target: str) -> None:
         commands.created_at(key_of(ALIVE, target), view.alive[target].create),
         view.unchanged(LAST_VOLUME_OPERATION, ""),
     ]
+    turn.rehomed.update(group.homes)
     guards = list(common)
     steps = list[Operation]()
     for volume, home in group.homes.items():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from fleet.apps.backups import activity
@@ -22,6 +22,8 @@ class InterruptedWork:
     """Ask the local scheduler what a drain of a machine would interrupt. The reply is a list of phrases."""
 
     machine: str
+    #: If given, the reply has only the running jobs that a stop of these units would interrupt.
+    units: tuple[str, ...] = ()
 
 
 def offered_by(view: View, units: Iterable[str]) -> set[str]:
@@ -36,6 +38,19 @@ def offered_by(view: View, units: Iterable[str]) -> set[str]:
     return names - {""}
 
 
+def is_running_job(view: View, unit: str, machine: str) -> bool:
+    """Return whether a job is running on a machine, or has been told to start there."""
+    item = view.places.get((machine, unit))
+    if item is None or not is_job(view, unit) or view.job_end(unit) is not None:
+        return False
+    spec = view.specs.shared[unit]
+    phase = phase_of(view, unit, machine)
+    if phase is Phase.WAITING:
+        place = PlaceRecord.load(item.value)
+        return is_backup(spec) or (place.launched and place.run_id == view.units[unit].run_id)
+    return phase is Phase.STARTING or (phase in (Phase.UP, Phase.UNWELL) and not spec.remain_after_exit)
+
+
 class RunningWork:
     """The work of a cluster at one moment. It reads all jobs once, however many machines are asked about."""
 
@@ -46,7 +61,7 @@ class RunningWork:
         #: Backups and restores, by their application and by the users of their volumes, even if those are stopped.
         self._tasks = defaultdict[str, list[str]](list)
         for unit in view.watched.union(view.timers_of, view.one_offs):
-            if any(self._runs(unit, machine) for machine in view.placements.where.get(unit, ())):
+            if self._is_running(unit):
                 self._add(unit)
 
     def interrupted_by(self, machine: str, moving: Iterable[str] = ()) -> list[str]:
@@ -55,32 +70,29 @@ class RunningWork:
         here = view.placements.on.get(machine, set())
         units = here.union(moving)
         applications = {view.specs.shared[unit].application for unit in units if unit in view.specs} - {""}
-        found = {self._describe(unit) for unit in here if self._runs(unit, machine)}
+        found = {self._describe(unit) for unit in here if is_running_job(view, unit, machine)}
         for application in applications:
             if number := running_release(view, application):
                 found.add(f"release {number} of {application}")
         for name in units | applications:
             found.update(self._tasks.get(name, ()))
-        for name in offered_by(view, units):
-            found.update(self._jobs.get(name, ()))
+        found.update(self.jobs_of(units - view.globals))
         for operation in view.placements.volumes.all_operations():
             is_concerned = machine in (operation.source, operation.target)
             if is_concerned and not operation.phase.is_over and not operation.is_automatic:
                 found.add(f"the {operations.title(operation)} of {operation.volume}")
         return sorted(found)
 
-    def _runs(self, unit: str, machine: str) -> bool:
-        """Return whether a job is running on a machine, or has been told to start there."""
+    def jobs_of(self, units: Collection[str]) -> list[str]:
+        """Describe the running jobs that are among these units, or may need one of them."""
+        found = {self._describe(unit) for unit in units if self._is_running(unit)}
+        for name in offered_by(self._view, units):
+            found.update(self._jobs.get(name, ()))
+        return sorted(found)
+
+    def _is_running(self, unit: str) -> bool:
         view = self._view
-        item = view.places.get((machine, unit))
-        if item is None or not is_job(view, unit) or view.job_end(unit) is not None:
-            return False
-        spec = view.specs.shared[unit]
-        phase = phase_of(view, unit, machine)
-        if phase is Phase.WAITING:
-            place = PlaceRecord.load(item.value)
-            return is_backup(spec) or (place.launched and place.run_id == view.units[unit].run_id)
-        return phase is Phase.STARTING or (phase in (Phase.UP, Phase.UNWELL) and not spec.remain_after_exit)
+        return any(is_running_job(view, unit, machine) for machine in view.placements.where.get(unit, ()))
 
     def _add(self, unit: str) -> None:
         view = self._view

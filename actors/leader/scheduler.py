@@ -1,8 +1,9 @@
 """The scheduler decides which machine each unit runs on.
 
-Every voter runs a scheduler and keeps its *view*, an index of the stored fleet, up to date. Only the scheduler on the
-Raft leader acts. It works in *passes*: a pass compares the desired units with the stored machines, placements and
-states, and writes the placements that make them agree.
+Every voter runs a scheduler and keeps its *view*, an index of the stored fleet, up to date (``_view_keeper.py``). Only
+the scheduler on the Raft leader acts. It works in *passes*: a pass compares the desired units with the stored machines,
+placements and states, and writes the placements that make them agree. This module decides when a pass runs and which
+units it examines; ``_phases.py`` has what it does with them.
 
 A pass decides from what is stored, not from events, so a missed event does no harm. It examines only the units that
 have changed, the units that depend on them, and the units that are waiting, so its cost does not grow with the fleet.
@@ -18,36 +19,27 @@ import logging
 from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import chain, islice
-from typing import Any, ClassVar, get_args
+from itertools import chain
+from typing import Any, get_args
 
 from brain.store import Item
 from fleet.apps.records import APPS
-from fleet.cluster.geography import GEOGRAPHY
-from fleet.cluster.grace import PAST_STALLS
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_large_fleet
 from fleet.cluster.stalls import STALLS
-from fleet.figures.board import Board
 from fleet.images.holders import HOLDERS
-from fleet.ingress.pauses import PAUSES
 from fleet.ingress.records import ROUTES
 from fleet.reach.records import REACH
 from fleet.records import (
     ALIVE,
-    DONE,
-    LAST_VOLUME_OPERATION,
     MACHINES,
     MOVES,
     ORDERS,
     PLACES,
-    REACTED,
-    REBALANCE,
-    ROLLOUTS_OF_RELEASES,
+    SECRETS,
     STATES,
     UNITS,
     VOLUME_OPERATIONS,
     VOLUMES,
-    MachineRecord,
     StateRecord,
     name_in,
     names_in,
@@ -55,40 +47,27 @@ from fleet.records import (
 from fleet.scheduling.backlog import Backlog
 from fleet.scheduling.cold_start import Returns
 from fleet.scheduling.obstacles import Obstacle
-from fleet.scheduling.site_brake import BRAKE_RELEASE
 from fleet.scheduling.unconfirmed import Unconfirmed
 from fleet.steering import records as steering
-from fleet.storage.cluster import CLUSTER
-from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import parser
-from fleet.updates.order import Standing
-from fleet.version import KEEPS_VOLUMES, lacking
+from kernel._aliases import keep_old_names
 from kernel.actor import Ref, Timer, handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
 from ..ports import Ports
 from ..replica.messages import Silent, Unrenewed
-from .clearances import Clearances, divert_jobs
+from ._phases import Phases
+from ._view_keeper import ViewKeeper
 from .decisions import Pass, Reason
-from .downgrade import mark_volumes
-from .forecasts import Forecasts
-from .host_names import record_host_names, unrecorded_name
-from .impaired import leave_engineless
-from .leader_actor import LeaderActor, NotWritten
-from .leaving import drain, drop_unwanted, leave_failed, leave_halted, leave_stalled, rebalance
-from .losses import Losses, prune_release
-from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
-from .quarantined import leave_quarantined
-from .reactions import finish_jobs, forget_destroyed, react
-from .replicated import create_volumes, move_volumes
-from .running_work import InterruptedWork, RunningWork
-from .split_applications import leave_split
-from .standings import Standings, standings
-from .starved import keeps_being_killed, leave_starved
-from .successors import Forecast, Successors, UrgentMachines, leave_without_image
-from .view import View, spec_of
+from .host_names import unrecorded_name
+from .leader_actor import NotWritten
+from .losses import Losses
+from .placing import is_stranded
+from .starved import keeps_being_killed
+from .successors import Forecast, Successors
+from .view import View
 
 logger = logging.getLogger("argosy.scheduler")
 
@@ -122,16 +101,12 @@ UNCONFIRMED_MACHINES_MAX = 100
 #: The number of recently changed units that every voter remembers. A new leader examines them before the unchanged
 #: ones, because the previous leader may not have acted on them.
 RECENT_MAX = 20_000
-#: The number of keys that are loaded into a new view before the host gets to handle other messages.
-READ_KEYS_MAX = 200
 #: The budget of a pass for retrying unplaced units, as the number of units times the number of machines.
 RETRY_COMPARISONS = 50_000
 #: The number of unplaced units that a pass retries even if that exceeds the budget.
 RETRY_MIN = 50
 #: The maximum number of unplaced units that a pass retries.
 RETRY_MAX = 2_000
-#: The maximum number of machines and services whose measured memory is copied into the view at a time.
-_MEASUREMENTS_MAX = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,54 +139,25 @@ class Stranded:
     units: tuple[str, ...]
 
 
-class Scheduler(LeaderActor):
+@dataclass(frozen=True, slots=True)
+class Staying:
+    """Ask the local scheduler why these units have not left their machines. The reply has the reason for each."""
+
+    units: tuple[str, ...]
+
+
+class Scheduler(ViewKeeper):
     """Reconciles the placements with the desired units and the live machines, while this host is the leader."""
 
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (
-        UNITS,
-        MACHINES,
-        ALIVE,
-        PLACES,
-        STATES,
-        REACTED,
-        MOVES,
-        ORDERS,
-        DONE,
-        REBALANCE,
-        VOLUMES,
-        VOLUME_OPERATIONS,
-        LAST_VOLUME_OPERATION,
-        REPLICATED,
-        CLUSTER,
-        SNAPSHOTS,
-        STALLS,
-        APPS,
-        PAST_STALLS,
-        REACH,
-        HOLDERS,
-        GEOGRAPHY,
-        BRAKE_RELEASE,
-        ROLLOUTS_OF_RELEASES,
-        ROUTES,
-        PAUSES,
-        steering.HOLDER,
-    )
-    STANDS_BY: ClassVar[bool] = True
-
     def __init__(self, ports: Ports, raft_ref: Any, collector: Ref | None = None) -> None:
-        super().__init__(ports, raft_ref)
-        #: The actor that receives the machines' usage reports, if this host has one.
-        self._collector = collector
+        super().__init__(ports, raft_ref, collector)
         #: The timer of the next pass. It stays set while that pass asks for silent machines, so no second one begins.
         self._pass_timer: Timer | None = None
-        self._view: View | None = None
-        #: Whether the view is still being loaded.
-        self._is_reading = False
         #: Whether the view has yet to be used by a pass of this term.
         self._is_view_new = False
         self._returns = Returns()
         self._losses = Losses(self._returns, ports.processes.boot_id)
-        self._clearances = Clearances()
+        self._phases = Phases(self._forecasts)
         #: The backlog of units that the coming passes must examine.
         self._due = Backlog()
         #: The units that the latest changes affected, oldest first.
@@ -235,15 +181,12 @@ class Scheduler(LeaderActor):
         self._retry_offset = 0
         #: Whether a machine is being drained or is shutting down. A change of any unit's state may matter then.
         self._is_draining = False
-        #: When each unit was last started because another unit names it in ``Upholds=``.
-        self._upheld: dict[str, float] = {}
         #: For each unit that is failing over, the time at which its machine was lost.
         self._recovering: dict[str, float] = {}
-        #: The units that were killed for lack of memory yet again, until a pass has examined them.
-        self._killed: set[str] = set()
         #: Units that every machine refuses, and about which a warning has been logged already.
         self._refused: set[str] = set()
-        self._forecasts = Forecasts()
+        #: The units that were asked to leave their machines and stay, each with the reason.
+        self._staying: dict[str, str] = {}
         #: The units that could not be placed, each with the reason.
         self.unplaced: dict[str, str] = {}
         #: The time from the loss of a machine until each of its units was running elsewhere.
@@ -280,6 +223,10 @@ class Scheduler(LeaderActor):
             return dict(self.unplaced)
         return {unit: self.unplaced[unit] for unit in message.units if unit in self.unplaced}
 
+    @handles(Staying)
+    def _on_staying(self, message: Staying) -> dict[str, str]:
+        return {unit: self._staying[unit] for unit in message.units if unit in self._staying}
+
     @handles(Obstacles)
     def _on_obstacles(self, message: Obstacles) -> dict[str, Obstacle | None]:
         """Reply with the obstacle of each requested unit that is unplaced and has a valid unit file."""
@@ -297,13 +244,6 @@ class Scheduler(LeaderActor):
             return set()
         return {unit for unit in message.units if is_stranded(view, unit)}
 
-    @handles(UrgentMachines)
-    def _on_urgent_machines(self, _: UrgentMachines) -> list[str]:
-        """Reply with the machines whose units may be waiting for an image on another."""
-        if self._view is None or self._is_reading:
-            return []
-        return self._forecasts.urgent_machines(self._view)
-
     @handles(Successors)
     def _on_successors(self, message: Successors) -> Forecast:
         """Reply with the machines to which the containers of one would move, and queue those that lack an image."""
@@ -316,33 +256,18 @@ class Scheduler(LeaderActor):
             self._schedule_pass()
         return found
 
-    @handles(InterruptedWork)
-    def _on_interrupted_work(self, message: InterruptedWork) -> list[str] | None:
-        """Reply with the work that needs a machine, or with None while the view is being loaded."""
-        if self._view is None or self._is_reading:
-            return None
-        return RunningWork(self._view).interrupted_by(message.machine)
-
-    @handles(Standings)
-    def _on_standings(self, _: Standings) -> dict[str, Standing] | None:
-        """Reply with what decides the order of a round, or with None while the view is being loaded."""
-        if self._view is None or self._is_reading:
-            return None
-        return standings(self._view)
-
     def on_lead(self) -> None:
         """Discard the previous term's bookkeeping when the leader changes. The view remains valid, and is kept."""
         self._losses = Losses(self._returns, self._ports.processes.boot_id)
-        self._clearances = Clearances()
+        self._phases = Phases(self._forecasts)
         self._recovering = {}
-        self._killed = set()
+        self._staying = {}
         self.unplaced = {}
         self._due = Backlog()
         self._waiting = set()
         self._just_placed = set()
         self._final = set()
         self._refused = set()
-        self._upheld = {}
         self._unconfirmed = Unconfirmed()
         self._is_view_new = True
 
@@ -350,15 +275,9 @@ class Scheduler(LeaderActor):
         """Schedule the first pass of this term, now that the mirrors have all that earlier leaders committed."""
         self._schedule_pass()
 
-    def on_mirror_ready(self) -> None:
-        """Discard the view, because a mirror was loaded anew, and build a new one once all mirrors are complete."""
-        self._view = None
-        if self.is_mirrored:
-            parser.make_room(len(self.items(APPS)))
-            view = View(self.items, spec_of, self._ports.clock.wall(), True)  # True: load the units gradually
-            self._view = view
-            self._is_view_new = True
-            self.start_task(self._read_view(view))
+    def _on_view_loaded(self) -> None:
+        self._is_view_new = True
+        self._schedule_pass()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Apply a changed key to the view and, on the leader, queue the units that it affects for the next pass.
@@ -372,7 +291,7 @@ class Scheduler(LeaderActor):
             return
         if key.startswith(HOLDERS):
             return  # The next forecast queues the units that have waited for the image.
-        if key.startswith((ROUTES, steering.HOLDER)):
+        if key.startswith((ROUTES, steering.HOLDER, SECRETS)):
             return  # They matter only when a unit leaves its machine.
         self._recent.extend(touched)
         if item is not None and key.startswith(ALIVE):
@@ -413,13 +332,6 @@ class Scheduler(LeaderActor):
             self._due.add(touched)
         self._schedule_pass()
 
-    def _take_measurements(self) -> None:
-        """Copy changes of the measured memory into the view. They cause no pass, since an estimate moves no unit."""
-        board: Board | None = self._collector.view if self._collector is not None else None
-        if self._view is not None and board is not None:
-            for _ in islice(self._view.measurements.steps(board.estimates), _MEASUREMENTS_MAX):
-                pass
-
     def _is_own_change(self, key: bytes, item: Item | None, units: set[str]) -> bool:
         """Return whether a change is only the result of the last pass placing units that need no further check.
 
@@ -444,8 +356,8 @@ class Scheduler(LeaderActor):
         is_awaited = view is not None and (unit in view.watched or view.dependencies.is_involved(unit))
         has_new_name = view is not None and unrecorded_name(view, unit, item)
         if keeps_being_killed(item):
-            self._killed.add(unit)
-        if item is None or self._is_draining or is_awaited or has_new_name or unit in self._killed:
+            self._phases.killed.add(unit)
+        if item is None or self._is_draining or is_awaited or has_new_name or unit in self._phases.killed:
             if item is None:
                 self._room_changed = True
             self._due.add([unit])
@@ -516,18 +428,6 @@ class Scheduler(LeaderActor):
         """Return whether a pass may decide now: this host leads, no write is in flight, and the view is complete."""
         return self.may_decide and self._view is not None and not self._is_reading
 
-    async def _read_view(self, view: View) -> None:
-        """Load a new view in small batches, so that the event loop stays responsive, and then schedule a pass.
-
-        Loading is abandoned if the view is replaced in the meantime.
-        """
-        self._is_reading = True
-        while self._view is view and not view.read_more(READ_KEYS_MAX):
-            await self.sleep(0)
-        if self._view is view:
-            self._is_reading = False
-            self._schedule_pass()
-
     def _is_ahead(self) -> bool:
         """Return whether so many placements are unconfirmed that the scheduler must let the machines catch up.
 
@@ -544,8 +444,7 @@ class Scheduler(LeaderActor):
     def _decide(self, silent_leases: set[int]) -> Pass:
         """Run all phases of a pass on the units that are due, and return the decisions without writing them.
 
-        The order matters, because each phase sees the earlier phases' decisions in the view. ``silent_leases`` are the
-        IDs of the leases whose renewal is overdue.
+        ``silent_leases`` are the IDs of the leases whose renewal is overdue.
         """
         self._take_measurements()
         view = self._current_view()
@@ -556,46 +455,7 @@ class Scheduler(LeaderActor):
         machines_changed = self._machines_changed or was_braking != self.braking
         self._machines_changed = False
         turn = Pass(view, units, self._losses)
-        if pruning := prune_release(view):
-            turn.steps.add(*pruning)
-
-        # Bring the records of volumes up to date, since they restrict where units can run.
-        mark_volumes(turn)
-        create_volumes(turn)
-        keep_data(turn)
-        record_host_names(turn)
-
-        # Tell updaters whether their machines can be drained, and whether the services that have left work.
-        self._clearances.review(turn, self.now())
-
-        # Take units off the machines that they must leave.
-        drop_unwanted(turn)
-        divert_jobs(turn)
-        drain(turn)
-        leave_halted(turn)
-        leave_stalled(turn)
-        leave_engineless(turn)
-        leave_quarantined(turn)
-        leave_split(turn)
-        rebalance(turn, self.items(REBALANCE).get(REBALANCE))
-        leave_failed(turn)
-        leave_starved(turn, self._killed)
-        self._killed.difference_update(turn.units)
-        leave_without_image(turn, self._forecasts.failing_pulls)
-
-        # Update the remaining placements, and find machines for the units and volumes that need one.
-        update_places(turn)
-        place_globals(turn, machines_changed)
-        place_missing(turn, len(self.unplaced))
-        move_volumes(turn)
-        turn.update_pauses()
-
-        # Act on units that have ended or were destroyed.
-        react(turn, self._upheld)
-        finish_jobs(turn)
-        forget_destroyed(turn)
-
-        self._record_volume_locations(turn)
+        self._phases.run(turn, self.now(), machines_changed, len(self.unplaced))
         self._keep_results(turn)
         return turn
 
@@ -639,7 +499,7 @@ class Scheduler(LeaderActor):
         for unit in batch:
             if unit not in view.units:  # The unit was destroyed.
                 self._recovering.pop(unit, None)
-                self._upheld.pop(unit, None)
+                self._phases.upheld.pop(unit, None)
         just_placed = self._just_placed
         self._just_placed = set()
         examined = view.dependencies.affected(just_placed.union(batch), knows_waits)
@@ -664,25 +524,6 @@ class Scheduler(LeaderActor):
         rotated = candidates[offset:] + candidates[:offset]
         return candidates[:half] + rotated[:half]
 
-    def _record_volume_locations(self, turn: Pass) -> None:
-        """Add the writes that record which machine holds each volume that this pass has bound or changed.
-
-        Nothing is recorded while a voter runs a version that ignores these records, because as leader it would move
-        units away from their data regardless. The units with volumes are then examined again later.
-        """
-        steps = list(turn.view.data_steps())
-        if not steps:
-            return
-        machines = (MachineRecord.load(item.value) for item in self.items(MACHINES).values())
-        if lacking(KEEPS_VOLUMES, machines):
-            for unit in turn.units:
-                spec = turn.view.specs.get(unit)
-                if spec is not None and spec.volumes:
-                    turn.waiting.add(unit)
-            return
-        for guard, step in steps:
-            turn.steps.add([guard], [step])
-
     def _keep_results(self, turn: Pass) -> None:
         """Copy from a finished pass what later passes and the metrics need, and warn of newly refused units."""
         self._final = turn.final
@@ -701,7 +542,9 @@ class Scheduler(LeaderActor):
             self._recovering.setdefault(unit, self.now() - seconds_since_loss)
         for unit in turn.units:
             self.unplaced.pop(unit, None)
+            self._staying.pop(unit, None)
         self.unplaced |= turn.unplaced
+        self._staying |= turn.staying
 
         newly_refused = [unit for unit in turn.refused if unit not in self._refused]
         still_refused = {unit for unit in self._refused if unit in self.unplaced}
@@ -740,3 +583,6 @@ class Scheduler(LeaderActor):
             self._schedule_pass_now()
         elif rounds or self._due:
             self._schedule_pass()
+
+
+keep_old_names(globals())

@@ -5,16 +5,17 @@ See docs/decisions/failover.md#broken-paths.
 
 from __future__ import annotations
 
+from functools import partial
+
 from fleet.network.attachments import joins_bridge
-from fleet.scheduling import placement
+from fleet.scheduling._machine_condition import is_avoided
 from fleet.scheduling.host_ports import fixed_ports
-from fleet.scheduling.ranking import Ranking
+from fleet.scheduling.placement import Candidate
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import missing_paths
 
+from ._eviction import Eviction, Urgency, evict, has_unnamed_volumes
 from .decisions import Pass
-from .impaired import has_unnamed_volumes
-from .leaving import too_many_down
 from .view import View
 
 
@@ -26,26 +27,20 @@ def leave_split(turn: Pass) -> None:
         spec = view.specs.get(unit) if machine in view.impaired else None
         if spec is None or not _may_leave(view, spec, machine) or not services.out_of_reach(spec, machine):
             continue
-        if turn.losses.braking or too_many_down(view, unit):
-            turn.waiting.add(unit)
-            continue
-        view.unassume(unit, machine)
-        target, _ = placement.choose(spec, view.placements)
-        if _is_better(view, spec, target, services):
-            view.assume(unit, target)
-            turn.leave(unit, machine, "its machine cannot reach the rest of its application", "constraint")
-        else:
-            view.assume(unit, machine)
+        why = "its machine cannot reach the rest of its application"
+        is_better = partial(_is_better, view, spec, services)
+        request = Eviction(spec, machine, Urgency.RESCUE, why, "constraint", is_better=is_better)
+        if turn.losses.braking or evict(turn, request):
             turn.waiting.add(unit)
 
 
 def _is_service(spec: UnitSpec) -> bool:
-    return bool(spec.application) and joins_bridge(spec) and not (spec.is_global or spec.type == "oneshot")
+    return bool(spec.application) and joins_bridge(spec) and spec.is_service
 
 
 def _may_leave(view: View, spec: UnitSpec, machine: str) -> bool:
     """Return whether a machine is badly connected, and neither data, ports nor other units tie a service to it."""
-    if not view.placements.machines[machine].lacks_tunnels or not _is_service(spec) or spec.one_off:
+    if not view.placements.machines[machine].lacks_tunnels or not _is_service(spec):
         return False
     if spec.volumes or has_unnamed_volumes(view, spec, machine) or missing_paths.guarded(spec):
         return False
@@ -54,10 +49,10 @@ def _may_leave(view: View, spec: UnitSpec, machine: str) -> bool:
     return not spec.machine_of and not view.dependencies.followers([spec.name.full])
 
 
-def _is_better(view: View, spec: UnitSpec, target: str, services: _Services) -> bool:
-    if not target or Ranking(spec, view.placements).rank(target).is_avoided:
+def _is_better(view: View, spec: UnitSpec, services: _Services, target: Candidate) -> bool:
+    if is_avoided(spec, target):
         return False
-    return all(_may_leave(view, other, machine) for other, machine in services.out_of_reach(spec, target))
+    return all(_may_leave(view, other, machine) for other, machine in services.out_of_reach(spec, target.id))
 
 
 class _Services:

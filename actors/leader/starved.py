@@ -15,7 +15,7 @@ from fleet.unitfile.spec import UnitSpec
 
 from .decisions import Pass
 from .inventory import FAILED_THERE
-from .new_jobs import is_job
+from .new_jobs import is_service
 from .relocation import relocate
 
 _RESULT = "oom-kill"
@@ -39,7 +39,7 @@ def leave_starved(turn: Pass, killed: AbstractSet[str]) -> None:
     view = turn.view
     for machine, unit, _ in view.places_of(turn.units) if killed else ():
         spec = view.specs.get(unit) if unit in killed and machine in view.alive else None
-        if spec is None or spec.is_global or spec.one_off or is_job(view, unit):
+        if spec is None or not is_service(view, unit):
             continue
         wanted = view.units[unit]
         state = view.states(unit).get(machine)

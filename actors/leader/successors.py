@@ -2,32 +2,27 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import partial
 from typing import NamedTuple
 
 from fleet.images.standby import RETRY_S, Need, Purpose
-from fleet.images.usage import images_in
-from fleet.records import Desired
+from fleet.records import Desired, PlannedMove
 from fleet.scheduling import trial
 from fleet.scheduling.image_facts import movable_image
+from fleet.scheduling.placement import Candidate
 from fleet.storage import homes
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import movable
 
+from ._eviction import Eviction, Takes, Urgency, evict, has_unnamed_volumes, image_to_fetch
 from .decisions import Pass
-from .impaired import has_unnamed_volumes, is_replicated
-from .leaving import must_stay
-from .movable import move_along
-from .replicated import group_of, move_group
+from .replicated import group_of
 from .view import View
 
 #: A service on this many machines hardly notices the loss of one, and gets no spare.
 _SPREAD_MACHINES = 8
-#: A specifier that does not come from the unit's name.
-_OF_MACHINE = re.compile(r"%[^iIjJnNpP]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +54,13 @@ def holds_drain(view: View, machine: str) -> bool:
     return bool(_containers(view, machine) or (drain.images is not None and drain.images.waiting))
 
 
-def forecast(view: View, machine: str) -> Forecast:
-    """Play the loss or the drain of a machine."""
+def forecast(view: View, machine: str, planned: Mapping[str, PlannedMove] | None = None) -> Forecast:
+    """Play the loss or the drain of a machine.  ``planned`` has the single moves that wait for an image, by unit."""
     state = view.placements
     if machine not in view.alive:
         return Forecast([])
     specs = [view.specs[unit] for unit in _containers(view, machine)]
-    specs = [spec for spec in specs if movable_image(spec) and not _varies(view.units[spec.name.full].content)]
+    specs = [spec for spec in specs if image_to_fetch(view, spec)]
     purposes = {spec.name.full: _purpose(view, spec, machine) for spec in specs}
     leaving = [spec for spec in specs if purposes[spec.name.full] in (Purpose.DRAIN, Purpose.RESCUE)]
     needs = []
@@ -77,6 +72,9 @@ def forecast(view: View, machine: str) -> Forecast:
             target = targets.get(unit, "")
             if not target and purposes[unit] is Purpose.RESCUE and _needs_new_start(view, spec, machine):
                 target = machine
+            if planned and unit in planned:
+                purposes[unit] = Purpose.DRAIN
+                target = planned[unit].target
             need = Need(
                 purpose=purposes[unit],
                 unit=unit,
@@ -98,12 +96,6 @@ def _containers(view: View, machine: str) -> list[str]:
     return sorted(
         unit for unit, spec in specs if spec is not None and spec.container is not None and not spec.is_global
     )
-
-
-@lru_cache(1024)
-def _varies(content: str) -> bool:
-    """Return whether a file names another image on each machine."""
-    return "%" in content and any(map(_OF_MACHINE.search, images_in(content)))
 
 
 def _purpose(view: View, spec: UnitSpec, machine: str) -> Purpose:
@@ -160,41 +152,22 @@ def leave_without_image(turn: Pass, failing: Collection[str]) -> None:
     """
     view = turn.view
     images = view.placements.images
-    forecasts: dict[str, dict[str, Need]] = {}
     for machine, unit, _ in view.places_of(turn.units) if failing else ():
         spec = view.specs.get(unit) if machine in failing and machine in view.alive else None
         if spec is None or not _pull_failure(view, unit, machine) or has_unnamed_volumes(view, spec, machine):
             continue
         holders = images.record(movable_image(spec))
         if machine in holders.machines and _needs_new_start(view, spec, machine):
-            turn.leave(unit, machine, "it starts again, because its image has arrived", "constraint")
-            continue
-        if machine not in holders.refused or view.alive.keys().isdisjoint(holders.machines):
-            continue
-        if machine not in forecasts:
-            forecasts[machine] = {need.unit: need for need in forecast(view, machine).needs}
-        need = forecasts[machine].get(unit)
-        if need is None or need.target not in holders.machines:
-            continue
-        if volumes := homes.block_volumes(spec, view.placements):
-            if _move_with_volumes(turn, volumes[0], need, forecasts[machine]):
-                return  # The group's other units must not move it again.
-        elif must_stay(view, unit, machine):
-            move_along(turn, spec, machine)
-        else:
-            turn.leave(unit, machine, "its image could not be pulled there", "failed")
+            why = "it starts again, because its image has arrived"
+            evict(turn, Eviction(spec, machine, Urgency.FORCED, why, "constraint"))
+        elif machine in holders.refused and not view.alive.keys().isdisjoint(holders.machines):
+            why = "its image could not be pulled there"
+            is_better = partial(_has_images, view, spec)
+            evict(turn, Eviction(spec, machine, Urgency.RESCUE, why, "failed", Takes.BLOCK_OR_MOVABLE, is_better))
 
 
-def _move_with_volumes(turn: Pass, volume: str, need: Need, needs: dict[str, Need]) -> bool:
-    """Move the units that share block volumes, if all of them can start at once and lose no data."""
-    view = turn.view
-    group = group_of(view, volume)
-    if set(group.homes.values()) != {need.source} or not homes.can_stay(need.source, view.placements):
-        return False  # They are moving anyway.
-    for user in group.units:
-        other = needs.get(user.name.full, need)
-        has_image = need.target in view.placements.images.record(other.image).machines
-        if other.target != need.target or not has_image or not is_replicated(view, user, need.source):
-            return False
-    move_group(turn, group, need.target)
-    return True
+def _has_images(view: View, spec: UnitSpec, machine: Candidate) -> bool:
+    """Return whether a unit, and all that share its block volumes, could start on a machine without a download."""
+    volumes = homes.block_volumes(spec, view.placements)
+    users = group_of(view, volumes[0]).units if volumes else [spec]
+    return all(machine.id in view.placements.images.holders(user) for user in users if image_to_fetch(view, user))

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+from msgspec.structs import replace
+
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
@@ -32,6 +34,7 @@ from fleet.records import (
     key_of,
     name_in,
 )
+from fleet.records.units import Sequel
 from fleet.scheduling.availability import Availability
 from fleet.scheduling.members import keep
 from fleet.storage.cluster import CLUSTER
@@ -100,15 +103,24 @@ class View(ViewIndex):
             keep(self.placements.leaving, machine, unit, True)
 
     def moved(self, unit: str, machine: str, target: str, why: str, cause: str = "") -> list[Operation]:
-        """The step that stores a unit's move.
+        """The step that stores a unit's move."""
+        return self.stored_move(unit, Move(round(self.now, 3), machine, target, why, cause))
 
-        A transaction writes a key once, so later moves in the same pass extend the step of the first.
-        """
+    def amended(self, unit: str, sequel: Sequel) -> list[Operation]:
+        """The step that changes the sequel of a unit's last move, unless this pass has moved it again."""
+        if unit in self._moves:
+            return []
+        moves = moves_of(self.kept(MOVES, unit))
+        moves[-1] = replace(moves[-1], sequel=sequel)
+        return [commands.put(key_of(MOVES, unit), dump_list(moves))]
+
+    def stored_move(self, unit: str, move: Move) -> list[Operation]:
+        """A transaction writes a key once, so later moves in the same pass extend the step of the first."""
         is_first = unit not in self._moves
         if is_first:
             self._moves[unit] = (moves_of(self.kept(MOVES, unit)), commands.put(key_of(MOVES, unit), b""))
         moves, step = self._moves[unit]
-        moves.append(Move(round(self.now, 3), machine, target, why, cause))
+        moves.append(move)
         step[:] = commands.put(commands.key_of(step), dump_list(moves[-MOVES_KEPT:]))
         return [step] if is_first else []
 

@@ -37,6 +37,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.scheduling._ties import bound_addresses
 from fleet.scheduling.availability import Availability
 from fleet.scheduling.departures import Departures
 from fleet.scheduling.dependencies import Graph, started_after
@@ -162,6 +163,7 @@ class ViewIndex:
         #: by template (empty: none), units that are wanted and on no live machine
         self.missing: Members = {}
         self._setbacks = Setbacks(items(MOVES))
+        self.placements.ties.open_moves = self._setbacks.open_moves
         self._flapping = self._setbacks.flapping(now)
         self._availability: dict[str, Availability] = {}  # by template, of those whose instances are to move
         self._checks_left = CHECKS_MAX
@@ -258,7 +260,9 @@ class ViewIndex:
         self.handovers.update(key)
         if key.startswith(STATES):
             pair = names_in(STATES, key)
-            if pair in self.places:  # no index depends on the state of a unit where it is placed
+            state = self._items(STATES).get(key)
+            self.placements.ties.note_state(pair[0], pair[1], state.value if state is not None else None)
+            if pair in self.places:  # no other index depends on the state of a unit where it is placed
                 self._states.pop(pair[1], None)
                 self._check_again(pair[1])
             else:
@@ -344,7 +348,7 @@ class ViewIndex:
         _mark(self.followers, unit, spec is not None and bool(spec.machine_of))
         _mark(self.one_offs, unit, spec is not None and bool(spec.one_off))
         _mark(self.globals, unit, spec is not None and spec.is_global)
-        _mark(self.watched, unit, spec is not None and bool(spec.reschedule or spec.is_job))
+        _mark(self.watched, unit, spec is not None and bool(spec.reschedule or spec.is_job or bound_addresses(spec)))
 
     def _note_volumes(self, unit: str, spec: UnitSpec | None, is_user: bool) -> None:
         if spec is not None and (spec.volumes or spec.volume_storage):

@@ -104,6 +104,7 @@ class FleetView:
         self._machines: dict[str, Candidate] = {}  # the live ones, as they are stored
         self._flapping: set[str] = set()
         self._setbacks = inventory.Setbacks({})
+        self.state.ties.open_moves = self._setbacks.open_moves
         self._copies: Members = {}  # by volume, the machines that have a record of it
         self._platforms: dict[str, dict[str, tuple[str, ...]]] = {}
         self._aliases = dict(fleet.stored_units().aliases)
@@ -255,6 +256,10 @@ class FleetView:
         (self.with_volumes.add if has_volumes else self.with_volumes.discard)(unit)
         placed = fleet.machines_of(unit)
         homes = fleet.homes_of(unit)
+        state.ties.loose_data.pop(unit, None)
+        for machine in homes if spec is not None and (spec.application or spec.files) else ():
+            report = fleet.items(STATES).get(key_of(STATES, machine, unit))
+            state.ties.note_state(machine, unit, report.value if report is not None else None)
         for machine in placed:
             if machine in state.machines:
                 state.place(unit, machine)

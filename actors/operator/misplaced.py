@@ -58,14 +58,12 @@ async def far_from_data(call: Call, application: str, state: Placements, pace: P
 
 
 def safe_move(fleet: FleetMirror, placed: Placed, state: Placements) -> PlannedMove | None:
-    """Return a unit's move to a better site, unless it would leave data behind, or could not start again."""
+    """Return a unit's move to a better site, unless it could not start again."""
     move = relocation.better_site(placed.spec, placed.machine, state)
     if move is None:
         return None
     for member in (placed.spec, *state.in_pod(placed.spec)):
-        unit = member.name.full
-        has_data = any(report.has_unnamed_volumes for report in fleet.states_of(unit).values())
-        if has_data or missing_secrets(fleet, unit, move.target):
+        if missing_secrets(fleet, member.name.full, move.target):
             return None
     return move
 

@@ -62,7 +62,7 @@ def of_placement(names: str, now: PlaceRecord | None, before: PlaceRecord | None
 def of_moves(unit: str, now: list[Move] | None, before: list[Move] | None) -> Iterator[Note]:
     """Why a unit leaves a machine."""
     for move in now or ():
-        if move not in (before or ()):
+        if not any((old.time, old.source, old.why) == (move.time, move.source, move.why) for old in before or ()):
             level, cause = (TROUBLE, "machine-lost") if move.is_loss else (CHANGE, "")
             yield Note(
                 kind="moved",

@@ -165,6 +165,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     began: float = 0.0  # of a job that remains after its exit, and so is not in ``runs``: when it was started
     cause: Cause | None = None  # of ``problem``, or of a start that waits for its image; hosts before 0.6.0 state none
     has_unnamed_volumes: bool = False  # its image has volumes that its file lacks, whose data only this machine keeps
+    has_written_files: bool = False  # it has changed a file with mount=rw, of which only this machine has the copy
     is_overdue: bool = False  # its start takes longer than expected, and is allowed to go on
     stop_timeout: float = 0.0  # while it stops: the seconds from its stop signal until it is killed; 0 if not known
     host_name: str = ""  # of its container, if Argosy keeps that
@@ -209,7 +210,19 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
         return self.is_over and self.active != "failed" and self.result in ("success", "exec-condition")
 
 
-class Move(Record, frozen=True, array_like=True):
+class Sequel(StrEnum):
+    """What remains to be done after a unit has left a live machine, which is its *home*."""
+
+    NONE = ""
+    #: It worked there, and has yet to become healthy on its next machine.
+    TRIAL = "trial"
+    #: It has failed on that, and goes back as soon as its home accepts it.
+    RETURN = "return"
+    #: A drain has stopped it, and it waits for its home, which has data that cannot follow.
+    DATA = "data"
+
+
+class Move(Record, frozen=True, array_like=True, omit_defaults=True):
     """A unit left a machine."""
 
     time: float
@@ -217,6 +230,9 @@ class Move(Record, frozen=True, array_like=True):
     target: str  # empty if it was placed later
     why: str
     cause: str = ""  # the scheduler's code, such as "drain"; leaders before 0.6.0 state none
+    run: tuple[str, int] | None = None  # the start that it had been allowed; leaders before 0.9.0 drop the rest
+    sequel: Sequel = Sequel.NONE
+    home: str = ""
 
     @property
     def is_loss(self) -> bool:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from ..container import devices
 from ..ingress.records import UNIT as _INGRESS
 from ..network import attachments
+from ..records.units import Sequel
 from ..sizes import format_size
 from ..storage.daemons import STORAGE_UNITS
 from ..unitfile.native import needs_systemd
@@ -44,6 +45,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     reason = condition_refusal(spec, machine, state, is_here) or rules_refusal(spec, machine, state)
     if not reason and state.recalled:
         reason = _recall_refusal(spec, machine, state)
+    if not reason and state.ties.open_moves:
+        reason = _return_refusal(spec, machine, state)
     if reason or is_here:
         return reason or _pod_departure(spec, machine, state)
     return (
@@ -90,6 +93,29 @@ def _recall_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> st
     if condition_refusal(spec, former, state) or room_refusal(spec, former, state):
         return ""
     return f"it returns to {former.name}, whose drain has failed"
+
+
+def _return_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """Refuse all other machines for a unit that has failed after a planned move, once its former one accepts it."""
+    units = [user.name.full for user in (spec, *state.in_pod(spec))]
+    former = state.machines.get(state.ties.home_after(Sequel.RETURN, units))
+    if former is None or former.id == machine.id:
+        return ""
+    if refusal(replace(spec, volumes=state.volumes.fixed(spec)), former, state):
+        return ""
+    return f"it returns to {former.name}, because it has not worked since it left"
+
+
+def _tie_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """Refuse a machine that lacks a unit's loose data, or an address of its ports. A unit that is there stays."""
+    ties = state.ties
+    if spec.container is None or spec.is_global or spec.name.full in state.on.get(machine.id, ()):
+        return ""
+    for user in (spec, *state.in_pod(spec)) if ties.loose_data or ties.open_moves else ():
+        reason = ties.explain_data(user.name.full, state.machines)
+        if reason and ties.data_home(user.name.full) != machine.id:
+            return reason
+    return ties.address_refusal(spec, machine.id) if spec.container.publish else ""
 
 
 def _pod_departure(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
@@ -156,6 +182,7 @@ def rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return f"MachineID={spec.machine_id} names another machine"
     return (
         state.volumes.refusal(spec, machine.id)
+        or _tie_refusal(spec, machine, state)
         or _metadata_refusal(spec, machine)
         or _device_refusal(spec, machine, state)
         or _neighbours_refusal(spec, machine, state)

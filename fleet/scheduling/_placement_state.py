@@ -19,6 +19,7 @@ from ..records.machines import Devices
 from ..unitfile.spec import UnitSpec
 from ..volumes.neighbours import Neighbours
 from ..volumes.usage import Links, Volumes
+from ._ties import Ties
 from .footprints import SPARE_SHARE, Footprint, service_of
 from .image_facts import ImageFacts
 from .load import Load
@@ -199,6 +200,7 @@ class Placements:
     _services: ServiceIndex | None = None
     #: For each metadata key that ``Spread=`` names, its values among the machines of each site.
     _site_domains: dict[str, Members] = field(default_factory=dict)
+    ties: Ties = field(default_factory=Ties)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """Return a unit's spec for reading its rules, or None if it has none.

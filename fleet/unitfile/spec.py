@@ -322,10 +322,21 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
         """Whether systemd chooses its user at each start."""
         return dict(self.native).get("DynamicUser", "no").lower() not in syntax.FALSE
 
+    # The three answers to "is this a job?".  The containers of ``app run`` are always oneshots.
+
     @property
     def is_job(self) -> bool:
-        """Whether the unit runs to completion."""
+        """Whether the unit runs to completion on one machine, and leaves it then."""
         return self.type == "oneshot" and not self.remain_after_exit and not self.is_global
+
+    @property
+    def is_service(self) -> bool:
+        """Whether the unit's file asks for a process that stays up on one machine."""
+        return self.type != "oneshot" and not self.is_global
+
+    def is_expected_to_end(self, has_timer: bool) -> bool:
+        """Whether a run has an end to wait for: it is a oneshot, or a timer starts it and nothing restarts it."""
+        return self.type == "oneshot" or (has_timer and not self.retries)
 
     @property
     def notifies(self) -> bool:

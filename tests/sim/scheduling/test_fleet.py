@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from actors.leader import scheduler
+from actors.leader import _view_keeper
 from actors.local import lease
 from actors.replica.messages import Query
 from actors.unit.messages import Report
@@ -64,18 +64,18 @@ def _long_fence(patch: pytest.MonkeyPatch) -> None:
 
 
 def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
-    original = scheduler.View
+    original = _view_keeper.View
 
     class Nobody(dict[str, set[str]]):
         def get(self, *_: Any) -> Any:
             return set()
 
-    def blind(*arguments: Any) -> scheduler.View:
+    def blind(*arguments: Any) -> _view_keeper.View:
         view = original(*arguments)
         view.holders = Nobody()
         return view
 
-    patch.setattr(scheduler, "View", blind)
+    patch.setattr(_view_keeper, "View", blind)
 
 
 @pytest.mark.parametrize(("plant", "seed"), [(_long_fence, 2), (_ignore_holders, 18)])

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from actors.leader import scheduler
+from actors.leader import _view_keeper, scheduler
 from actors.leader.scheduler import Scheduler
 from actors.leader.view import View, spec_of
 from fleet.records import STATES
@@ -129,7 +129,7 @@ def test_the_snapshot_is_exact_under_operator_commands(compared: Compared) -> No
 
 def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """As a voter of a large fleet reads it after its start, while the store changes."""
-    monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)
+    monkeypatch.setattr(_view_keeper, "READ_KEYS_MAX", 1)
     monkeypatch.setattr(Scheduler, "sleep", lambda self, seconds: Actor.sleep(self, seconds or 0.02))
     original, waits = Scheduler.on_change, []
 

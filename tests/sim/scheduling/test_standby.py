@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from actors.leader import scheduler
+from actors.leader import _phases, scheduler
 from actors.leader.leader_actor import WRITE_S, LeaderActor
 from actors.leader.scheduler import Scheduler
 from actors.replica import window
@@ -91,7 +91,7 @@ def test_a_new_leader_soon_notes_the_end_of_a_job_that_the_old_one_has_missed(
     stage, _ = large
     stage.put(work="Type=oneshot")
     with monkeypatch.context() as patch:
-        patch.setattr(scheduler, "finish_jobs", lambda turn: None)
+        patch.setattr(_phases, "finish_jobs", lambda turn: None)
         stage.do("unit.start", "work")
         stage.world.run(0.5)
         leader = hand_over(stage)

@@ -12,11 +12,11 @@ FRAGILE = "[Container]\nImage=app:1\n[X-Argosy]\nReschedule=1\n"
 
 TRANSCRIPT = """
 drain m3
-  db from m3 to m2: constraint, its volume data is on m2
+  db from m3 to m2: drain, its machine is drained
   fragile from m3 to m1: drain, its machine is drained
 drain m2
-  cache from m2 to m3: constraint, its volume cache is being moved to m3
-  db from m2 to m3: constraint, its volume data is on m3
+  cache from m2 to m3: drain, its volume cache is being moved to m3
+  db from m2 to m3: drain, its machine is drained
   web from m2 to m3: drain, its machine is drained
 rebalance
   api from m1 to m2: rebalance, rebalanced

@@ -16,16 +16,19 @@ from fleet.storage import homes
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles.report import some
 from fleet.unitfile.spec import UnitSpec
+from fleet.updates.second_test import Arrival, Condition, SecondTest
 from fleet.volumes import movable
 from kernel.errors import BadRequest, Failed
 
 from ....leader import inventory
+from ....leader._view_keeper import Arrivals
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ...arguments import MachineArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
+from ...secret_users import missing_secrets
 from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments, Drained
 from ..retirement import stored as stored_retirement
 from ..volume.storage_guards import await_copies, drain_warnings
@@ -40,11 +43,12 @@ REFUSALS_SHOWN = 3
 #: Seconds between checks whether the remaining units can leave a machine; and so many times what one took.
 STUCK_CHECK_S = 2.0
 STUCK_CHECK_REST = 4.0
+_ARRIVALS_POLL_S = 0.2
 _LEAVES_LAST = "leaves after the others"
 
 
 async def drain(call: Call, args: DrainArguments) -> Drained:
-    """Move all units off a machine; answers when it is empty, or when no unit that is left can leave."""
+    """Move all units off a machine; answers when they work elsewhere, or when that has no prospect."""
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
     deadline_s = args.deadline_s or DRAIN_DEADLINE_S
@@ -68,6 +72,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
             lambda: is_occupied(fleet, machine) or None, movable.SETTLE_S
         ):
             await _wait_until_empty(call, machine, revision, deadline)
+        await _await_arrivals(call, machine, order, deadline)
         if blocker := await await_copies(call, machine, deadline):
             raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
     warnings = await drain_warnings(call, machine) + stop_warnings(fleet, await call.status(), machine)
@@ -95,6 +100,36 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
         if staying and _left(fleet, machine) == staying.keys() and not _moving(fleet, machine):
             raise Failed(_still_draining(fleet, machine, staying))
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
+
+
+async def _await_arrivals(call: Call, machine: str, order: Drain, deadline: float) -> None:
+    """Wait until the services that have left are healthy again. The drain's deadline gives up on that."""
+    scheduler = call.actor.system.find("scheduler")
+    test = SecondTest()
+    while scheduler is not None and call.wall() < order.deadline:
+        began = call.actor.now()
+        arrivals: list[Arrival] | None = await call.ask(scheduler, Arrivals(machine))
+        unwell = [arrival for arrival in arrivals or () if arrival.condition is not Condition.HEALTHY]
+        if arrivals is not None and not unwell:
+            return
+        test.observe(arrivals or (), began)
+        if failures := test.failures(unwell, began):
+            raise Failed(_not_working(call.fleet, machine, failures))
+        if began >= deadline:
+            raise ReplicaError(TIMED_OUT, _not_working(call.fleet, machine, unwell))
+        await call.actor.sleep(max(_ARRIVALS_POLL_S, STUCK_CHECK_REST * (call.actor.now() - began)))
+
+
+def _not_working(fleet: FleetMirror, machine: str, arrivals: list[Arrival]) -> str:
+    name = fleet.machine_name(machine)
+    services = [
+        f"{arrival.unit} on {fleet.machine_name(arrival.machine) if arrival.machine else 'none'} ({arrival.reason})"
+        for arrival in arrivals
+    ]
+    return (
+        f"{name} is empty, but not all of its services work on their next machines: {some(services)}; "
+        f"after 'argosy machine undrain {name}', those that fail return to it"
+    )
 
 
 def _images(fleet: FleetMirror, machine: str) -> DrainImages:
@@ -151,6 +186,8 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
             spec = view.state.units.get(unit)
             if spec is not None and spec.is_global:
                 last[unit] = _LEAVES_LAST
+            elif missing := missing_secrets(call.fleet, unit, machine):
+                stuck[unit] = f"could not start again without the secret {some(missing)}"
             elif spec is not None and (reason := await _why_stuck(spec, unit, machine, view.state, pace)):
                 stuck[unit] = reason
     return stuck | last if stuck else {}
@@ -158,6 +195,9 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
 
 async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements, pace: Pace) -> str:
     """Why a unit can run on no other machine; empty if it can."""
+    for user in (spec, *snapshot.in_pod(spec)):
+        if why := snapshot.ties.explain_data(user.name.full, snapshot.machines):
+            return f"stays ({why})"
     for volume in snapshot.volumes.fixed(spec):
         if snapshot.volumes.home(volume, unit) == machine:
             how = f"'argosy volume move {volume} MACHINE' takes both to another machine"

@@ -1,0 +1,70 @@
+"""Follows a service that has left a live machine until it works again, and sends it back if it does not.
+
+The unit's last move says what remains to be done, so a new leader goes on with it.
+"""
+
+from __future__ import annotations
+
+from fleet.records import MOVES, Desired, Move, PlaceRecord
+from fleet.records.units import Sequel
+from fleet.updates.second_test import Arrival, Condition, arrival_of
+
+from .decisions import Pass
+from .view import View
+
+#: Seconds for which a service must have been up to count as arrived.
+_STEADY_S = 3.0
+#: Seconds from a move in which a service may fail, for example because its database is moving too.
+_BROKEN_S = 20.0
+
+
+def follow_moves(turn: Pass) -> None:
+    """Advance the moves that have a sequel. The rules of placement act on what is stored then."""
+    view = turn.view
+    open_moves = view.placements.ties.open_moves
+    for unit in turn.units if open_moves else ():
+        if unit in open_moves and unit in view.specs:
+            sequel = _next_sequel(view, unit, open_moves[unit])
+            if sequel is open_moves[unit].sequel:
+                turn.waiting.add(unit)
+            else:
+                turn.steps.add([view.unchanged(MOVES, unit)], view.amended(unit, sequel), is_independent=True)
+
+
+def _next_sequel(view: View, unit: str, move: Move) -> Sequel:
+    wanted = view.units[unit]
+    if wanted.desired is not Desired.LAUNCHED or not view.is_known(move.home):
+        return Sequel.NONE
+    found = describe_arrival(view, unit)
+    is_steady = all(abs(view.now - state.since) >= _STEADY_S for state in view.states(unit).values())
+    if found.condition is Condition.HEALTHY and is_steady:
+        return Sequel.NONE
+    if move.sequel is Sequel.DATA:
+        return Sequel.DATA
+    if move.run != wanted.run_id or found.machine == move.home:
+        return Sequel.NONE
+    if found.condition is Condition.BROKEN and view.now >= move.time + _BROKEN_S:
+        return Sequel.RETURN
+    return move.sequel
+
+
+def describe_arrival(view: View, unit: str) -> Arrival:
+    """Describe how a service is doing that has left its machine."""
+    limit_s = view.specs[unit].update.deadline
+    machine = min(view.placed.get(unit, ()), default="")
+    item = view.places.get((machine, unit)) if machine in view.alive else None
+    if item is None:
+        return Arrival(unit, "", Condition.WAITING, "no live machine has taken it", limit_s)
+    place = PlaceRecord.load(item.value)
+    if place.hold:
+        return Arrival(unit, machine, Condition.WAITING, place.hold, limit_s)
+    return arrival_of(unit, machine, view.units[unit], view.states(unit).get(machine), limit_s)
+
+
+def arrivals_from(view: View, machine: str) -> list[Arrival]:
+    """Describe the services that worked on a machine, and have yet to prove that they work after leaving it."""
+    return [
+        describe_arrival(view, unit)
+        for unit, move in sorted(view.placements.ties.open_moves.items())
+        if move.home == machine and move.sequel is not Sequel.DATA and unit in view.specs
+    ]

@@ -1,0 +1,127 @@
+"""What ties units to machines although their files do not name those. Pure.
+
+A unit may have *loose data*, which is in no named volume and so cannot follow it: an unnamed volume of its image, or a
+shipped file that it has written. It may publish a port at an address that only some machines have. And its last move
+may not be over.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import Enum
+from ipaddress import ip_address
+from typing import Protocol
+
+from ..records import Move, StateRecord
+from ..records.units import Sequel
+from ..unitfile.files import WRITABLE
+from ..unitfile.spec import UnitSpec
+from .members import Members, keep
+
+#: Seconds between two checks whether a unit has written to its files, and within which its state reports that.
+WRITES_CHECK_S = 3.0
+WRITES_REPORTED_S = WRITES_CHECK_S + 1.0
+#: The stored state of a unit with loose data contains this. Other states need not be decoded.
+_MARK = b'"has_'
+
+
+class LooseData(Enum):
+    """The kinds of loose data, each with its name and the remedy that keeps it."""
+
+    UNNAMED_VOLUME = (
+        "an unnamed volume",
+        "deploy the application again, which moves the data into a named volume if the image can be examined",
+    )
+    WRITTEN_FILE = (
+        "a file that it has written",
+        "fetch the file into the project with 'argosy app cp' and deploy; if it changes again, mount its folder",
+    )
+
+    def __init__(self, noun: str, remedy: str) -> None:
+        self.noun = noun
+        self.remedy = remedy
+
+
+class Named(Protocol):
+    """A machine."""
+
+    @property
+    def name(self) -> str:
+        """Its name."""
+
+
+def writable_sources(spec: UnitSpec) -> list[str]:
+    """Return the shipped files that a unit may write to."""
+    return [file.source for file in spec.files if file.mount == WRITABLE]
+
+
+def bound_addresses(spec: UnitSpec) -> list[str]:
+    """Return the addresses at which a container publishes ports, apart from those that every machine has."""
+    found = []
+    for port in spec.container.publish if spec.container is not None and not spec.is_global else ():
+        try:
+            address = ip_address(port.address) if port.address else None
+        except ValueError:
+            continue
+        if address is not None and not (address.is_loopback or address.is_unspecified):
+            found.append(str(address))
+    return found
+
+
+class Ties:
+    """A part of the scheduler's picture of the cluster."""
+
+    def __init__(self) -> None:
+        #: The machine and the kind of each unit's loose data, as its state reports.
+        self.loose_data: dict[str, tuple[str, LooseData]] = {}
+        #: The last move of each unit for which that has a sequel.
+        self.open_moves: dict[str, Move] = {}
+        #: The addresses of the machines that report them, including lost ones, and the machines of each address.
+        self._addresses: dict[str, tuple[str, ...]] = {}
+        self._owners: Members = {}
+
+    def note_state(self, machine: str, unit: str, value: bytes | None) -> None:
+        """Apply the stored state of a unit on a machine. None means that it was deleted."""
+        if value is not None and _MARK in value:
+            state = StateRecord.load(value)
+            if state.has_unnamed_volumes or state.has_written_files:
+                kind = LooseData.UNNAMED_VOLUME if state.has_unnamed_volumes else LooseData.WRITTEN_FILE
+                self.loose_data[unit] = machine, kind
+                return
+        if unit in self.loose_data and self.loose_data[unit][0] == machine:
+            del self.loose_data[unit]
+
+    def note_addresses(self, machine: str, addresses: tuple[str, ...] | None) -> None:
+        """Apply the addresses of a machine. None means that it reports none, or was removed."""
+        for address in self._addresses.pop(machine, ()):
+            keep(self._owners, address, machine, False)
+        if addresses is not None:
+            self._addresses[machine] = addresses
+            for address in addresses:
+                keep(self._owners, address, machine, True)
+
+    def home_after(self, sequel: Sequel, units: Iterable[str]) -> str:
+        """Return the machine that one of these units is due to return to in this way, or an empty string."""
+        moves = (self.open_moves.get(unit) for unit in units)
+        return next((move.home for move in moves if move is not None and move.sequel is sequel), "")
+
+    def data_home(self, unit: str) -> str:
+        """Return the machine with a unit's loose data, even if a drain has stopped the unit, or an empty string."""
+        return self.loose_data[unit][0] if unit in self.loose_data else self.home_after(Sequel.DATA, [unit])
+
+    def explain_data(self, unit: str, alive: Mapping[str, Named]) -> str:
+        """Return why loose data keeps a unit, or an empty string. That of a running unit holds up no failover."""
+        if unit in self.loose_data and self.loose_data[unit][0] in alive:
+            machine, kind = self.loose_data[unit]
+            return f"it keeps data in {kind.noun} on {alive[machine].name}; {kind.remedy}"
+        if machine := self.home_after(Sequel.DATA, [unit]):
+            name = alive[machine].name if machine in alive else "a lost machine"
+            return f"it waits for {name}, which has its unnamed volume or written file; stopping it gives those up"
+        return ""
+
+    def address_refusal(self, spec: UnitSpec, machine: str) -> str:
+        """Return the reason if a machine lacks an address to which a unit binds a port, and another one has it."""
+        for address in bound_addresses(spec) if machine in self._addresses else ():
+            if address in self._owners and machine not in self._owners[address]:
+                return f"it lacks the address {address}, to which a port is bound"
+        return ""
