@@ -24,6 +24,8 @@ from brain.raft import Config, Kind, Message, Raft, Role
 from brain.snapshot import Meta
 from brain.store import Store
 from brain.wal import DamagedLogError
+from fleet.reach.records import REACH, Reach
+from fleet.records import key_of
 from kernel.actor import Actor, handles
 from kernel.mailbox import Promise
 from kernel.ports import DiskError
@@ -315,7 +317,7 @@ class RaftPeer(Actor):
         """
         self._handover.note_run(self.replica.pumped_at, self.replica.leads, self.replica.raft.log.commit)
         successor = self._handover.successor(self.replica.raft, now)
-        if successor and not self.expiry.misses_machine():
+        if successor and self._reaches_all_voters(successor) and not self.expiry.misses_machine():
             self._handover.note_attempt(now)
             name = self.replica.names().get(successor, successor)
             logger.warning("this host is too busy to lead: transferring leadership to %s", name)
@@ -606,7 +608,8 @@ class RaftPeer(Actor):
     def _on_transfer(self, message: TransferLeadership) -> None:
         """Transfer leadership to the requested voter, or else to the responsive voter with the most complete log.
 
-        Nothing happens if this peer is not the leader, or if there is no such voter.
+        One without a broken link is preferred. Nothing happens if this peer is not the leader,
+        or if there is no such voter.
         """
         raft = self.replica.raft
         if not self.replica.leads:
@@ -614,14 +617,19 @@ class RaftPeer(Actor):
         target = message.to
         if not target:
             candidates = (
-                (progress.match, peer)
+                (self._reaches_all_voters(peer), progress.match, peer)
                 for peer, progress in raft.progress.items()
                 if progress.active and peer in raft.config.hosts
             )
-            _, target = max(candidates, default=(0, ""))
+            *_, target = max(candidates, default=(False, 0, ""))
         if target:
             raft.transfer(target)
             self.kick()
+
+    def _reaches_all_voters(self, voter: str) -> bool:
+        """Return whether a voter has no known broken link, for which it would have to pass leadership on again."""
+        item = self.replica.store.live.get(key_of(REACH, voter))
+        return item is None or not Reach.load(item.value).broken_links
 
     # -- health -------------------------------------------------------------------------------
 

@@ -39,6 +39,16 @@ groups:
           description: >-
             It gets no new units, and does not count for the quorum margin. 'argosy machine list' names the cause.
 
+      - alert: ArgosyVoterLinkBroken
+        expr: argosy_raft_broken_links > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Voters that answer the leader {{ $labels.instance }} cannot reach each other"
+          description: >-
+            The quorum may not survive the loss of another voter, whose reboot then waits.
+            'argosy cluster status' names them.
+
       - alert: ArgosyMachineProblem
         expr: argosy_machine_problem > 0
         for: 2m

@@ -24,6 +24,7 @@ class ProblemCode(StrEnum):
     INGRESS_SILENT = "ingress silent"
     LINK_BROKEN = "link broken"
     OLD_MACHINE_RUNNING = "old machine running"
+    REBOOT_WAITS = "reboot waits"
     STORAGE_UNREACHABLE = "storage unreachable"
     STORE_DAMAGED = "store damaged"
     STORE_FULL = "store full"

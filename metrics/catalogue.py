@@ -122,6 +122,7 @@ CATALOGUE = {
         Metric("gauge", "argosy_raft_is_leader", "1 while this voter is the leader."),
         Metric("gauge", "argosy_raft_has_leader", "1 while a leader is known."),
         Metric("gauge", "argosy_raft_voters", "Number of voters."),
+        Metric("gauge", "argosy_raft_broken_links", "Pairs of voters that cannot reach each other (leader only)."),
         Metric("gauge", "argosy_raft_is_voter", "1 while this machine is a voter."),
         Metric("gauge", "argosy_raft_commit_index", "Index of the last committed entry."),
         Metric("gauge", "argosy_raft_applied_index", "Index of the last applied entry."),

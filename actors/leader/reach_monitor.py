@@ -1,5 +1,8 @@
 """The leader's actor that finds broken paths between machines, and stores them as evidence for the verdict.
 
+Since it knows whom each voter reaches, it also makes the planned transfers of leadership. Other features only ask it to
+:func:`step_down`, so that no two of them can pass the leadership back and forth.
+
 See docs/decisions/failover.md#broken-paths.
 """
 
@@ -7,8 +10,9 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cache
 from itertools import islice
 from typing import TypeVar
@@ -27,10 +31,12 @@ from fleet.reach import voters
 from fleet.reach.ingresses import Ingresses, yielding
 from fleet.reach.records import INTACT, REACH, Reach
 from fleet.reach.tunnels import Tunnels, worse_ends
-from fleet.records import ALIVE, MACHINES, MachineRecord, key_of, name_in
+from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
 from fleet.steering.records import DNS_SETTINGS, ELECTION, STEERING
 from fleet.version import KNOWS_SITES, is_older, version_of
-from kernel.actor import Ref
+from kernel.actor import Ref, handles
+from kernel.system import System
+from metrics.sample import Sample
 from transport.router import Router
 
 from ..operator.command import Command
@@ -40,6 +46,7 @@ from ..operator.verbs import trouble as trouble_verbs
 from ..ports import Ports
 from ..replica.messages import ReplicaStatus, Status, TransferLeadership
 from ..replica.window import scan
+from .inventory import orders
 from .leader_actor import LeaderActor, Round
 
 logger = logging.getLogger("argosy.reach")
@@ -47,8 +54,10 @@ logger = logging.getLogger("argosy.reach")
 T = TypeVar("T")
 #: Seconds between two polls of the tunnels and of the ingresses.
 _POLL_S = 5.0
-#: Seconds between two looks for silent members. Only those make the voters send probes.
+#: Seconds between two looks for silent members.
 _MEMBERS_POLL_S = 2.0
+#: Seconds between two probes of the links between voters, while all members answer the leader.
+_LINKS_POLL_S = 10.0
 _ANSWER_S = 2.0
 #: Seconds that a voter has to probe the members.
 _PROBES_S = 10.0
@@ -58,16 +67,32 @@ _MEMBERS_MAX = 20
 _HOLD_DOWN_S = 60.0
 
 
+@dataclass(frozen=True, slots=True)
+class _StepDown:
+    is_forced: bool
+
+
+def step_down(system: System, is_forced: bool = False) -> None:
+    """Ask that this host passes the leadership on, if it has it. Repeat the request until it no longer leads.
+
+    Unless it ``is_forced``, this happens only if the successor reaches every member that this host does.
+    """
+    if (monitor := system.find("reach")) is not None:
+        monitor.tell(_StepDown(is_forced))
+
+
 class ReachMonitor(LeaderActor):
     """Three tasks poll the voters, the tunnels and the ingresses, and rounds store what they have found."""
 
-    PREFIXES = (REACH, MACHINES, ALIVE, STALLS, CONFIG, SUBNETS, SERVING, STEERING, FLOATING)
+    PREFIXES = (REACH, MACHINES, ALIVE, ORDERS, STALLS, CONFIG, SUBNETS, SERVING, STEERING, FLOATING)
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Ref, router: Router) -> None:
         super().__init__(ports, raft_ref)
         self._machine = machine
         self._router = router
         self._transferred_at = -math.inf
+        self._links_probed_at = -math.inf
+        self._is_stepping_down = False
         self._polled_term = 0
         self._is_upgraded: bool | None = None
         self._adopt({})
@@ -76,6 +101,8 @@ class ReachMonitor(LeaderActor):
         """Begin with the findings of the previous leader, apart from those about its own links."""
         self._partly_heard: dict[str, Reach] = {}
         self._better_leaders: set[str] = set()
+        links = [(voter, peer) for voter, reach in stored.items() for peer in reach.broken_links if voter < peer]
+        self._links = voters.Links(links)
         self._tunnels = Tunnels(
             (machine, peer) for machine, reach in stored.items() for peer in reach.broken_tunnels if machine < peer
         )
@@ -92,6 +119,11 @@ class ReachMonitor(LeaderActor):
         """Leave it to the next poll to begin a round."""
         if key.startswith(MACHINES):
             self._is_upgraded = None
+
+    def metrics(self) -> Iterator[Sample]:
+        """Yield the number of broken links between voters, on the leader."""
+        if self.active:
+            yield Sample("argosy_raft_broken_links", len(self._links.confirmed))
 
     # -- storing the evidence --------------------------------------------------------------------
 
@@ -118,6 +150,7 @@ class ReachMonitor(LeaderActor):
         names = {machine: record.name for machine in broken if (record := self._record(machine)) is not None}
         avoided = worse_ends(broken)
         better = self._ingresses.better()
+        links = self._links.peers()
         yielders = yielding(self._steered_ingresses(), better)
         return {
             machine: replace(
@@ -126,8 +159,9 @@ class ReachMonitor(LeaderActor):
                 is_avoided=machine in avoided,
                 better_ingresses=tuple(better.get(machine, ())),
                 yields_address=machine in yielders,
+                broken_links=tuple(links.get(machine, ())),
             )
-            for machine in sorted({*self._partly_heard, *broken, *better})
+            for machine in sorted({*self._partly_heard, *broken, *better, *links})
         }
 
     def _may_store(self) -> bool:
@@ -178,12 +212,27 @@ class ReachMonitor(LeaderActor):
 
     # -- voters ----------------------------------------------------------------------------------
 
-    async def _poll_voters(self) -> None:
+    async def _status(self) -> ReplicaStatus | None:
         try:
             status: ReplicaStatus = await self.ask(self.raft_ref, Status(), _ANSWER_S)
         except Exception:  # The replica is busy or restarting.
+            return None
+        return status
+
+    async def _poll_voters(self) -> None:
+        status = await self._status()
+        if status is None:
             return
-        unheard = await self._probe_members(status)
+        heard = {*status.active, self._machine}
+        members = [*status.voters, *sorted(status.learners, key=heard.__contains__)][:_MEMBERS_MAX]
+        unheard: voters.Unheard = {}
+        if not heard.issuperset(members):
+            unheard = await self._probe(status, members)
+            self._links.note(status.voters, unheard)
+        elif self.now() >= self._links_probed_at + _LINKS_POLL_S:
+            self._links_probed_at = self.now()
+            has_links = len(status.voters) > 2 and not status.external  # The leader is one end of any other link.
+            self._links.note(status.voters, await self._probe(status, status.voters) if has_links else {})
         self._partly_heard = {
             member: Reach(
                 heard_by=tuple(sorted(map(status.name_of, witnesses))),
@@ -200,19 +249,37 @@ class ReachMonitor(LeaderActor):
             logger.warning("no path to %s: transferring leadership to %s", missed, status.name_of(successor))
             self.raft_ref.tell(TransferLeadership(successor))
 
-    async def _probe_members(self, status: ReplicaStatus) -> voters.Unheard:
-        """Ask the voters whom they do not reach, if a member is silent and there is another voter to ask."""
-        heard = {*status.active, self._machine}
-        members = [*status.voters, *sorted(status.learners, key=heard.__contains__)][:_MEMBERS_MAX]
-        asked = [voter for voter in status.voters if voter in heard]
-        if heard.issuperset(members) or len(asked) < 2:
+    async def _probe(self, status: ReplicaStatus, members: list[str]) -> voters.Unheard:
+        """Ask the voters that answer which members they do not reach, if there is another voter to ask."""
+        asked = [voter for voter in status.voters if voter in status.active or voter == self._machine]
+        if len(asked) < 2:
             return {}
         question = trouble_verbs.PROBE_HERE(machines=tuple(members))
         return await self._ask_each(dict.fromkeys(asked, question), set[str], _PROBES_S)
 
+    @handles(_StepDown)
+    async def _on_step_down(self, message: _StepDown) -> None:
+        """Probe afresh, because the stored evidence lags behind a link that has just broken."""
+        if self._is_stepping_down or not self.active:
+            return
+        self._is_stepping_down = True
+        try:
+            status = await self._status()
+            if status is None:
+                return
+            unheard = await self._probe(status, [self._machine, *status.active][:_MEMBERS_MAX])
+            successors = sorted(filter(self._can_lead, voters.successors(self._machine, unheard)))
+            if successors or message.is_forced:
+                successor = max(successors, key=lambda voter: status.match.get(voter, 0), default="")
+                self.raft_ref.tell(TransferLeadership(successor))
+        finally:
+            self._is_stepping_down = False
+
     def _can_lead(self, voter: str) -> bool:
+        """A voter that is about to reboot would have to pass the leadership on again."""
         record = self._working(voter)
-        return record is not None and not record.cannot_write
+        is_updating = orders(self.items(ORDERS).get(key_of(ORDERS, voter))).is_updating
+        return record is not None and not record.cannot_write and not is_updating
 
     # -- tunnels ---------------------------------------------------------------------------------
 

@@ -15,7 +15,8 @@ from brain.store import Item
 from fleet.cluster import voters
 from fleet.cluster.failure_domains import Location
 from fleet.cluster.voters import Change, Member
-from fleet.records import BY_UPDATER, ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
+from fleet.reach.records import REACH
+from fleet.records import ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
 from fleet.retirement.records import RETIREMENT, Phase
 from fleet.version import KNOWS_SITES, lacking
 from transport.router import Router
@@ -24,6 +25,7 @@ from ..operator.verbs.trouble import PROBE_HERE
 from ..ports import Ports
 from ..replica.membership import CAUGHT_UP_ENTRIES
 from ..replica.messages import ChangeConfig, ReplicaStatus, Status
+from ..stored_verdicts import broken_links
 from .inventory import orders
 from .leader_actor import LeaderActor, Round
 from .retirements import running_retirement
@@ -36,7 +38,7 @@ POLL_S = 0.5
 AGAIN_S = 2.0
 #: Seconds within which a standby must have reached the voters.
 _PROBE_S = 5.0
-#: Seconds for which a standby that does not reach all voters is passed over in swaps.
+#: Seconds for which a standby that does not reach all voters is passed over.
 _PASSED_OVER_S = 60.0
 
 
@@ -48,15 +50,14 @@ def size_of(items: Mapping[bytes, Item]) -> int:
 
 def _is_dependable(record: MachineRecord, order: Orders) -> bool:
     """Return whether a machine stores entries, and is not about to reboot or retire."""
-    is_updating = order.rebooting is not None or (order.drain is not None and order.drain.by == BY_UPDATER)
-    return not (record.cannot_write or record.shuts_down or order.is_retiring or is_updating)
+    return not (record.cannot_write or record.shuts_down or order.is_retiring or order.is_updating)
 
 
 class VoterManager(LeaderActor):
     """Promotes and demotes machines, so that the cluster keeps its number of voters."""
 
     reported_as = "Electorate"
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES, ORDERS, RETIREMENT)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES, ORDERS, RETIREMENT, REACH)
     gather_s = POLL_S
 
     def __init__(self, ports: Ports, raft_ref: Any, router: Router | None = None) -> None:
@@ -81,7 +82,8 @@ class VoterManager(LeaderActor):
         except Exception:  # the replica is busy or restarting
             return Round(again_s=POLL_S)
         if (status.role, status.term) == ("leader", self.term) and self.may_decide and not status.external:
-            change = voters.next_change(self._members(status), status.id, size_of(self.items(ELECTORATE)))
+            links = broken_links(status.voters, lambda prefix, key: self.items(prefix).get(key))
+            change = voters.next_change(self._members(status), status.id, size_of(self.items(ELECTORATE)), links)
             is_probed = change == self._probed
             self._probed = None
             if change is not None and change.instead_of in status.active and not is_probed:
@@ -91,8 +93,9 @@ class VoterManager(LeaderActor):
         return Round(again_s=POLL_S)
 
     async def _probe(self, swap: Change, status: ReplicaStatus) -> None:
-        """A working voter gives way only to a standby that reaches the others, as one behind NAT may not."""
-        if await self._reaches(swap.member, [voter for voter in status.voters if voter != swap.instead_of]):
+        """A voter that answers gives way only to a standby that reaches the others, as one behind NAT may not."""
+        others = {*status.active, status.id}.intersection(status.voters) - {swap.instead_of}
+        if await self._reaches(swap.member, sorted(others)):
             self._probed = swap
         else:
             logger.info("votes: %s gets no vote, because it does not reach all voters", status.name_of(swap.member))
@@ -120,12 +123,13 @@ class VoterManager(LeaderActor):
             logger.info("votes: %s", about)
 
     def _members(self, status: ReplicaStatus) -> list[Member]:
-        """The members, with how long each has been silent and whether it may get a vote."""
+        """The members, with how long each has been silent or unable to write, and whether it may get a vote."""
         now = self.now()
-        heard = {*status.active, status.id}
+        records = self._records(status)
+        unable = {member for member, record in records.items() if record.cannot_write}
+        heard = {*status.active} - unable | {status.id}
         self._silent_since = {member: since for member, since in self._silent_since.items() if member not in heard}
         self._heard_since = {member: self._heard_since.get(member, now) for member in heard}
-        records = self._records(status)
         knows_sites = not lacking(KNOWS_SITES, records.values())
         leaving = self._leaving_member()
         members = []
@@ -146,7 +150,7 @@ class VoterManager(LeaderActor):
                     id=member,
                     votes=votes,
                     silent_s=silent_s,
-                    is_ready=has_log and not record.cannot_write,
+                    is_ready=has_log and heard_s >= 0,
                     location=Location.of(order.merged(record.metadata)) if knows_sites else Location(),
                     is_steady=heard_s >= voters.STEADY_S and not leaving and _is_dependable(record, order),
                 )

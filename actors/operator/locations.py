@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from fleet.cluster.failure_domains import Domain, Location, domains_of
 from fleet.records import MACHINES, ORDERS, MachineRecord, name_in
 
@@ -33,7 +35,7 @@ class Locations:
             self._known[machine] = Location.of(self._fleet.orders(machine).merged(record.metadata))
         return self._known[machine]
 
-    def domains(self) -> list[Domain]:
-        """Return the cluster's sites and providers, if it has several."""
+    def domains(self, without: Collection[str] = ()) -> list[Domain]:
+        """Return the cluster's sites and providers, if it has several ``without`` some machines."""
         machines = (name_in(MACHINES, key) for key in self._fleet.items(MACHINES))
-        return domains_of({machine: self.of(machine) for machine in machines})
+        return domains_of({machine: self.of(machine) for machine in machines if machine not in without})

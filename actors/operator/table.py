@@ -110,7 +110,7 @@ from .commands.volume import (
     volume_storage,
     volumes,
 )
-from .troubles import distances, own_proxies, volatile_paths, watches
+from .troubles import _costs, distances, own_proxies, volatile_paths, watches
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
@@ -420,6 +420,7 @@ _ROWS = (
     _define(cluster_verbs.RAFT_STATUS, LOOK, cluster.show_raft),
     _define(cluster_verbs.STALL_GRACE, ADMINISTER, stalls.stall_grace, only_shows=lambda args: args.grace_s is None),
     _define(cluster_verbs.RELEASE_BRAKE, ADMINISTER, brake.release),
+    _define(cluster_verbs.COSTS, ADMINISTER, _costs.of_change, is_logged=False),
     _define(cluster_verbs.VOTERS, ADMINISTER, members.voters, only_shows=lambda args: not args.size),
     _define(
         cluster_verbs.HISTORY,
@@ -518,6 +519,7 @@ _ROWS = (
     _define(lock.STATUS, LOOK, locks.show),
     _define(lock.ACQUIRE, ADMINISTER, locks.acquire),
     _define(lock.RELEASE, ADMINISTER, locks.release),
+    _define(lock.ALLOW, ADMINISTER, locks.allow),
     _define(lock.SET_MAX, ADMINISTER, locks.set_max),
     _define(kv.GET, ADMINISTER, keys.get, is_logged=False),
     _define(kv.LIST, ADMINISTER, keys.list_keys, is_logged=False),

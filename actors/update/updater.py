@@ -31,10 +31,11 @@ from kernel.errors import Failed
 from metrics.sample import Sample
 from transport.router import Router
 
+from ..leader.reach_monitor import step_down
 from ..lock_manager import Claim
 from ..machine import Identity
 from ..ports import Ports
-from ..replica.messages import ReplicaError, TransferLeadership
+from ..replica.messages import ReplicaError
 from ..storage.ceph_version import installed_ceph, probes_after_commit, probes_of_trial
 from ..store_client import StoreClient
 from .chunks import in_slots
@@ -399,7 +400,7 @@ class Updater(StoreClient):
         await self._return(facts)
 
     async def _transfer(self, _: Facts) -> None:
-        self.raft_ref.tell(TransferLeadership())
+        step_down(self.system, is_forced=True)
 
     async def _reboot(self, facts: Facts) -> None:
         """Reboot into the inactive slot."""

@@ -18,6 +18,7 @@ from ..output.show import Answer, ColumnsOf, Table
 from ..session import USAGE, ClientSession, die
 from ..usage.durations import Duration
 from . import complete
+from ._costs import warn_of_costs
 from .lazy import LazyGroup
 from .machine import machine_remove
 from .options import answers, lists, pass_session
@@ -108,6 +109,7 @@ def cluster_status(session: ClientSession) -> Answer:
     if status.authority_end:  # an older host may leave it out
         parts.append(f"the cluster's authority ends {show.day(status.authority_end)}; its successor is ready before")
     parts += show.problems([(row.machine, row.text) for row in status.problems])
+    parts += [show.cell(f"the voters {one} and {other} cannot reach each other") for one, other in status.broken_links]
     differing = status.drift
     parts += [show.cell(f"machine {row.machine} {row.reason}") for row in differing[:DRIFT_SHOWN]]
     if len(differing) > DRIFT_SHOWN:
@@ -140,8 +142,11 @@ def cluster_remove(context: click.Context, name: str, yes: bool = False) -> None
 def cluster_voters(session: ClientSession, size: int | None) -> Answer:
     """Show the voters, or set their number.
 
-    SIZE is 1, 3, 5, 7 or 9. Additional members are standbys, which replace lost voters.
+    SIZE is 1, 3, 5, 7 or 9. Additional members are standbys, which replace voters that are lost or cannot write.
+    The command warns of each loss that applications will no longer survive.
     """
+    if size is not None:
+        warn_of_costs(session, voters=size)
     reply = session.fetch_reply(cluster_verbs.VOTERS.query(size=size))
     members = reply.value
     return Answer(

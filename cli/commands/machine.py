@@ -14,6 +14,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
+from ._costs import warn_of_costs
 from ._site_outages import warn_of_outages
 from .lazy import LazyGroup
 from .options import answers, lists, no_block_option, pass_session
@@ -135,8 +136,8 @@ def machine_retire(
 def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = False) -> None:
     """Remove a lost or drained machine from the cluster permanently.
 
-    The command first names the volumes of which the machine has the only copy. The machine stops its units when it
-    learns of its removal, and keeps their data.
+    The command first names the volumes of which the machine has the only copy, and the losses that applications will
+    no longer survive. The machine stops its units when it learns of its removal, and keeps their data.
 
     A drained machine that is running hands over its vote first. If it still has volumes, use `machine retire`.
     """
@@ -148,6 +149,8 @@ def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = F
         retirement.remove_drained(session, found.id)
         click.echo(removed)
         return
+    if force or found.state not in ("ready", "draining", "quarantined"):  # Otherwise the removal is refused.
+        warn_of_costs(session, without=found.id)
     _warn_of_lost_volumes(session, found.name, force, yes)
     session.call(machine_verbs.REMOVE(machine=found.id, force=force))
     click.echo(removed)

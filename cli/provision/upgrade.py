@@ -308,7 +308,10 @@ class Upgrade:
         status = self._fetch(cluster_verbs.STATUS.query())
         voters = [one.id for one in status.members if one.role != "learner"]
         is_needed = machine in voters and len(voters) >= GUARDED_VOTERS_MIN and status.quorum_margin < 1
-        return "the quorum needs it; 'argosy cluster status' shows the missing voters" if is_needed else ""
+        is_missing = any(one.state != "active" or one.cannot_write for one in status.members if one.id in voters)
+        return (
+            "the quorum needs it; 'argosy cluster status' shows the missing voters" if is_needed and is_missing else ""
+        )
 
     def _observe(self, machine: str) -> tuple[list[str], bool, dict[str, bool]]:
         row = self._fetch(machine_verbs.SHOW.query(machine=machine))

@@ -1,8 +1,8 @@
 """Decides which machine is promoted to a voter next, or demoted.
 
 Three voters as soon as three machines may vote, then an odd number up to the configured size: a
-fourth voter alone would only enlarge the quorum.  A voter that stays lost is replaced by a machine
-without a vote.  Votes are spread so that the quorum survives the loss of a site, if it can.
+fourth voter alone would only enlarge the quorum.  A voter that stays lost, or unable to write, is replaced
+by a machine without a vote.  Votes are spread so that the quorum survives the loss of a site, if it can.
 One change at a time.  Pure.
 """
 
@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from ._quorum import Link, Votes
 from .failure_domains import Location
 from .vote_spread import VoteSpread
 
@@ -32,7 +33,7 @@ class Member:
 
     id: str
     votes: bool
-    #: seconds since the leader last heard from it; 0 while it responds
+    #: seconds for which it has not answered the leader, or could not write; 0 while it works
     silent_s: float = 0.0
     #: of a learner: whether it may be promoted, and has caught up with the log
     is_ready: bool = False
@@ -49,7 +50,9 @@ class Change(NamedTuple):
     instead_of: str = ""
 
 
-def next_change(members: Iterable[Member], leader: str, size: int) -> Change | None:
+def next_change(
+    members: Iterable[Member], leader: str, size: int, broken_links: frozenset[Link] = frozenset()
+) -> Change | None:
     """The next change; None if there is nothing to do, or nothing that can be done."""
     known = sorted(members, key=lambda member: member.id)
     voters = [member for member in known if member.votes]
@@ -57,7 +60,7 @@ def next_change(members: Iterable[Member], leader: str, size: int) -> Change | N
     lost = [member for member in voters if member.silent_s >= REPLACE_S]
     count = len(voters)
     if count > size:
-        return Change("demote", _most_dispensable(voters, leader, _attainable(voters, size)).id)
+        return Change("demote", _most_dispensable(voters, leader, _attainable(voters, size), broken_links).id)
     if not ready:
         return None
     if lost:
@@ -75,6 +78,21 @@ def next_change(members: Iterable[Member], leader: str, size: int) -> Change | N
     return _best_swap(voters, [member for member in ready if member.is_steady], leader)
 
 
+def settled(votes: Votes, leader: str, size: int) -> Votes:
+    """Return the votes once all changes have been made that need no lost voter to be replaced."""
+    while not votes.is_external:
+        members = [
+            Member(member, member in votes.voters, 0.0 if member in votes.working else STEADY_S, True, location)
+            for member, location in votes.members.items()
+        ]
+        change = next_change(members, leader, size, votes.broken_links)
+        if change is None:
+            break
+        voters = votes.voters - {change.member} if change.verb == "demote" else votes.voters | {change.member}
+        votes = votes._replace(voters=voters - {change.instead_of})
+    return votes
+
+
 def _attainable(members: list[Member], size: int) -> VoteSpread:
     return VoteSpread.attainable([member.location for member in members], size)
 
@@ -87,9 +105,14 @@ def _best_addition(voters: list[Member], ready: list[Member], spread: VoteSpread
     return min(ready, key=lambda member: _excess([*voters, member], spread))
 
 
-def _most_dispensable(voters: list[Member], leader: str, spread: VoteSpread) -> Member:
-    others = [member for member in reversed(voters) if member.id != leader]
-    return min(others, key=lambda member: (-member.silent_s, _excess(voters, spread, without=member.id)))
+def _most_dispensable(voters: list[Member], leader: str, spread: VoteSpread, broken_links: frozenset[Link]) -> Member:
+    working = frozenset(member.id for member in voters if not member.silent_s)
+    votes = Votes({}, frozenset(member.id for member in voters), working, broken_links=broken_links)
+
+    def cost(member: Member) -> tuple[float, tuple[int, int], int]:
+        return -member.silent_s, _excess(voters, spread, without=member.id), -votes.removing(member.id).margin
+
+    return min((member for member in reversed(voters) if member.id != leader), key=cost)
 
 
 def _best_swap(voters: list[Member], ready: list[Member], leader: str) -> Change | None:

@@ -33,3 +33,11 @@ class Debouncer:
         """Forget all other pairs."""
         self.confirmed = {pair for pair in self.confirmed if is_kept(*pair)}
         self._contradictions = {pair: count for pair, count in self._contradictions.items() if is_kept(*pair)}
+
+    def peers(self) -> dict[str, list[str]]:
+        """Return the other ends of each machine's confirmed pairs."""
+        peers: dict[str, list[str]] = {}
+        for one, other in sorted(self.confirmed):
+            peers.setdefault(one, []).append(other)
+            peers.setdefault(other, []).append(one)
+        return peers

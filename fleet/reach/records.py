@@ -23,6 +23,8 @@ class Reach(Record, frozen=True, omit_defaults=True):
     better_ingresses: tuple[str, ...] = ()
     #: Whether its keepalived should leave the floating address to those.
     yields_address: bool = False
+    #: If it votes, the ids of the voters that answer the leader, but have no connection with it.
+    broken_links: tuple[str, ...] = ()
 
 
 INTACT = Reach()

@@ -55,11 +55,7 @@ class Tunnels:
 
     def broken(self) -> dict[str, list[str]]:
         """Return the peers to which each machine's tunnel is broken."""
-        peers: dict[str, list[str]] = {}
-        for one, other in sorted(self._broken.confirmed):
-            peers.setdefault(one, []).append(other)
-            peers.setdefault(other, []).append(one)
-        return peers
+        return self._broken.peers()
 
 
 def worse_ends(broken: Mapping[str, Sequence[str]]) -> set[str]:

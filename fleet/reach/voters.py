@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
+from itertools import combinations
+
+from .debounce import Debouncer, Pair
 
 #: By voter, the members that do not answer it.
 Unheard = Mapping[str, AbstractSet[str]]
@@ -24,3 +27,21 @@ def better_leaders(leader: str, unheard: Unheard) -> set[str]:
     if not witnesses(leader, unheard):
         return set()
     return {voter for voter in unheard if all(unheard[voter] <= theirs for theirs in unheard.values())}
+
+
+def successors(leader: str, unheard: Unheard) -> set[str]:
+    """Return the other voters that reach every member that the leader does, so that none would hand back to it."""
+    return {voter for voter in unheard if voter != leader and unheard[voter] <= unheard.get(leader, set())}
+
+
+class Links(Debouncer):
+    """The leader's knowledge of the links between voters. Each pair is in the order of its ids."""
+
+    def __init__(self, broken: Iterable[Pair] = ()) -> None:
+        super().__init__(broken, to_confirm=2, to_clear=1)
+
+    def note(self, voters: Collection[str], unheard: Unheard) -> None:
+        """Note a probe. It proves something only about two voters that have both answered, and so are not just slow."""
+        self.retain(lambda one, other: one in voters and other in voters)
+        for one, other in combinations(sorted(unheard), 2):
+            self.observe((one, other), other in unheard[one] or one in unheard[other])

@@ -187,6 +187,8 @@ class Orders(Record, frozen=True):
     request: DrainRequest | None = None  # of its updater
     clearance: Clearance | None = None  # only the leader changes it
     quarantine: Quarantine | UnsetType = UNSET
+    #: Until then, in seconds since 1970, it may reboot although a full disk or a broken link would cost the quorum.
+    may_reboot_until: float | UnsetType = UNSET
 
     @property
     def is_drain_held(self) -> bool:
@@ -201,6 +203,11 @@ class Orders(Record, frozen=True):
         if self.drain is not None or self.turn is None or self.turn.is_over:
             return False
         return self.turn.has_stopped_units and bool(self.turn.deadline)
+
+    @property
+    def is_updating(self) -> bool:
+        """Whether its updater is draining or rebooting it."""
+        return self.rebooting is not None or (self.drain is not None and self.drain.by == BY_UPDATER)
 
     @property
     def is_retiring(self) -> bool:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import zlib
 from enum import StrEnum
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ..records import Drain, Record
 
@@ -14,6 +16,8 @@ RETIREMENT = b"/_argosy/retirement"
 NAMED_MAX = 1_000
 #: Seconds without progress after which a retirement is reported as a problem. It still goes on.
 STALLED_S = 1800.0
+#: The number of activities that a retirement remembers, in order to notice that it goes round in circles.
+_STEPS_MAX = 100
 
 
 class Phase(StrEnum):
@@ -55,10 +59,22 @@ class Retirement(Record, frozen=True, kw_only=True):
     services: tuple[str, ...] = ()
     #: The ID of the last volume operation that the retirement has begun.
     operation: str = ""
+    #: The checksums of its latest activities.
+    steps: tuple[int, ...] = ()
+    #: Since when it has only returned to earlier activities, or 0 if it has advanced since.
+    repeats_since: float = 0.0
+
+    def at_step(self, phase: Phase, activity: str, now: float) -> Retirement:
+        """Return the retirement once it has begun another activity. One that it has had before is no progress."""
+        following = replace(self, phase=phase, activity=activity, since=now)
+        step = zlib.crc32(activity.encode())
+        if step in self.steps:
+            return replace(following, repeats_since=self.repeats_since or now)
+        return replace(following, steps=(*self.steps, step)[-_STEPS_MAX:], repeats_since=0.0)
 
     def is_stalled(self, now: float) -> bool:
         """Return whether the retirement is running, but has made no progress for a long time."""
-        return not self.phase.is_over and now - self.since >= STALLED_S
+        return not self.phase.is_over and now - (self.repeats_since or self.since) >= STALLED_S
 
 
 class Blocker(Struct, frozen=True):

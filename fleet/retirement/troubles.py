@@ -12,6 +12,7 @@ def of_retirement(retirement: Retirement, now: float) -> list[Trouble]:
     if not has_failed and not retirement.is_stalled(now):
         return []
     name = retirement.name
+    is_repeating = not has_failed and 0 < retirement.repeats_since < retirement.since
     trouble = Trouble(
         id=id_of(Kind.MACHINE_PROBLEM, retirement.machine, "retirement"),
         kind=Kind.MACHINE_PROBLEM,
@@ -20,8 +21,8 @@ def of_retirement(retirement: Retirement, now: float) -> list[Trouble]:
         name=name,
         machine=name,
         summary=f"the retirement of {name} has {'failed' if has_failed else 'stalled'}",
-        reason=retirement.activity,
-        since=retirement.since,
+        reason=f"it keeps repeating its steps: {retirement.activity}" if is_repeating else retirement.activity,
+        since=retirement.repeats_since if is_repeating else retirement.since,
         remedy=f"Keep {name} running. Give up with '{argosy('machine', 'undrain', name)}', or fix the cause and resume",
         fix=argosy("machine", "retire", name),
     )

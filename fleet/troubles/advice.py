@@ -14,7 +14,7 @@ from ..records import MachineRecord, Role
 from ..sizes import format_size
 from ..updates import drift
 from ..version import is_older
-from .broken_paths import REPAIR_LINK
+from .broken_paths import REPAIR_LINK, REPAIR_LINK_OF_VOTERS
 from .equipment import NEW_MACHINE, NO_EQUIPMENT, OPEN_PORTS, Equipment
 from .machines import REGAIN_QUORUM, RESTART_HOST
 from .production import REPOSITORY
@@ -43,6 +43,7 @@ class Voters(NamedTuple):
     silent: Sequence[str]  # voters that do not answer
     unable: Sequence[str]  # voters that answer, and cannot write
     standby: Sequence[str]  # members without a vote that answer
+    broken_links: Sequence[tuple[str, str]] = ()
 
 
 def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequence[str] = ()) -> list[Problem]:
@@ -58,6 +59,7 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
     causes = [
         f"{some(names)}: {what}" for names, what in ((silent, "not responding"), (unable, "cannot write")) if names
     ]
+    causes += [f"{one} cannot reach {other}" for one, other in voters.broken_links]
     reason = f"{count - len(silent) - len(unable)} of {count} voters are working ({'; '.join(causes)})"
     noun = "voter" if count == 1 else "voters"
     problem = Problem(
@@ -87,6 +89,8 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
     if silent:
         fix = f"{argosy('machine', 'remove', silent[0])} && {equipment.add_machines()}"
         return [replace(problem, remedy=f"Start {silent[0]}; if it is permanently lost, replace it", fix=fix)]
+    if voters.broken_links:
+        return [replace(problem, remedy=REPAIR_LINK_OF_VOTERS, fix=argosy("cluster", "status"))]
     if count + len(voters.standby) >= FIRST_VOTERS > count:
         fix = argosy("cluster", "voters", str(FIRST_VOTERS))
         return [replace(problem, remedy="Promote standby machines to voters", fix=fix)]

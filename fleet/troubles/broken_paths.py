@@ -7,6 +7,7 @@ from ..reach.records import Reach
 from .report import some
 
 REPAIR_LINK = "Do not remove the machine or restore its data. Check the routes and firewalls between it and the voters"
+REPAIR_LINK_OF_VOTERS = "Check the routes and firewalls between these voters. To see their addresses"
 REPAIR_TUNNEL = (
     "Allow the private network's UDP port between these machines. If both are behind NAT, forward that port to one of "
     "them, and set its public-address"

@@ -137,6 +137,9 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
         )
     if summary == ProblemCode.LINK_BROKEN:
         return replace(found, remedy=broken_paths.REPAIR_LINK, fix=argosy("cluster", "status"))
+    if summary == ProblemCode.REBOOT_WAITS:
+        remedy = "Repair the voter or the link, and the reboot goes ahead. To see them"
+        return replace(found, remedy=remedy, fix=argosy("cluster", "status"), severity=Severity.WARNING)
     if summary == ProblemCode.TUNNEL_BROKEN:
         fix = argosy("network", "check")
         return replace(found, remedy=broken_paths.REPAIR_TUNNEL, fix=fix, severity=Severity.WARNING)

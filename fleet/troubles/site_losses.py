@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Literal, NamedTuple
+from typing import Literal
 
-from ..cluster.failure_domains import Domain, Level, Location
+from ..cluster._quorum import Votes
+from ..cluster.failure_domains import Domain, Level
 from ..cluster.vote_spread import VoteSpread
 from ..cluster.voters import VOTERS_ACCEPTED
 from ..unitfile.limits import shortened
@@ -13,21 +14,13 @@ from .equipment import Equipment
 from .survival import DomainSurvival, Obstacle, ObstacleKind, Survival
 from .trouble import argosy
 
+#: The remedy for a quorum that voters or links which do not work have weakened.
+REPAIR = "Repair that. To see how"
 #: The most obstacles and reasons in an answer.
 _OBSTACLES_MAX = 100
 _REASONS_MAX = 10
 #: With such an obstacle to the loss of a machine, another of its kind would only repeat the advice.
 _OF_THE_CLUSTER = (ObstacleKind.STORAGE, ObstacleKind.INGRESS)
-
-
-class Votes(NamedTuple):
-    """The machines that may vote, those that do, and those of them that work."""
-
-    members: Mapping[str, Location]
-    voters: frozenset[str]
-    working: frozenset[str]
-    #: An external store has the quorum, and the voters are the hosts that may lead.
-    is_external: bool = False
 
 
 def add_machine(level: Level, equipment: Equipment) -> str:
@@ -36,14 +29,16 @@ def add_machine(level: Level, equipment: Equipment) -> str:
 
 
 def of_quorum(domain: Domain, votes: Votes, equipment: Equipment) -> list[Obstacle]:
-    """Return an obstacle unless the voters outside a domain are a majority."""
-    remaining = len(votes.working - domain.machines)
-    if votes.is_external and remaining:
+    """Return an obstacle unless the voters outside a domain form a quorum."""
+    remaining = votes.without(domain.machines)
+    if remaining.has_quorum and votes.is_external:
         reason = "Argosy does not know where the members of the external store are"
         return [Obstacle(ObstacleKind.QUORUM, "", reason, "Check that no site has half of them", is_certain=False)]
-    if 2 * remaining > len(votes.voters):
+    if remaining.has_quorum:
         return []
-    reason = f"without {domain}, {remaining} of {len(votes.voters)} votes would remain, which is no quorum"
+    reason = f"without {domain}, {remaining.reached} of {len(votes.voters)} votes would remain, which is no quorum"
+    if len(votes.voters - domain.machines) >= votes.needed:
+        return [Obstacle(ObstacleKind.QUORUM, "", f"{reason}, because {remaining.causes()}", REPAIR, argosy("doctor"))]
     return [Obstacle(ObstacleKind.QUORUM, "", reason, *_quorum_advice(domain, votes, equipment))]
 
 

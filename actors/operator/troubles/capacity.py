@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from fleet.cluster.failure_domains import Domain
-from fleet.scheduling.footprints import limit_of, service_of
+from fleet.scheduling.footprints import service_of
 from fleet.scheduling.load import holds_room
 from fleet.scheduling.placement import Placements
 from fleet.scheduling.preemption import PREEMPT_BY, eviction_priority
-from fleet.scheduling.reserve import Evacuation, find_stranded, has_ample_room
+from fleet.scheduling.reserve import Evacuation, has_ample_room
 from fleet.scheduling.trial import Trial
-from fleet.troubles.equipment import NO_EQUIPMENT
-from fleet.troubles.report import some
+from fleet.troubles._absence import Facts, Machine, judge, obstacles
+from fleet.troubles._room import Room
 from fleet.troubles.survival import Obstacle, ObstacleKind
 from fleet.troubles.trouble import argosy
 
@@ -21,8 +21,7 @@ from ...pace import Pace
 
 #: The most units that are moved on trial for one answer.
 _MOVED_MAX = 2_000
-_ADD_MACHINE = NO_EQUIPMENT.add_machines()
-_MAKE_ROOM = "Make room on another machine, or add one"
+_ONLY_ROOM = Facts()
 
 
 @dataclass(slots=True)
@@ -60,34 +59,29 @@ class CapacityCheck:
             return unchecked(f"more than {_MOVED_MAX:,} of its units are waiting for a machine")
         with Trial(state) as trial:
             await self._play(trial.place(state.units[unit] for unit in waiting))
-            obstacles = await self._stranded(trial, "even now")
-            result = Capacity(obstacles, is_checked=True) if obstacles else await self._play_losses()
+            found = await self._play(Room(state, self._services).now(trial))
+            result = Capacity(found, is_checked=True) if found else await self._play_losses()
         if result.is_checked:
             result.judged = set(self._services)
         return result
 
-    async def without(self, domain: Domain) -> list[Obstacle]:
-        """Return the worst harm that the loss of a whole site or provider would do to the application, if any."""
+    async def without(self, domain: Domain, facts: Facts = _ONLY_ROOM, older: Sequence[str] = ()) -> list[Obstacle]:
+        """Judge the loss of a whole site or provider. ``older`` names the voters that never release the brake."""
         state = self._state
-        lost = sorted(domain.machines.intersection(state.machines))
         waiting = self._services.keys() - state.where.keys()
-        if len(waiting) + sum(len(state.on.get(machine, ())) for machine in lost) > _MOVED_MAX:
-            return unchecked(f"{domain} runs more than {_MOVED_MAX:,} units").obstacles
+        if len(waiting) + sum(len(state.on.get(machine, ())) for machine in domain.machines) > _MOVED_MAX:
+            return obstacles(facts, domain) + unchecked(f"{domain} runs more than {_MOVED_MAX:,} units").obstacles
         with Trial(state) as trial:
             await self._play(trial.place(state.units[unit] for unit in waiting))
-            return await self._play_loss(lost, f"without {domain}")
+            return await self._play(judge(facts._replace(room=Room(state, self._services, older)), domain))
 
-    async def _play_loss(self, machines: list[str], when: str) -> list[Obstacle]:
-        """Return at most one obstacle, preferably a certain one."""
-        with Trial(self._state) as trial:
-            await self._play(trial.lose(machines))
-            found = await self._stranded(trial, when) or list(self._overloads(trial, when))
-            found += self._in_quarantine(trial, when)
-        return sorted(found, key=lambda obstacle: not obstacle.is_certain)[:1]
-
-    async def _play(self, steps: Iterator[None]) -> None:
-        for _ in steps:
+    async def _play(self, steps: Iterator[Obstacle | None]) -> list[Obstacle]:
+        found = []
+        for obstacle in steps:
+            if obstacle is not None:
+                found.append(obstacle)
             await self._pace.count(len(self._state.machines))
+        return found
 
     async def _play_losses(self) -> Capacity:
         state = self._state
@@ -95,6 +89,7 @@ class CapacityCheck:
         tight = await self._with_little_room({*self._services, *await self._rivals()})
         heavy = await self._with_much_memory(hosts)
         result = Capacity(is_checked=True, is_memory_checked=self._is_measured())
+        facts = Facts(room=Room(state, self._services))
         moved = 0
         for machine in sorted(tight | heavy, key=lambda key: (key not in tight, key not in hosts, key)):
             moved += len(state.on.get(machine, ()))
@@ -103,7 +98,7 @@ class CapacityCheck:
             if moved > _MOVED_MAX:
                 result.is_memory_checked = False
                 break
-            found = await self._play_loss([machine], f"without {state.machines[machine].name}")
+            found = await self._play(judge(facts, Machine(machine, state.machines[machine].name)))
             certain = [obstacle for obstacle in found if obstacle.is_certain]
             result.obstacles = (certain or result.obstacles or found)[:1]
             if certain:
@@ -167,58 +162,3 @@ class CapacityCheck:
         least_on_hosts = min(unused[machine] for machine in hosts)
         own = {machine for machine in hosts if state.footprint(machine).claimed > least_anywhere}
         return own.union(machine for machine in unused if state.footprint(machine).used > max(least_on_hosts, 0))
-
-    # -- what a trial shows ------------------------------------------------------------------
-
-    async def _stranded(self, trial: Trial, when: str) -> list[Obstacle]:
-        """Return an obstacle for the first unit that is left without a machine, if there is one."""
-        stranded: dict[str, str] = {}
-        await self._play(find_stranded(trial, self._services, stranded))
-        for unit, why in stranded.items():
-            evicted = f", which {trial.evicted[unit]} would evict" if unit in trial.evicted else ""
-            reason = f"{when}, no machine can run {unit}{evicted}: {why}"
-            return [Obstacle(ObstacleKind.CAPACITY, unit, reason, _MAKE_ROOM, _ADD_MACHINE)]
-        return []
-
-    def _in_quarantine(self, trial: Trial, when: str) -> Iterator[Obstacle]:
-        """Yield an obstacle for each service that would move to a machine on which it may not work."""
-        for unit, machine in trial.targets.items():
-            candidate = self._state.machines[machine]
-            if unit in self._services and candidate.is_quarantined:
-                reason = f"{when}, {unit} would move to {candidate.name}, which is in quarantine"
-                remedy = "Repair that machine. To see what has failed"
-                yield Obstacle(ObstacleKind.CAPACITY, unit, reason, remedy, argosy("doctor"), is_certain=False)
-
-    def _overloads(self, trial: Trial, when: str) -> Iterator[Obstacle]:
-        """Yield an obstacle for each machine of the application that lacks the memory for the units that arrive."""
-        state = self._state
-        arrivals: dict[str, list[str]] = {}
-        for unit, machine in trial.targets.items():
-            arrivals.setdefault(machine, []).append(unit)
-        for machine, arrived in sorted(arrivals.items()):
-            candidate = state.machines[machine]
-            own = [unit for unit in state.on[machine] if unit in self._services]
-            unused = state.unused_memory(candidate)
-            if own and unused < 0:
-                reason = (
-                    f"{when}, {candidate.name} would take over {some(arrived)}, and need "
-                    f"{_rounded(candidate.memory - unused)} of its {_rounded(candidate.memory)} of memory"
-                )
-                yield Obstacle(ObstacleKind.MEMORY, min(own), reason, _MAKE_ROOM, _ADD_MACHINE)
-                continue
-            unmeasured = [unit for unit in arrived if unit in self._services and self._has_only_a_limit(unit)]
-            if unmeasured and sum(limit_of(self._services[unit]) for unit in unmeasured) > unused:
-                reason = (
-                    f"memory was not checked: {when}, the limits of {some(unmeasured)} would exceed the memory that is "
-                    f"left on {candidate.name}, and their use has not been measured"
-                )
-                remedy = "Ask again once they have run for a minute, or set mem_reservation"
-                yield Obstacle(ObstacleKind.MEMORY, min(unmeasured), reason, remedy, is_certain=False)
-
-    def _has_only_a_limit(self, unit: str) -> bool:
-        spec = self._services[unit]
-        return spec.type != "oneshot" and bool(limit_of(spec)) and not self._state.need([spec]).used
-
-
-def _rounded(size: float) -> str:
-    return f"{size / 1024**3:.2f} GiB"

@@ -24,6 +24,7 @@ from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import LARGE_UNITS
 from . import equipment, site_survival, survival
+from ._prospect import Prospect
 
 #: The most applications that are examined, since each takes a look at all machines.
 APPS_MAX = 100
@@ -34,15 +35,33 @@ _CLUSTER = ""
 
 
 async def check(call: Call, findings: Findings) -> None:
-    """Examine the applications whose status the caller may read, because obstacles quote their files."""
+    """Examine the applications, or else the cluster."""
+    names = applications(call)
+    found = await verdicts(call, names)
+    is_large = _is_large(call.fleet)
+    if not names or is_large:
+        with suppress(ArgosyError):  # The quorum was lost just now.
+            found[_CLUSTER] = await site_survival.of_cluster(call)
+    await add(call, findings, {name: verdict.all_obstacles for name, verdict in found.items()})
+    _note_sites(findings, found)
+    unchecked = [name for name in names if name not in found or is_large]
+    if unchecked:
+        findings.skip(Check.UNITS, f"the failover of {some(unchecked)}; 'argosy app status APP' checks it")
+
+
+def applications(call: Call) -> list[str]:
+    """Return the applications whose status the caller may read, because obstacles quote their files."""
+    names = sorted(name_in(APPS, key) for key in call.fleet.items(APPS))
+    names = [name for name in names if key_of(CLONES, name) not in call.fleet.items(CLONES)]
+    return sorted(set(names).intersection(call.applications)) if call.access.role is Role.OPERATOR else names
+
+
+async def verdicts(call: Call, names: Sequence[str], prospect: Prospect | None = None) -> dict[str, Survival]:
+    """Judge as many of these applications as the limits allow."""
     fleet = call.fleet
-    names = sorted(name_in(APPS, key) for key in fleet.items(APPS))
-    names = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
-    if call.access.role is Role.OPERATOR:
-        names = sorted(set(names).intersection(call.applications))
-    checks_capacity = len(fleet.items(UNITS)) <= LARGE_UNITS
+    checks_capacity = not _is_large(fleet)
     deadline = call.actor.now() + EXAMINE_S
-    verdicts = {}
+    found = {}
     for name in names[:APPS_MAX]:
         await call.actor.sleep(0)
         if fleet.is_outdated or call.actor.now() > deadline:
@@ -51,23 +70,20 @@ async def check(call: Call, findings: Findings) -> None:
         if not checks_capacity:
             units = await _representatives(call, units)
         try:
-            verdicts[name] = await survival.of_units(call, units, checks_capacity)
+            found[name] = await survival.of_units(call, units, checks_capacity, prospect)
         except ArgosyError:
             break
-    if not names or not checks_capacity:
-        with suppress(ArgosyError):  # The quorum was lost just now.
-            verdicts[_CLUSTER] = await site_survival.of_cluster(call)
-    await add(call, findings, {name: verdict.all_obstacles for name, verdict in verdicts.items()})
-    _note_sites(findings, verdicts)
-    unchecked = [name for name in names if name not in verdicts or not checks_capacity]
-    if unchecked:
-        findings.skip(Check.UNITS, f"the failover of {some(unchecked)}; 'argosy app status APP' checks it")
+    return found
 
 
-def _note_sites(findings: Findings, verdicts: Mapping[str, Survival]) -> None:
+def _is_large(fleet: FleetMirror) -> bool:
+    return len(fleet.items(UNITS)) > LARGE_UNITS
+
+
+def _note_sites(findings: Findings, found: Mapping[str, Survival]) -> None:
     """Say which applications survive the loss of a site or provider."""
     alike: dict[tuple[str, str], list[str]] = {}
-    for name, of_machines in verdicts.items():
+    for name, of_machines in found.items():
         for level, verdict in of_machines.wider.items():
             alike.setdefault((level, verdict.summary), []).append(name)
     for (level, summary), names in alike.items():

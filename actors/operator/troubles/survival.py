@@ -14,13 +14,14 @@ from msgspec.structs import replace
 from fleet.apps.clones.records import CLONES
 from fleet.apps.path_volumes import pin_of
 from fleet.apps.records import APPS, AppRecord, Contents
+from fleet.cluster._quorum import Votes
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.ingress.records import SERVING
 from fleet.records import MACHINES, UNITS, Desired, key_of, name_in
 from fleet.scheduling.placement import Placements
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
-from fleet.troubles import architectures
+from fleet.troubles import _absence, architectures
 from fleet.troubles.equipment import NO_EQUIPMENT
 from fleet.troubles.missing_secrets import cannot_fail_over
 from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
@@ -44,6 +45,7 @@ from ..fleet_view import view_of
 from ..locations import Locations
 from ..secret_users import missing_secrets
 from . import equipment, image_obstacles, site_survival, spare_images
+from ._prospect import Prospect
 from .capacity import Capacity, CapacityCheck, unchecked
 
 #: With more units in the cluster, the machines are not examined: the first command would wait too long for the view.
@@ -110,28 +112,38 @@ async def _ties(call: Call, units: Iterable[str]) -> _Ties:
     return ties
 
 
-async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = True) -> Survival:
+async def of_units(
+    call: Call, units: Iterable[str], checks_capacity: bool = True, prospect: Prospect | None = None
+) -> Survival:
     """Judge the units of an application.  Only with ``checks_capacity`` are machines, images and sites judged."""
     units = list(units)
     if call.fleet.is_outdated:
         return Survival("unknown", ("the cluster has no leader",))
     ties = await _ties(call, units)
-    found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
-    machines = await _machines(call) if checks_capacity else Placements()
+    prospect = prospect or await Prospect.present(call)
+    found = list(_of_cluster(call.fleet, ties, prospect))
+    machines = await _machines(call, prospect) if checks_capacity else Placements()
     found += await _of_machines(call, ties, machines)
-    capacity = await _capacity(call, units) if checks_capacity and not found else Capacity()
+    capacity = await _capacity(call, units, prospect) if checks_capacity and not found else Capacity()
     found += capacity.obstacles
     ties.unjudged -= capacity.judged
-    found = await _with_equipment(call, ties, found)
-    found += await _of_services(call, ties, machines)
+    found = await _with_equipment(call, ties, found, prospect)
+    found += await _of_services(call, ties, machines, prospect)
     found += await _of_secrets(call, ties)
-    if machines.machines and not any(obstacle.is_certain for obstacle in found):
+    if machines.machines and not prospect.gone and not any(obstacle.is_certain for obstacle in found):
         found += await spare_images.missing(call, ties.specs)
     verdict = _verdict(ties, found, capacity)
     if not checks_capacity or not call.fleet.index(Locations).domains():
         return verdict
     subject = site_survival.Subject(ties.specs, _wanted(call.fleet, units), ties.needs_storage, verdict)
-    return await site_survival.judge(call, subject)
+    return await site_survival.judge(call, subject, prospect)
+
+
+async def of_votes(call: Call, prospect: Prospect) -> Survival:
+    """Judge only the quorum, which every application needs."""
+    ties = _Ties(call.fleet)
+    verdict = _verdict(ties, await _with_equipment(call, ties, _of_quorum(prospect.votes), prospect), Capacity())
+    return await site_survival.judge(call, site_survival.Subject((), set(), False, verdict), prospect)
 
 
 async def of_release(
@@ -147,22 +159,23 @@ async def of_release(
             await pace.spend(len(part.content))
             if not spec.volumes:
                 break
-    machines = await _machines(call)
+    prospect = await Prospect.present(call)
+    machines = await _machines(call, prospect)
     machines.image_platforms[name] = platforms
-    found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
+    found = list(_of_cluster(call.fleet, ties, prospect))
     found += await _of_machines(call, ties, machines)
-    found = await _with_equipment(call, ties, found)
-    return _verdict(ties, found + await _of_services(call, ties, machines), Capacity())
+    found = await _with_equipment(call, ties, found, prospect)
+    return _verdict(ties, found + await _of_services(call, ties, machines, prospect), Capacity())
 
 
-async def _with_equipment(call: Call, ties: _Ties, obstacles: list[Obstacle]) -> list[Obstacle]:
+async def _with_equipment(call: Call, ties: _Ties, obstacles: list[Obstacle], prospect: Prospect) -> list[Obstacle]:
     """Complete the commands that add machines."""
     if all(obstacle.fix != _ADD_MACHINE for obstacle in obstacles):
         return obstacles
     needed = await equipment.needed(call)
     if ties.local - ties.chosen:  # The volumes of a planned release do not exist yet.
         needed = needed._replace(storage=True)
-    fix = needed.add_machines(FIRST_VOTERS - len((await call.status()).voters))
+    fix = needed.add_machines(FIRST_VOTERS - len(prospect.votes.members))
     return [replace(obstacle, fix=fix) if obstacle.fix == _ADD_MACHINE else obstacle for obstacle in obstacles]
 
 
@@ -170,12 +183,13 @@ def _is_too_large(fleet: FleetMirror) -> bool:
     return len(fleet.items(UNITS)) > _UNITS_MAX
 
 
-async def _machines(call: Call) -> Placements:
+async def _machines(call: Call, prospect: Prospect) -> Placements:
     """The live machines, without their units; none if the cluster is too large."""
     if _is_too_large(call.fleet):
         return Placements()
     async with view_of(call) as view:
-        return Placements(dict(view.state.machines), image_platforms=dict(view.state.image_platforms))
+        machines = {key: machine for key, machine in view.state.machines.items() if key not in prospect.gone}
+        return Placements(machines, image_platforms=dict(view.state.image_platforms))
 
 
 def _verdict(ties: _Ties, found: list[Obstacle], capacity: Capacity) -> Survival:
@@ -193,13 +207,13 @@ def _verdict(ties: _Ties, found: list[Obstacle], capacity: Capacity) -> Survival
     )
 
 
-async def _capacity(call: Call, units: list[str]) -> Capacity:
+async def _capacity(call: Call, units: list[str], prospect: Prospect) -> Capacity:
     """Check whether those of the units that are meant to run have room after any loss."""
     if _is_too_large(call.fleet):
         return unchecked(f"the cluster has more than {_UNITS_MAX:,} units")
     wanted = _wanted(call.fleet, units)
-    async with view_of(call) as view:
-        return await CapacityCheck(wanted, view.state, Pace(call.actor)).run()
+    async with prospect.placements(call) as state:
+        return await CapacityCheck(wanted, state, Pace(call.actor)).run()
 
 
 def _wanted(fleet: FleetMirror, units: list[str]) -> set[str]:
@@ -227,16 +241,16 @@ async def _of_architectures(call: Call, ties: _Ties, state: Placements) -> list[
     return found
 
 
-def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[Obstacle]:
+def _of_quorum(votes: Votes) -> list[Obstacle]:
+    facts = _absence.Facts(votes)
+    losses = (_absence.Machine(voter, votes.names[voter]) for voter in sorted(votes.voters))
+    return list(dict.fromkeys(obstacle for lost in losses for obstacle in _absence.obstacles(facts, lost)))
+
+
+def _of_cluster(fleet: FleetMirror, ties: _Ties, prospect: Prospect) -> Iterator[Obstacle]:
     """What keeps the cluster from moving the units."""
-    voting = [voter for voter in voters if fleet.is_alive(voter) and not fleet.is_stalled(voter)]
-    if 2 * (len(voting) - 1) <= len(voters):
-        reason = "the cluster would lose its quorum if a voter failed"
-        if len(voting) < len(voters):
-            yield Obstacle(ObstacleKind.QUORUM, "", reason, "Bring the other voters back", argosy("doctor"))
-        else:
-            yield Obstacle(ObstacleKind.QUORUM, "", reason, "Add machines until there are three voters", _ADD_MACHINE)
-    accepting, drained = _first_machines(fleet)
+    yield from _of_quorum(prospect.votes)
+    accepting, drained = _first_machines(fleet, prospect.gone)
     if accepting < 2 <= accepting + len(drained):
         reason = "no second machine accepts units, because the others are drained or in quarantine"
         yield Obstacle(
@@ -255,16 +269,16 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
             yield Obstacle(
                 ObstacleKind.STORAGE, "", f"the storage is not healthy: {status.reason}", "See what it waits for", fix
             )
-        if len(mounters(fleet.items)) < 2:
+        if len(mounters(fleet.items).keys() - prospect.gone) < 2:
             yield equipment.no_second_mounter(fleet)
 
 
-def _first_machines(fleet: FleetMirror) -> tuple[int, list[str]]:
+def _first_machines(fleet: FleetMirror, gone: Collection[str]) -> tuple[int, list[str]]:
     """Count the live machines that accept units, up to two, and name the drained ones that were passed over."""
     accepting = 0
     drained = list[str]()
     for key in fleet.items(MACHINES):
-        if not fleet.is_alive(machine := name_in(MACHINES, key)):
+        if not fleet.is_alive(machine := name_in(MACHINES, key)) or machine in gone:
             continue
         orders = fleet.orders(machine)
         if orders.drain or orders.quarantine:
@@ -299,11 +313,11 @@ def _local_volume(volume: str, shown: str, is_chosen: bool, has_storage: bool) -
     return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, f"{shown} is not replicated", remedy, fix, is_chosen=is_chosen)
 
 
-async def _of_services(call: Call, ties: _Ties, machines: Placements) -> list[Obstacle]:
+async def _of_services(call: Call, ties: _Ties, machines: Placements, prospect: Prospect) -> list[Obstacle]:
     """What the units would lose if they moved."""
     found = [obstacle for spec in ties.specs for obstacle in of_container(spec)]
     if any(spec.routes for spec in ties.specs):
-        found += await _of_ingress(call)
+        found += await _of_ingress(call, prospect.gone)
     if machines.machines:
         found += await image_obstacles.of_sources(call, ties.specs, machines)
     found += await _of_architectures(call, ties, machines)
@@ -316,9 +330,9 @@ async def _of_services(call: Call, ties: _Ties, machines: Placements) -> list[Ob
     return found
 
 
-async def _of_ingress(call: Call) -> list[Obstacle]:
-    serving = await call.read(lambda store: len(items_below(store, SERVING)), linearizable=False)
-    if serving != 1 or len(call.fleet.items(MACHINES)) == 1:
+async def _of_ingress(call: Call, gone: frozenset[str]) -> list[Obstacle]:
+    serving = await call.read(lambda store: list(items_below(store, SERVING)), linearizable=False)
+    if sum(name_in(SERVING, key) not in gone for key in serving) != 1 or len(call.fleet.items(MACHINES)) == 1:
         return []
     reason = "only one machine runs the ingress, which serves its routes"
     return [Obstacle(ObstacleKind.INGRESS, "", reason, "See why the others do not", argosy("ingress", "list"))]

@@ -63,6 +63,13 @@ class VotersArguments(Arguments, frozen=True):
     size: int | None = None
 
 
+class CostsArguments(Arguments, frozen=True):
+    """A planned change: the machine that leaves, or the new number of voters."""
+
+    without: str = ""
+    voters: int = 0
+
+
 class StoreArguments(Arguments, frozen=True):
     """``to``: the store that is to keep the log, ``etcd`` or ``built-in``."""
 
@@ -205,6 +212,7 @@ OPERATIONS = Verb("cluster.operations", Arguments).answering(_operations)
 RAFT_STATUS = Verb("raft.status", Arguments)
 STALL_GRACE = Verb("cluster.stall-grace", StallGraceArguments).answering(StallGrace)
 VOTERS = Verb("cluster.voters", VotersArguments).answering(VoterList)
+COSTS = Verb("cluster.costs", CostsArguments).answering(list[str])
 HISTORY = Verb("cluster.history", HistoryArguments).answering(History)
 FORMAT = Verb("cluster.format", FormatArguments).answering(Format)
 FORMAT_HERE = Verb("host.format", Arguments)

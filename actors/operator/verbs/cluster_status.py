@@ -42,6 +42,7 @@ class ClusterStatus(Struct):
     store: str = ""  # what keeps the log: one of STORES
     drift: list[Drift] = []
     problems: list[ProblemRow] = []  # of all machines, those of members first
+    broken_links: list[tuple[str, str]] = []  # the names of voters that cannot reach each other
 
 
 class Operations(Struct):

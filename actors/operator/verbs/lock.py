@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from ..arguments import Arguments
+from ..arguments import Arguments, MachineArguments
 from ..verb import Deferred, Verb
 
 if TYPE_CHECKING:
@@ -71,4 +71,5 @@ def _groups() -> type[list[GroupStatus]]:
 STATUS = Verb("lock.status", GroupArguments).answering(_groups)
 ACQUIRE = Verb("lock.acquire", AcquireArguments).answering(Grant)
 RELEASE = Verb("lock.release", ReleaseArguments).answering(Released)
+ALLOW = Verb("lock.allow", MachineArguments).answering(bool)
 SET_MAX = Verb("lock.set-max", MaxArguments)

@@ -112,6 +112,7 @@ def test_the_command_says_what_may_still_run(details: dict[str, str], warning: s
     shown |= dict.fromkeys(("address", "architecture", "systemd", "supervisor", "engine"), "")
     shown |= {"metadata": {}, "memory": 0, "reserved_cpus": 0, "reserved_memory": 0}
     session = mock_session(ClientSession, call=lambda command: [] if command.verb == "volume.list" else shown)
+    session.try_call = lambda command: []
     result = CliRunner().invoke(machine_remove, ["m2"], obj=session)
     assert result.stdout == "m2 (2): removed\n"
     assert warning in result.stderr and "apt remove argosy" in result.stderr

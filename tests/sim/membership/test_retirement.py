@@ -121,7 +121,7 @@ def test_everything_that_cannot_leave_is_named_at_once() -> None:
         stage.machine("m3").crash()
         stage.wait(lambda: stage.state("m3") == "lost")
         output = refusal(shell, "m2")
-        assert "the quorum needs m2, because other voters do not work: m3" in output
+        assert "the quorum needs m2, because m3 is down" in output
         assert "web.service can run on no other machine" in output and f"can take the volume {DATA}" in output
         assert "pinned to m2: job.service" in output
         assert "m3 is lost" in shell.run("machine", "retire", "m3").stderr

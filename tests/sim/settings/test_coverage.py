@@ -67,7 +67,7 @@ RECORDS = {
     UpdatePolicy: (model.SystemUpdateSettings, "", ""),
     MetricsConfig: (model.MetricsSettings, "", ""),
     GracePeriod: (model.ClusterSettings, "seconds", ""),
-    Orders: (model.MachineSettings, "", "drain rebooting turn request clearance quarantine"),
+    Orders: (model.MachineSettings, "", "drain rebooting turn request clearance quarantine may_reboot_until"),
     IngressConfig: (model.AcmeSettings, "machine_metadata acme", "acme_dns_cluster"),
     Front: (model.IngressSettings, "", ""),
     Floating: (model.FloatingSettings, "", "password peers"),
@@ -157,7 +157,7 @@ VERBS = {
         actor.ask actor.kill actor.tell app.cancel-rehearsal app.clone app.clone-deploy app.end-run app.rehearse
         app.restart app.restart-services app.restore app.run app.start app.stop cluster.promote cluster.rebalance
         cluster.rebuild cluster.transfer image.prune ingress.confirm ingress.test ingress.test.step lock.acquire
-        cluster.release-brake release.rollback
+        cluster.costs cluster.release-brake lock.allow release.rollback
         lock.release machine.cancel-reboots machine.drain machine.end-grace machine.reboot machine.undrain notify.test
         release.halt release.pause release.resume release.rollout unit.reload unit.restart unit.restart-rolling
         unit.start unit.stop volume.begin volume.cancel volume.copy volume.delete volume.delete-snapshot volume.finish

@@ -130,5 +130,6 @@ def test_a_stalled_voter_is_no_reserve(site: VolumeSite, monkeypatch: pytest.Mon
     busy = site.where("shop-db"), site.fleet.leader().name
     next(one for one in reversed(site.fleet.machines) if one.name not in busy).pause(12)
     site.world.run(8)
-    assert list(shop.status()["survival"]["reasons"]) == ["the cluster would lose its quorum if a voter failed"]
+    [reason] = shop.status()["survival"]["reasons"]
+    assert reason.startswith("the cluster would lose its quorum if a voter failed") and reason.endswith("is stalled")
     site.wait(lambda: shop.status()["survival"]["answer"] == "yes")

@@ -99,7 +99,7 @@ def test_the_verdict_foresees_the_brake_and_a_confined_ingress(start):
     assert "without site a, no machine would run the ingress" in status(user)
 
 
-def test_doctor_judges_a_cluster_without_applications_and_doubts_voters_without_a_tunnel(start):
+def test_doctor_judges_a_cluster_without_applications_and_counts_a_broken_link(start):
     def lacking(words):
         notes = user.ask("doctor")["notes"]["units"]
         return "" if any(words in note for note in notes) else str(notes)
@@ -109,7 +109,9 @@ def test_doctor_judges_a_cluster_without_applications_and_doubts_voters_without_
     user.insist("machine", "metadata", "m1", "site=c")
     assert not lacking("would the cluster survive the loss of any one site: yes")
     user.site.cut_path("m2", "m3")
-    user.wait(lambda: lacking("unknown (without site c, the cluster would rely on voters with a broken"), every_s=10)
+    user.wait(
+        lambda: lacking("no (without site c, 1 of 3 votes would remain, which is no quorum, because m2"), every_s=10
+    )
 
 
 def test_a_floating_address_that_cannot_leave_its_site_makes_that_site_fatal(start):

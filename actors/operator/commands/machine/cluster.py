@@ -16,6 +16,7 @@ from ...conditions import MachineCondition, conditions
 from ...verbs import cluster as cluster_verbs
 from ...verbs.cluster_status import ClusterStatus, MemberRow, ProblemRow
 from .members import STORES
+from .quorum import votes_in
 
 
 def show_version(call: Call, _: Arguments) -> dict[str, str]:
@@ -85,7 +86,8 @@ def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition
                 cannot_write=member in cannot_write,
             )
         )
-    quorum = 1 if status.external else len(voters) // 2 + 1
+    # The leader's own observations are more recent than the leases and the records.
+    votes = votes_in(call.fleet, status)._replace(working=frozenset(active - cannot_write))
     return ClusterStatus(
         name=call.host.cluster,
         members=members,
@@ -94,7 +96,8 @@ def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition
         commit_index=status.commit_index,
         revision=status.revision,
         authority_end=authority.ends()["authority"] if authority is not None else 0.0,
-        quorum_margin=max(-1, len(active.intersection(voters) - cannot_write) - quorum) if leader else -1,
+        quorum_margin=votes.margin if leader else -1,
+        broken_links=votes.named_links(),
         store=STORES[0] if status.external else STORES[1],
         drift=drift.find(machines.values()),
         problems=_problems(call, status, found),

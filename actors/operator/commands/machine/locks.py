@@ -4,22 +4,28 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from brain import locks
 from fleet.records import LOCKS, UPDATES, key_of, name_in
 from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, BadRequest, Failed
 
 from ....lock_manager import WAIT_S_MAX, Acquire, LockStatus, Release, SetMax
-from ....replica.messages import NO_LEADER, ReplicaError
+from ....replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ....update.releases import GROUP, GROUP_KEY
+from ...arguments import MachineArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.lock import AcquireArguments, GroupArguments, HolderArguments, MaxArguments, ReleaseArguments
 from ...verbs.lock_status import GroupStatus
 from ..volume.storage_guards import POLL_S, await_copies, own_storage
+from .machines import change_orders
 
 #: FleetLock's clients can create a lock group only while there are fewer than this.
 CLIENT_GROUPS_MAX = 1000
+#: Seconds for which ``lock allow`` lasts.
+_ALLOWED_S = 3600.0
 
 
 class Reserved(ArgosyError):
@@ -45,8 +51,16 @@ async def acquire(call: Call, args: AcquireArguments) -> Any:
     is_unknown = args.by == locks.FLEET_LOCK and args.machine not in _machine_names(call.fleet)
     if blocker := await await_copies(call, args.machine, deadline, is_unknown):
         raise Reserved(f"{args.machine} must not reboot: {blocker}")
-    wait = max(0.0, deadline - call.actor.now())
-    answer = await call.ask(_manager(call), Acquire(group, args.machine, args.reason, wait, by), wait + 6.0)
+    while True:
+        wait = max(0.0, deadline - call.actor.now())
+        answer = await call.ask(_manager(call), Acquire(group, args.machine, args.reason, wait, by), wait + 6.0)
+        if not answer.get("is_held_back"):
+            break
+        if not args.wait:
+            return answer
+        if not wait:
+            raise ReplicaError(TIMED_OUT, f"the lock was not granted in time: {answer['quorum']}")
+        await call.actor.sleep(min(POLL_S, wait))
     blocker = await _await_members(call, args.machine, deadline, is_unknown)
     if wait and not blocker:  # the last holder has just rebooted
         blocker = await await_copies(call, args.machine, deadline, is_unknown)
@@ -91,6 +105,14 @@ async def release(call: Call, args: ReleaseArguments) -> Any:
     _check_client(call.fleet, args)
     message = Release(args.group or "default", args.machine, args.token, args.force, args.by or "operator")
     return await call.ask(_manager(call), message)
+
+
+async def allow(call: Call, args: MachineArguments) -> bool:
+    """Let a machine reboot for a while, although a full disk or a broken link would cost the quorum."""
+    until = round(call.wall() + _ALLOWED_S, 3)
+    machine = call.fleet.find_machine(args.machine)
+    await change_orders(call, machine, lambda orders: replace(orders, may_reboot_until=until))
+    return True
 
 
 async def set_max(call: Call, args: MaxArguments) -> Any:

@@ -196,10 +196,9 @@ async def _check_running(call: Call, machine: str, is_forced: bool) -> None:
         raise BadRequest(f"{name} is alive; {retire}. Use --force for a compromised machine")
     if status.voters == [machine] and not status.external:
         raise Failed(f"{name} is the only voter, so keep it running; {retire}")
-    remaining = set(status.voters) - {machine}
-    lost = [status.name_of(voter) for voter in sorted(remaining) if not fleet.is_alive(voter)]
-    if machine in status.voters and not status.external and 2 * len(lost) >= len(remaining):
-        raise Failed(f"the cluster would have no quorum without {name}; first start or remove {', '.join(lost)}")
+    if not quorum.may_leave(fleet, status, machine):
+        causes = quorum.votes_in(fleet, status).removing(machine).causes()
+        raise Failed(f"the cluster would have no quorum without {name}, because {causes}; first repair or remove those")
 
 
 async def expel(call: Call, machine: str, name: str) -> None:

@@ -6,17 +6,16 @@ from typing import Any
 
 from brain import commands
 from brain.protocol import EXTERNAL
-from brain.store import Store
 from fleet.cluster import voters as electorate
 from fleet.records import ELECTORATE, VoterCount
 from fleet.version import KNOWS_EXTERNAL_STORE
 from kernel.errors import ArgosyError, BadRequest, Failed
 
-from ....leader.voter_manager import size_of
 from ....replica.messages import NO_LEADER, ChangeConfig, TransferLeadership
 from ...arguments import MachineArguments
 from ...call import Call
 from ...verbs.cluster import StoreArguments, TransferArguments, VoterList, VotersArguments
+from .quorum import voters_wanted
 
 #: The stores that can keep the log, and the seconds in which the new one must catch up.
 STORES = (EXTERNAL, "built-in")
@@ -41,13 +40,8 @@ async def voters(call: Call, args: VotersArguments) -> VoterList:
             raise BadRequest(f"voters: one of {', '.join(map(str, electorate.VOTERS_ACCEPTED))}, not {args.size}")
         await call.change(commands.put(ELECTORATE, VoterCount(args.size).dump()))
     status = await call.status()
-
-    def size(store: Store) -> int:
-        item = store.live.get(ELECTORATE)
-        return size_of({ELECTORATE: item} if item is not None else {})
-
     names, standby = (sorted(map(status.name_of, members)) for members in (status.voters, status.learners))
-    return VoterList(await call.read(size), names, standby)
+    return VoterList(await voters_wanted(call), names, standby)
 
 
 async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:

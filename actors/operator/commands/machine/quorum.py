@@ -2,40 +2,44 @@
 
 from __future__ import annotations
 
-from fleet.records import MACHINES, MachineRecord
+from fleet.cluster._quorum import Votes
+from fleet.records import ELECTORATE, MACHINES
 
+from ....leader.voter_manager import size_of
 from ....replica.messages import ReplicaStatus
+from ....stored_verdicts import fault_of, votes_of
+from ...call import Call
 from ...fleet_mirror import FleetMirror
+
+
+def votes_in(fleet: FleetMirror, status: ReplicaStatus) -> Votes:
+    """Return the members of the store, with all that this host knows against them."""
+    return votes_of(status, lambda prefix, key: fleet.items(prefix).get(key))
+
+
+async def voters_wanted(call: Call) -> int:
+    """Return how many machines may vote."""
+    return await call.read(lambda store: size_of(dict(store.range(ELECTORATE, ELECTORATE + b"\0"))))
 
 
 def is_dependable(fleet: FleetMirror, machine: str) -> bool:
     """Return whether a member stores entries now, and is not about to go down."""
-    record = fleet.find(MachineRecord, MACHINES, machine)
-    if record is None or not fleet.is_alive(machine) or fleet.is_stalled(machine):
-        return False
-    return not (record.cannot_write or record.shuts_down or fleet.orders(machine).rebooting)
+    return fault_of(machine, lambda prefix, key: fleet.items(prefix).get(key)) is None
 
 
 def other_voters(fleet: FleetMirror, status: ReplicaStatus, machine: str) -> list[str]:
-    """Return the dependable voters other than this machine."""
-    return [voter for voter in sorted(status.voters) if voter != machine and is_dependable(fleet, voter)]
+    """Return the working voters other than this machine."""
+    return sorted(votes_in(fleet, status).working_voters - {machine})
 
 
 def may_stop(fleet: FleetMirror, status: ReplicaStatus, machine: str) -> bool:
     """Return whether the cluster keeps its quorum if a machine stops while it is still a member."""
-    return _is_quorum(fleet, status, machine, len(status.voters))
+    return machine not in status.voters or votes_in(fleet, status).without([machine]).has_quorum
 
 
 def may_leave(fleet: FleetMirror, status: ReplicaStatus, machine: str) -> bool:
     """Return whether the remaining voters have a quorum once a machine is no longer a member."""
-    return _is_quorum(fleet, status, machine, len(status.voters) - 1)
-
-
-def _is_quorum(fleet: FleetMirror, status: ReplicaStatus, machine: str, size: int) -> bool:
-    if machine not in status.voters:
-        return True
-    needed = 1 if status.external else size // 2 + 1
-    return len(other_voters(fleet, status, machine)) >= needed
+    return machine not in status.voters or votes_in(fleet, status).removing(machine).has_quorum
 
 
 def stop_warnings(fleet: FleetMirror, status: ReplicaStatus, machine: str) -> list[str]:

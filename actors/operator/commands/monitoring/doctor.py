@@ -204,6 +204,7 @@ def voters_of(status: ClusterStatus, silent: set[str]) -> advice.Voters:
         sorted(one.name for one in voting if one.id in down),
         sorted(one.name for one in voting if one.id not in down and one.cannot_write),
         [one.name for one in status.members if one.role == "learner" and one.id not in down],
+        status.broken_links,
     )
 
 

@@ -12,6 +12,8 @@ from kernel.errors import BadRequest, Failed
 from ....leader import inventory
 from ...call import Call
 from ...fleet_mirror import FleetMirror
+from ...troubles import _costs
+from ...verbs.cluster import CostsArguments
 from ...verbs.retirement import RetireArguments
 from . import belongings, copies, room, stored, traffic, vote, workloads
 
@@ -41,6 +43,8 @@ async def plan(call: Call, args: RetireArguments) -> Plan:
         call, planned, destination, preferred={}, room=disks, checks_memory=not args.ignore_memory
     )
     planned.warnings += _data_from_before_restores(fleet, planned)
+    if not planned.blockers:
+        planned.warnings += await _costs.of_change(call, CostsArguments(without=machine))
     return planned
 
 

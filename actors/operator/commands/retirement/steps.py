@@ -47,9 +47,9 @@ async def advance(call: Call, _: Arguments) -> None:
     following = replace(retirement, operation=pending.operation or retirement.operation)
     now = round(call.wall(), 3)
     if (phase, pending.activity) != (retirement.phase, retirement.activity):
-        following = replace(following, phase=phase, activity=pending.activity, since=now)
+        following = following.at_step(phase, pending.activity, now)
     elif pending.advanced > retirement.since + _RECORD_S:
-        following = replace(following, since=now)
+        following = replace(following, since=now, repeats_since=0.0)
     if now - following.since >= pending.limit_s:
         await stored.abandon(call, replace(following, phase=Phase.FAILED), unchanged)
     elif following != retirement:
