@@ -26,6 +26,8 @@ from .stop_notice import StopNotice
 
 #: What the stored form of an endpoint with routes contains; the others are not decoded.
 _HAS_ROUTES = b'"routes":{"'
+#: Seconds by which a timer is set late.  Rounding could otherwise leave a rest that is too short for the clock.
+_LATE_S = 0.01
 
 
 class Sources:
@@ -104,7 +106,7 @@ class Sources:
         signaled = handovers.signaled(now)
         if self._goodbye is not None:
             self._goodbye.cancel()
-        self._goodbye = self._owner.after(min(signaled.values()), self._on_change) if signaled else None
+        self._goodbye = self._owner.after(min(signaled.values()) + _LATE_S, self._on_change) if signaled else None
         servers = {**self.table.servers(), **self._closed}
         required = self.table.protections()
         return Wanted(
