@@ -134,7 +134,7 @@ def test_the_example_finds_the_cluster_once_its_listener_is_on(site: Site, monit
 def test_a_site_without_a_check_answers_when_its_release_is_live(site: Site, kiosk: Project) -> None:
     with kiosk.start("deploy", "--verbose") as deployment:
         assert deployment.stdout is not None
-        assert any("for its routed port" in line for line in deployment.stdout)
+        assert any("nothing listens at port 80" in line for line in deployment.stdout)
         kiosk.read("late", "touch /tmp/ready")
         assert "is live" in deployment.stdout.read()
     assert visit(site, "late.test") == 200

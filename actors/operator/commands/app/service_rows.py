@@ -5,15 +5,20 @@ from __future__ import annotations
 from fleet.apps.parts import Seen
 from fleet.apps.records import AppRecord, Change, Contents, Deployment, Part, Phase, Stage
 from fleet.apps.release import is_at_work
+from fleet.apps.replicas import instance_spec
 from fleet.causes import Cause
 from fleet.cluster.stalls import STALLS
 from fleet.container import host_names
+from fleet.deploy.health import Run
 from fleet.records import RolloutPhase
 
 from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...verbs.app import ServiceRow
 from .app_records import contents, unit_states, with_extras
+
+#: The seconds after which a closed port is worth a word.
+_SLOW_S = 5.0
 
 
 def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceRow]:
@@ -134,6 +139,15 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
     return "" if stage in (Stage.UP, Stage.DONE) else "updating" if is_update else "starting"
 
 
+def _is_slow_to_listen(unit: str, part: Part, run: Run, now: float) -> bool:
+    """Return whether a routed container whose file has no health check has run for a while, and is not ready."""
+    is_running = run.state.is_pending and bool(run.state.since) and not (run.is_starting or run.state.awaits_stop)
+    if not (is_running and part.has_image and now - run.state.since > _SLOW_S):
+        return False
+    spec = instance_spec(unit, part.content)
+    return bool(spec.routes) and not spec.is_checked
+
+
 def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part, now: float) -> str:
     """What a part is waiting for; the ordinary steps of a start are not worth a word."""
     if stage == "waiting" and deployment.restores:
@@ -147,6 +161,7 @@ def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part
     if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
         return "the job is not interrupted; 'argosy app rollback' stops it"
     for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
-        if (run.is_ailing or run.is_held or run.state.is_slow_to_stop(now)) and run.is_launched:
+        is_slow = run.state.is_slow_to_stop(now) or _is_slow_to_listen(unit, part, run, now)
+        if (run.is_ailing or run.is_held or is_slow) and run.is_launched:
             return run.state.reason if name == unit else f"{name}: {run.state.reason}"
     return seen.active.reason if seen.active is not None else ""

@@ -55,6 +55,13 @@ def test_a_start_interval_that_0_8_has_ignored_restarts_nothing(desk, monkeypatc
     assert desk.run("app deploy .").startswith("worker: healthcheck changed; init added\n")
 
 
+def test_a_deployment_names_the_port_that_it_waits_for(desk):
+    world = desk.site.world
+    opens_at = world.now + 20
+    world.machines["m1"].place.listens = lambda unit, port: world.now > opens_at
+    assert "nothing listens at port 80" in desk.run("app deploy . --route web=shop.test --verbose")
+
+
 def test_an_adopted_path_is_not_said_to_pin_its_service(desk):
     desk.edit('"rows:/rows"', '"/srv/rows:/rows", "/srv/logs:/logs"')
     assert "not replicated: /srv/logs, /srv/rows" in desk.run("app plan .", status=1)
