@@ -15,10 +15,11 @@ from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
 
+from fleet.files.layout import writable_owners
 from fleet.images.usage import images_in
 from fleet.records import SECRETS, Desired, Drain, PlannedMove
 from fleet.scheduling import impairments, placement
-from fleet.scheduling._ties import WRITES_REPORTED_S, writable_sources
+from fleet.scheduling._ties import WRITES_REPORTED_S
 from fleet.scheduling.criteria import FAILOVER, FIRST_START
 from fleet.scheduling.image_facts import movable_image
 from fleet.scheduling.placement import Candidate, Choice, Placements
@@ -124,8 +125,9 @@ def _move(turn: Pass, request: Eviction) -> Stay | None:
     if not target:
         if request.takes is Takes.BLOCK_OR_MOVABLE and move_along(turn, spec, request.machine, request.is_better):
             return None  # The unit stops when the operation needs that.
-        return Stay(f"{_NOWHERE} ({'; '.join(sorted(set(refusals.values()))[:3]) or 'there is none'})")
-    if not request.is_better(view.placements.machines[target]):
+        if refusals:
+            return Stay(f"{_NOWHERE} ({'; '.join(sorted(set(refusals.values()))[:3])})")
+    if not target or not request.is_better(view.placements.machines[target]):
         return Stay("no other machine would be better")
     if request.urgency is Urgency.OPTIONAL and request.drain is None:
         if stay := _await_images(turn, request, target):
@@ -171,7 +173,7 @@ def _awaited_turn(turn: Pass, request: Eviction, spec: UnitSpec) -> str:
             return reasons.get(spec.name.full, "other machines may have to fetch images first")
         if pauses.awaits_address(view, request.machine, drain.since):
             return "the floating address leaves its machine first"
-        if writable_sources(spec) and abs(view.now - drain.since) < WRITES_REPORTED_S:
+        if writable_owners(spec) and abs(view.now - drain.since) < WRITES_REPORTED_S:
             return "its machine is checking whether it has written to a file"
     if request.urgency is Urgency.OPTIONAL and pauses.awaits_chain(view, spec.name.full, turn.paused):
         return "another service on its chain of dependencies is moving"

@@ -181,6 +181,13 @@ def note_platforms(state: Placements, key: bytes, item: Item | None) -> None:
         state.image_platforms.pop(name_in(APPS, key), None)
 
 
+def note_addresses(state: Placements, items: Items, machine: str) -> None:
+    """Take the addresses of a machine from its record, which it keeps while it is lost."""
+    item = items(MACHINES).get(key_of(MACHINES, machine))
+    devices = MachineRecord.load(item.value).devices if item is not None else None
+    state.ties.note_addresses(machine, devices.addresses if devices is not None else None)
+
+
 def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -> Placements:
     """The live machines, the units, and which unit is where."""
     found = Placements(now=now)
@@ -191,6 +198,7 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
         machine = name_in(MACHINES, key)
         known = candidate(items, machine, machine in unsteady)
         found.architectures[machine] = known.architecture
+        note_addresses(found, items, machine)
         if key_of(ALIVE, machine) in alive:
             found.machines[machine] = known
     found.units = {unit: spec for unit, spec in specs.items() if spec is not None}

@@ -63,6 +63,6 @@ def _burden(spec: UnitSpec) -> Burden:
 
 def _is_service(view: View, unit: str) -> bool:
     spec = view.specs.shared.get(unit)
-    if spec is None or spec.is_global or spec.type == "oneshot":
+    if spec is None or not spec.is_service:
         return False
     return view.units[unit].desired is Desired.LAUNCHED

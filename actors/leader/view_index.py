@@ -57,7 +57,7 @@ from ..replica.window import scan
 from ..stored_geography import note_geography
 from ..stored_units import StoredUnits, template_of, unit_record
 from .handovers import Handovers
-from .inventory import Items, Setbacks, candidate, note_platforms, orders, placements, volume_operations
+from .inventory import Items, Setbacks, candidate, note_addresses, note_platforms, orders, placements, volume_operations
 
 #: Seconds between two searches for machines to avoid: those that were lost repeatedly, or on which a unit failed.
 AVOIDED_POLL_S = 1.0
@@ -282,6 +282,8 @@ class ViewIndex:
         if key.startswith(VOLUME_OPERATIONS):
             self.placements.volumes.set_operations(volume_operations(self._items))
             return set()
+        if key.startswith(MACHINES):
+            note_addresses(self.placements, self._items, name_in(MACHINES, key))
         if key.startswith((MACHINES, ALIVE, ORDERS, STALLS, REACH)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
         if key.startswith(HOLDERS):

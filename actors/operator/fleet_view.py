@@ -205,6 +205,7 @@ class FleetView:
         self._changed_machines = set()
         self._flapping = flapping
         for machine in changed:
+            inventory.note_addresses(state, fleet.items, machine)
             was_alive = self._machines.pop(machine, None) is not None
             if key_of(MACHINES, machine) in fleet.items(MACHINES) and fleet.is_alive(machine):
                 self._machines[machine] = inventory.candidate(fleet.items, machine, machine in flapping)

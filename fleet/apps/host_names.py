@@ -115,6 +115,6 @@ def substitutes(new_units: Iterable[str], taken: Collection[str]) -> dict[str, s
 
 def _places(spec: UnitSpec) -> list[tuple[str, str, str]]:
     """Return what a renamed instance has in common with its predecessor: a mount, and the replica's number."""
-    if not keeps_name(spec) or spec.is_global or spec.type == "oneshot":
+    if not keeps_name(spec) or not spec.is_service:
         return []
     return [(use.source, use.target, spec.name.instance or "1") for use in _written(spec)]

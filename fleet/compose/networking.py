@@ -205,4 +205,4 @@ def _explain_address(unit: Unit, port: Port) -> None:
             f"{address} is reachable only from the machine that runs the service; see '--route {unit.name}=HOST'",
         )
     elif not address.is_unspecified:
-        unit.text.warn("ports", f"the machine must have {address}; choose it with deploy.placement.constraints")
+        unit.text.warn("ports", f"the service runs only on the machines that have {address}")

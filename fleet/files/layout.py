@@ -10,7 +10,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from ..container.section import mounted_at, volumes_by_target
-from ..unitfile.files import SYNCED, ShippedFile
+from ..unitfile.files import SYNCED, WRITABLE, ShippedFile
 from ..unitfile.native import Native
 from ..unitfile.spec import UnitSpec
 from . import archive
@@ -68,6 +68,9 @@ class UnitFolders(Protocol):
     def written(self, owner: str, digests: Mapping[str, bytes], done: Found) -> None:
         """Find the written copies of an owner's single files with ``mount=rw``; ``digests``: by source."""
 
+    def has_written(self, owners: Mapping[str, str], done: Done) -> None:
+        """Find out whether any of these files has a written copy; ``owners``: by source."""
+
     def drop(self, unit: str) -> None:
         """Remove the folder of a unit, if it has one."""
 
@@ -86,6 +89,12 @@ def delivery_of(spec: UnitSpec) -> Delivery:
     mounts = [(path, Kind.FOLDER) for path in mounted_at(spec.container)]
     mounts += [(secret.target, Kind.FILE) for secret in spec.container.secrets if not secret.is_variable]
     return Delivery(files, is_container=True, mounts=tuple(mounts))
+
+
+def writable_owners(spec: UnitSpec) -> dict[str, str]:
+    """The files with ``mount=rw``, each with the application or unit whose containers share its copy on a machine."""
+    writable = (file.source for file in spec.files if file.mount == WRITABLE)
+    return {source: spec.file_versions.get(source, "").partition("/")[0] for source in writable}
 
 
 def synced_volumes(spec: UnitSpec) -> dict[str, ShippedFile]:

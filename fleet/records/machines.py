@@ -35,6 +35,7 @@ class Devices(Record, frozen=True, omit_defaults=True):
     paths: tuple[str, ...] | None = None
     has_gpu: bool | None = None
     cdi: tuple[str, ...] | None = None  # the qualified names of its CDI devices
+    addresses: tuple[str, ...] | None = None  # at which it can publish ports
 
 
 class MachineRecord(Record, frozen=True):

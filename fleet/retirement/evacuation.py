@@ -67,6 +67,25 @@ class Evacuation:
             if volumes.kind(volume) == "local" and self._machine in volumes.copies(volume):
                 yield self._move_group(volume, destination, preferred.get(volume, ""))
 
+    def loose_data(self) -> Iterator[Blocker]:
+        """Yield a blocker for each unit with data on the machine that is in no named volume, and so cannot move."""
+        ties = self._state.ties
+        name = self._state.machines[self._machine].name
+        for unit in sorted({*ties.loose_data, *ties.open_moves}):
+            rules = self._state.rules(unit)
+            if rules is None or rules.is_global or ties.data_home(unit) != self._machine:
+                continue
+            what = "an unnamed volume or a written file"
+            remedy = f"run '{argosy('machine', 'undrain', name)}', which starts it, and then this command again"
+            if unit in ties.loose_data:
+                _, kind = ties.loose_data[unit]
+                what = kind.noun
+                remedy = kind.remedy
+            yield Blocker(
+                f"{unit} keeps data in {what} on {name}",
+                f"To keep the data, {remedy}. To give it up, stop the service until {name} has retired",
+            )
+
     def move_units(self) -> Iterator[str | Blocker]:
         """Move the units that have no local volumes, and yield the name of each, or what keeps it."""
         state = self._state
@@ -89,7 +108,10 @@ class Evacuation:
                 )
 
     def _has_local_data(self, spec: UnitSpec) -> bool:
-        volumes = self._state.volumes
+        state = self._state
+        if any(state.ties.data_home(user.name.full) == self._machine for user in (spec, *state.in_pod(spec))):
+            return True
+        volumes = state.volumes
         local = (volume for volume in spec.volumes if volumes.kind(volume) == "local")
         return any(volumes.home(volume, spec.name.full) == self._machine for volume in local)
 

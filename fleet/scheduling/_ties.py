@@ -14,7 +14,6 @@ from typing import Protocol
 
 from ..records import Move, StateRecord
 from ..records.units import Sequel
-from ..unitfile.files import WRITABLE
 from ..unitfile.spec import UnitSpec
 from .members import Members, keep
 
@@ -41,6 +40,13 @@ class LooseData(Enum):
         self.noun = noun
         self.remedy = remedy
 
+    @classmethod
+    def of(cls, state: StateRecord) -> LooseData | None:
+        """Return the kind that a unit's state reports, if any."""
+        if state.has_unnamed_volumes:
+            return cls.UNNAMED_VOLUME
+        return cls.WRITTEN_FILE if state.has_written_files else None
+
 
 class Named(Protocol):
     """A machine."""
@@ -48,11 +54,6 @@ class Named(Protocol):
     @property
     def name(self) -> str:
         """Its name."""
-
-
-def writable_sources(spec: UnitSpec) -> list[str]:
-    """Return the shipped files that a unit may write to."""
-    return [file.source for file in spec.files if file.mount == WRITABLE]
 
 
 def bound_addresses(spec: UnitSpec) -> list[str]:
@@ -82,13 +83,9 @@ class Ties:
 
     def note_state(self, machine: str, unit: str, value: bytes | None) -> None:
         """Apply the stored state of a unit on a machine. None means that it was deleted."""
-        if value is not None and _MARK in value:
-            state = StateRecord.load(value)
-            if state.has_unnamed_volumes or state.has_written_files:
-                kind = LooseData.UNNAMED_VOLUME if state.has_unnamed_volumes else LooseData.WRITTEN_FILE
-                self.loose_data[unit] = machine, kind
-                return
-        if unit in self.loose_data and self.loose_data[unit][0] == machine:
+        if value is not None and _MARK in value and (kind := LooseData.of(StateRecord.load(value))):
+            self.loose_data[unit] = machine, kind
+        elif unit in self.loose_data and self.loose_data[unit][0] == machine:
             del self.loose_data[unit]
 
     def note_addresses(self, machine: str, addresses: tuple[str, ...] | None) -> None:

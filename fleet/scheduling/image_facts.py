@@ -16,7 +16,7 @@ _UNKNOWN = ImageHolders()
 def movable_image(spec: UnitSpec) -> str:
     """Return the image that a service needs on its next machine. Jobs, clones and global units get none in advance."""
     container = spec.container
-    if container is None or container.is_sealed or spec.is_global or spec.one_off or spec.type == "oneshot":
+    if container is None or container.is_sealed or not spec.is_service:
         return ""
     return "" if container.image == pods.IMAGE or "Image" in container.late_keys else container.image
 

@@ -36,7 +36,7 @@ def separations(spec: UnitSpec, machine: str, state: Placements) -> Iterator[Sep
 
 def better_site(spec: UnitSpec, source: str, state: Placements) -> PlannedMove | None:
     """Return the scheduler's move for a unit, if it leads nearer to its data, or to a site with fewer replicas."""
-    if spec.is_global or spec.one_off or spec.type == "oneshot" or spec.machine_of:
+    if not spec.is_service or spec.machine_of:
         return None
     if any(located_volumes(member, state) for member in (spec, *state.in_pod(spec))):
         return None

@@ -65,7 +65,7 @@ class ServiceIndex:
     def count(self, spec: UnitSpec, sign: int) -> None:
         """Note a unit (1), or forget it (-1)."""
         application = spec.application
-        if not application or spec.is_global or spec.one_off or spec.type == "oneshot":
+        if not application or not spec.is_service:
             return
         if application not in self._units:
             self._units[application] = Counter()

@@ -14,6 +14,7 @@ class ObstacleKind(StrEnum):
     QUORUM = "quorum"
     DRAINED = "drained"
     LOCAL_VOLUME = "local-volume"
+    LOOSE_DATA = "loose-data"
     PINNED = "pinned"
     STORAGE = "storage"
     CAPACITY = "capacity"

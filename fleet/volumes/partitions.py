@@ -18,8 +18,7 @@ _REPLICATED = "OnPartition=keep: it also applies to replicated block volumes, fo
 
 def _has_one_writer(spec: UnitSpec) -> bool:
     """Whether a service has volumes, and writes to no storage that lets a second machine in."""
-    is_service = not spec.is_global and spec.type != "oneshot"
-    return is_service and bool(spec.volumes) and not spec.shared_volumes and not any(remote_volumes(spec))
+    return spec.is_service and bool(spec.volumes) and not spec.shared_volumes and not any(remote_volumes(spec))
 
 
 def _may_follow(spec: UnitSpec) -> bool:

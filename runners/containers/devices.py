@@ -1,4 +1,4 @@
-"""Finds the devices that this machine can give to containers.  Everything here blocks."""
+"""Finds the devices and addresses that this machine can give to containers.  Everything here blocks."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pathlib import Path
 from fleet.container.devices import CDI, REPORTED
 from fleet.records.machines import Devices
 
+from ..machine.interfaces import bindable_addresses
 from .engine import Engine
 
 #: The folders with the devices that are reported.
@@ -40,11 +41,11 @@ class DeviceSurvey:
             self._ask_engine()
             self._state = state
         if not self._sees_devices:
-            return Devices(cdi=self._cdi)
+            return Devices(cdi=self._cdi, addresses=bindable_addresses())
         found = (f"/{folder}/{name}" for folder in _FOLDERS for name in _names_in(self._root / folder))
         paths = tuple(sorted(filter(REPORTED.fullmatch, found)))
         has_gpu = any((self._root / sign).exists() for sign in _SIGNS_OF_GPU)
-        return Devices(paths if len(paths) <= _NAMES_MAX else None, has_gpu, self._cdi)
+        return Devices(paths if len(paths) <= _NAMES_MAX else None, has_gpu, self._cdi, bindable_addresses())
 
     def _ask_engine(self) -> None:
         info = self._engine.info()

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+import array
 import errno
 import fcntl
+import re
 import socket
 import struct
-from ipaddress import IPv6Address
+from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
 #: The request of ioctl(2) for an interface's IPv4 address (netdevice(7)).
 _SIOCGIFADDR = 0x8915
+#: The request for all IPv4 addresses, and the size of each one's ``struct ifreq``.
+_SIOCGIFCONF = 0x8912
+_IFREQ_BYTES = struct.calcsize("16sLLHBBB0L")
+#: With more addresses than this, a machine reports none.
+_ADDRESSES_MAX = 200
+#: The bridges of Docker's networks, which come and go with the applications.
+_ENGINE_BRIDGE = re.compile(r"br-[0-9a-f]{12}")
 #: A row for each IPv6 address: the address, index of the interface, prefix length, scope, flags, and interface.
 _IPV6_ADDRESSES = Path("/proc/net/if_inet6")
 #: Flags of addresses that do not last: temporary, duplicate, deprecated (linux/if_addr.h).
@@ -34,13 +43,34 @@ def own_addresses() -> set[str]:
     return {address_of_interface(name) for _, name in socket.if_nameindex() if not name.startswith("veth")} - {""}
 
 
+def bindable_addresses() -> tuple[str, ...] | None:
+    """All lasting addresses that tell this machine from others, including secondary ones; None if that is not known."""
+    buffer = array.array("B", bytes(_IFREQ_BYTES * 10 * _ADDRESSES_MAX))
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            reply = fcntl.ioctl(probe.fileno(), _SIOCGIFCONF, struct.pack("iP", len(buffer), buffer.buffer_info()[0]))
+    except OSError:
+        return None
+    size, _ = struct.unpack("iP", reply)
+    rows = (buffer[start : start + _IFREQ_BYTES].tobytes() for start in range(0, size, _IFREQ_BYTES))
+    ipv4 = [(row[:16].partition(b"\0")[0].decode(errors="replace"), IPv4Address(row[20:24])) for row in rows]
+    everything: list[tuple[str, IPv4Address | IPv6Address]] = [*ipv4, *_ipv6_addresses()]
+    found = {str(address) for name, address in everything if not (address.is_loopback or _ENGINE_BRIDGE.match(name))}
+    return tuple(sorted(found)) if size < len(buffer) and len(found) <= _ADDRESSES_MAX else None
+
+
 def _ipv6_address(name: str) -> str:
+    return str(min((address for interface, address in _ipv6_addresses() if interface == name), default=""))
+
+
+def _ipv6_addresses() -> list[tuple[str, IPv6Address]]:
+    """The stable addresses that are valid beyond their links, with their interfaces."""
     try:
         rows = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]
     except OSError:
-        return ""  # the kernel has no IPv6
-    stable = [IPv6Address(int(row[0], 16)) for row in rows if row[5] == name and not int(row[4], 16) & _TRANSIENT]
-    return str(min((address for address in stable if not address.is_link_local), default=""))
+        return []  # the kernel has no IPv6
+    stable = [(row[5], IPv6Address(int(row[0], 16))) for row in rows if not int(row[4], 16) & _TRANSIENT]
+    return [(name, address) for name, address in stable if not address.is_link_local]
 
 
 def unused_port() -> int:

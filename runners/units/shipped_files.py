@@ -77,6 +77,9 @@ class ShippedFiles:
     def written(self, owner: str, digests: Mapping[str, bytes], done: Found) -> None:
         self._call(lambda: self._writable.written(owner, digests), done)
 
+    def has_written(self, owners: Mapping[str, str], done: Done) -> None:
+        self._call(lambda: any(self._writable.written(owner, {source: b""}) for source, owner in owners.items()), done)
+
     def drop(self, unit: str) -> None:
         if self._homes:
             self._discard(self._homes & {self._home(unit)})

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+import socket
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from fleet.records.machines import Devices
 from runners.containers.devices import DeviceSurvey
+from runners.machine.interfaces import address_of_interface, bindable_addresses
+
+
+@pytest.fixture(autouse=True)
+def no_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runners.containers.devices.bindable_addresses", lambda: None)
 
 
 def survey(root: Path, dev_type: str, **info: Any) -> DeviceSurvey:
@@ -27,3 +36,13 @@ def test_devices_are_reported_as_they_are_plugged_in(tmp_path: Path) -> None:
 
 def test_nothing_is_known_in_a_container_or_of_an_engine_that_does_not_list_cdi_devices(tmp_path: Path) -> None:
     assert survey(tmp_path, "tmpfs", ServerVersion="26.1.5", CDISpecDirs=[str(tmp_path / "cdi")]).find() == Devices()
+
+
+def test_the_reported_addresses_can_be_bound_and_include_that_of_each_interface() -> None:
+    addresses = bindable_addresses()
+    assert addresses is not None and "127.0.0.1" not in addresses
+    names = [name for _, name in socket.if_nameindex() if not name.startswith(("lo", "br-", "veth", "argosy"))]
+    assert set(map(address_of_interface, names)) - {""} <= set(addresses)
+    for address in (address for address in addresses if ":" not in address):
+        with socket.socket(type=socket.SOCK_DGRAM) as probe:
+            probe.bind((address, 0))

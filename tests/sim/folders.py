@@ -34,6 +34,9 @@ class SimFolders:
     def written(self, owner: str, digests: Mapping[str, bytes], done: Found) -> None:
         self._machine.later(0.001, lambda: done([], None))
 
+    def has_written(self, owners: Mapping[str, str], done: Done) -> None:
+        self.written("", dict.fromkeys(owners, b""), lambda found, error: done(bool(found), error))
+
     def drop(self, unit: str) -> None:
         self._disk.pop(unit, None)
 

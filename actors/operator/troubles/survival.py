@@ -18,6 +18,7 @@ from fleet.cluster._quorum import Votes
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.ingress.records import SERVING
 from fleet.records import MACHINES, UNITS, Desired, key_of, name_in
+from fleet.scheduling._ties import LooseData
 from fleet.scheduling.placement import Placements
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
@@ -69,6 +70,7 @@ class _Ties:
         self.pinned: set[str] = set()  # units
         self.unjudged: set[str] = set()
         self.needs_storage = False
+        self.loose_data: list[Obstacle] = []
         self._paths: dict[str, str] = {}  # by the volume without data that stands for each
 
     def shown(self, volume: str) -> str:
@@ -91,6 +93,11 @@ class _Ties:
             self.chosen.update(spec.volumes)
         elif spec.on_volume_loss == "start-empty":
             self.chosen.update(spec.movable_volumes)
+        for machine, state in self._fleet.states_of(unit).items() if spec.container and spec.is_service else ():
+            if kind := LooseData.of(state):
+                reason = f"{unit} keeps data in {kind.noun} on {self._fleet.machine_name(machine)}"
+                remedy = f"To let it move, {kind.remedy}"
+                self.loose_data.append(Obstacle(ObstacleKind.LOOSE_DATA, unit, reason, remedy))
         if spec.machine_id:
             self.pinned.add(unit)
         elif spec.machine_metadata or spec.machine_rules:
@@ -159,6 +166,7 @@ async def of_release(
             await pace.spend(len(part.content))
             if not spec.volumes:
                 break
+    ties.loose_data = []  # The release may be the remedy.
     prospect = await Prospect.present(call)
     machines = await _machines(call, prospect)
     machines.image_platforms[name] = platforms
@@ -260,6 +268,7 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, prospect: Prospect) -> Iterator
         yield _local_volume(
             volume, ties.shown(volume), volume in ties.chosen, has_storage=CLUSTER in fleet.items(CLUSTER)
         )
+    yield from ties.loose_data
     for unit in sorted(ties.pinned):
         remedy = "Remove its node.hostname constraint or MachineID=, and deploy again"
         yield Obstacle(ObstacleKind.PINNED, unit, f"{unit} is pinned to a machine", remedy, is_chosen=True)

@@ -9,6 +9,8 @@ import msgspec
 
 from fleet.apps.backups.tasks import WHOLE_CLUSTER, BackupTask
 from fleet.apps.path_volumes import may_be_pin
+from fleet.files.layout import writable_owners
+from fleet.files.written import Written
 from fleet.records import VOLUMES, key_of, names_in
 from fleet.retirement.records import Blocker, Plan
 from fleet.scheduling.placement import Placements
@@ -29,6 +31,7 @@ from ...fleet_view import view_of
 from ...secret_users import missing_secrets
 from ...troubles import image_obstacles
 from ...verbs import volume as volume_verbs
+from ...verbs.file import WRITTEN_HERE
 from ..backup.volume_backups import sample_ids
 from ..deployment.app_data import SEARCH_S, survey_machines
 from .workloads import healthy_services
@@ -47,6 +50,8 @@ class _Ties:
     pinned: list[str] = field(default_factory=list)
     #: A backup's unit for each repository that is a directory, on whichever machine.
     repositories: dict[str, UnitSpec] = field(default_factory=dict)
+    #: By their owner, the files with ``mount=rw`` of the units that the plan does not name for their loose data.
+    writable: dict[str, set[str]] = field(default_factory=dict)
     #: The other live machines, without their units.
     others: Placements = field(default_factory=Placements)
 
@@ -57,6 +62,7 @@ async def add_to_plan(call: Call, plan: Plan, left: Collection[str]) -> None:
     movable = [spec for spec in ties.specs if not spec.is_global]
     plan.blockers += _of_volumes(call, plan, ties.specs)
     plan.blockers += _of_secrets(call, plan.machine, movable)
+    await _add_written_files(call, plan, ties.writable, left)
     if ties.pinned:
         remedy = "Remove the node.hostname constraint or MachineID=, and deploy again"
         plan.blockers.append(Blocker(f"units are pinned to {plan.name}: {some(ties.pinned)}", remedy))
@@ -95,6 +101,9 @@ async def _read_ties(call: Call, plan: Plan) -> _Ties:
             is_placed_here = unit in state.on.get(plan.machine, ())
             if is_placed_here or state.volumes.is_home(rules, plan.machine):
                 ties.specs.append(state.units[unit])
+            if not rules.is_global and state.ties.data_home(unit) != plan.machine:
+                for source, owner in writable_owners(rules).items():
+                    ties.writable.setdefault(owner, set()).add(source)
             pin = rules.machine_id
             if pin and not is_placed_here and (pin == plan.name or (len(pin) >= 8 and plan.machine.startswith(pin))):
                 ties.pinned.append(unit)
@@ -103,6 +112,21 @@ async def _read_ties(call: Call, plan: Plan) -> _Ties:
                 if unit.startswith("backup-") or BackupTask.of_unit(record.content) is not None:
                     ties.repositories[host_paths.normalized(repository)] = state.units[unit]
     return ties
+
+
+async def _add_written_files(call: Call, plan: Plan, writable: dict[str, set[str]], left: Collection[str]) -> None:
+    """Add the written copies that no state reports, because their services are stopped or have failed over."""
+    requests = [(plan.machine, WRITTEN_HERE(owner, dict.fromkeys(sources, b""))) for owner, sources in writable.items()]
+    for owner, answer in zip(writable, await call.on_all(requests, SEARCH_S) if requests else (), strict=True):
+        if isinstance(answer, BaseException):
+            plan.blockers.append(Blocker(f"{plan.name} has not said whether {owner} has written to files", "Try again"))
+            continue
+        for copy in msgspec.convert(answer, list[Written]):
+            reason = f"{owner} has written to {copy.source}, and only {plan.name} has that version, in {copy.path}"
+            if host_paths.holder_of(copy.path, left):
+                plan.warnings.append(f"{copy.path} stays on {plan.name}")
+            else:
+                plan.blockers.append(Blocker(reason, f"Copy it if you need it, and add '--leave {copy.path}'"))
 
 
 async def _paths_with_data(call: Call, machine: str, paths: set[str]) -> list[str]:

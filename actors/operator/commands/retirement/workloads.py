@@ -17,6 +17,7 @@ from kernel.errors import Failed, StillPulling, code_of
 
 from ....agent.errors import NotAllowed
 from ....leader import inventory
+from ....leader.running_work import InterruptedWork
 from ....pace import Pace
 from ....replica.window import scan
 from ...call import Call
@@ -43,7 +44,11 @@ async def add_to_plan(
             raise Failed(f"{plan.name} is lost")
         wanted = volume_operations.Wanted(call.fleet)
         evacuation = Evacuation(plan.machine, view.state, wanted, view.with_volumes, room)
-        for outcomes in (evacuation.move_volumes(destination, preferred), evacuation.move_units()):
+        for outcomes in (
+            evacuation.loose_data(),
+            evacuation.move_volumes(destination, preferred),
+            evacuation.move_units(),
+        ):
             for outcome in outcomes:
                 if isinstance(outcome, Blocker):
                     plan.blockers.append(outcome)
@@ -77,7 +82,7 @@ def _should_run(fleet: FleetMirror, unit: str) -> bool:
     if record is None or record.desired is not Desired.LAUNCHED:
         return False
     spec = fleet.stored_units().spec(unit)
-    return spec is not None and spec.type != "oneshot" and not spec.is_global
+    return spec is not None and spec.is_service
 
 
 def _is_healthy(fleet: FleetMirror, unit: str) -> bool:
@@ -108,10 +113,21 @@ async def move(call: Call, retirement: Retirement) -> Pending | None:
     await add_to_plan(call, plan, retirement.destination, retirement.targets, DiskRoom(), checks_memory=False)
     for volume_move in plan.moves:
         if not volume_move.is_automatic:
-            return await _fetch_images(call, volume_move) or await _begin(call, machine, volume_move)
+            pending = await _fetch_images(call, volume_move) or await _await_jobs(call, machine, volume_move.stopped)
+            return pending or await _begin(call, machine, volume_move)
     if plan.blockers:
         return blocked(plan.blockers[0])
-    return _awaiting_drain(fleet, machine)
+    return await _await_jobs(call, machine, tuple(fleet.units_on(machine))) or _awaiting_drain(fleet, machine)
+
+
+async def _await_jobs(call: Call, machine: str, units: tuple[str, ...]) -> Pending | None:
+    """A retirement has no deadline, so it waits for the running jobs that are among some units, or may need them."""
+    if not units:
+        return None
+    jobs: list[str] | None = await call.ask(call.actor.system.find("scheduler"), InterruptedWork(machine, units))
+    if jobs is None:
+        return Pending("looking for running jobs")
+    return Pending(f"waiting for {some(jobs)}") if jobs else None
 
 
 def _awaiting_drain(fleet: FleetMirror, machine: str) -> Pending:

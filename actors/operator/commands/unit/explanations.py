@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 
 from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord, VolumePhase
@@ -17,12 +18,13 @@ from fleet.volumes.movable import patience
 from fleet.volumes.usage import UNIT_VOLUMES_MAX
 
 from ....leader import new_volumes
+from ....leader.scheduler import Staying
 from ....pace import Pace
 from ...call import Call
 from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
-from ...verbs.unit import ExplainArguments
+from ...verbs.unit import WHY, ExplainArguments
 from ...verbs.unit_status import Explanation
 from ..machine import brake
 from .edits import finished_run, is_timer
@@ -34,11 +36,28 @@ NOBODY = "no machine qualifies"
 SKIPPED = "it was updated without being run, as happens in a rollback; 'argosy unit restart' runs it"
 #: The most machines whose refusal a short explanation shows.
 REFUSALS_SHOWN = 3
+#: Seconds to wait for the leader's part of an explanation.
+_LEADER_S = 2.0
 
 
 async def why(call: Call, args: ExplainArguments) -> Explanation:
-    """Why a unit is where it is."""
-    return await _explain(call, call.fleet.known_unit(args.unit), args.brief)
+    """Why a unit is where it is, and why it does not leave."""
+    unit = call.fleet.known_unit(args.unit)
+    found = await _explain(call, unit, args.brief)
+    if call.fleet.is_outdated or not any(map(call.fleet.is_alive, call.fleet.machines_of(unit))):
+        return found
+    with suppress(Exception):  # The rest of the answer is of use without the leader's.
+        found.reason = await _with_stay(call, found, args.brief)
+    return found
+
+
+async def _with_stay(call: Call, found: Explanation, is_brief: bool) -> str:
+    """Add what holds up a unit's move. Only the leader knows that, and a brief request is not passed on to it."""
+    leader = "" if is_brief else (await call.status()).leader
+    if leader and leader != call.host.machine:
+        return str((await call.on(leader, WHY(found.unit, brief=True), _LEADER_S))["reason"])
+    stays: dict[str, str] = await call.ask(call.actor.system.find("scheduler"), Staying((found.unit,)), _LEADER_S)
+    return f"{found.reason}; it stays for now: {stays[found.unit]}" if stays else found.reason
 
 
 async def _explain(call: Call, unit: str, is_brief: bool) -> Explanation:
@@ -188,6 +207,8 @@ def _why_nowhere(
         return f"{why}; repair the link between them"
     if spec is not None and (asked := new_volumes.lacking(spec, snapshot.volumes)):
         return new_volumes.plan(asked, fleet.items).reason
+    if why := snapshot.ties.explain_data(unit, snapshot.machines):
+        return why
     if spec is not None and (why := homes.obstacle(spec, snapshot)):
         return why
     if spec is not None and (why := _lost_volume(spec, snapshot) or _split_volumes(spec, snapshot)):
@@ -290,9 +311,6 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
         details.append(f"killed for lack of memory at {_utc(state.runs[-1].ended)}")
     if any(snapshot.machines[machine].draining for machine in alive):
         details.append("about to leave: its machine is drained")
-        drain = fleet.orders(alive[0]).drain
-        if drain is not None and drain.images is not None and unit in drain.images.waiting:
-            details.append(f"but {drain.images.waiting[unit]}")
     shown = {
         "status": state.status,
         "problem": state.problem,
