@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
+from fleet.cluster.stalls import STALLS
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import REBALANCE, Desired, RebalancePlan
 from fleet.scheduling import impairments, placement
@@ -77,7 +78,7 @@ def leave_stalled(turn: Pass) -> None:
     It does wait during a cold start, in which the busy voters make healthy machines late.
     """
     view = turn.view
-    for machine, unit, _ in view.places_of(turn.units):
+    for machine, unit, _ in view.places_of(turn.units) if view.items(STALLS) else ():
         known = view.placements.machines.get(machine)
         spec = view.specs.get(unit)
         if known is None or not known.is_stalled or spec is None or spec.is_global or spec.volumes:

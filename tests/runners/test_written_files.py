@@ -67,6 +67,18 @@ def test_a_purge_keeps_and_names_only_written_files(tmp_path: Path) -> None:
     assert f"{shared}/host-written is kept" in said.stdout
 
 
+def test_a_file_counts_as_written_until_a_release_has_its_content(folders: ShippedFiles) -> None:
+    def has_written(owner: str = "shop") -> bool:
+        return bool(result(folders.has_written, {"config.json": owner}))
+
+    file = start(folders, "one")
+    assert not has_written()
+    file.write_text("written")
+    assert has_written() and not has_written("blog")
+    start(folders, "written")
+    assert not has_written()
+
+
 def test_an_edit_is_a_conflict_until_both_have_the_same(folders: ShippedFiles) -> None:
     start(folders, "one").write_text("written")
     file = start(folders, "two")

@@ -181,6 +181,17 @@ def test_a_drain_fetches_before_it_stops_and_avoids_a_machine_that_cannot(open_s
     assert shop.longest_outage_until(lambda: shop.home() == last) < 5
 
 
+def test_a_rebalancing_fetches_before_it_stops(open_shop):
+    shop = open_shop()
+    home, other = shop.deploy_without_a_spare()
+    shop.registry.pull_s = 12.0
+    pinned = f"[Service]\nExecStart=/bin/serve\n[X-Fleet]\nMachineID={home}\n"
+    shop.ask("unit.submit", {"files": [{"name": "filler@.service", "content": pinned}]})
+    shop.ok("unit", "start", "filler@1", "filler@2")
+    shop.ok("cluster", "rebalance", "--apply")
+    assert shop.longest_outage_until(lambda: shop.home() == other) < 5
+
+
 def test_a_drain_names_the_registry_and_stops_the_service_only_at_its_deadline(open_shop):
     shop = open_shop()
     home, _ = shop.deploy_without_a_spare()
