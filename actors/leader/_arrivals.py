@@ -33,15 +33,16 @@ def follow_moves(turn: Pass) -> None:
 
 def _next_sequel(view: View, unit: str, move: Move) -> Sequel:
     wanted = view.units[unit]
-    if wanted.desired is not Desired.LAUNCHED or not view.is_known(move.home):
+    if wanted.desired is Desired.INACTIVE or not view.is_known(move.home):
         return Sequel.NONE
     found = describe_arrival(view, unit)
     is_steady = all(abs(view.now - state.since) >= _STEADY_S for state in view.states(unit).values())
     if found.condition is Condition.HEALTHY and is_steady:
         return Sequel.NONE
     if move.sequel is Sequel.DATA:
-        return Sequel.DATA
-    if move.run != wanted.run_id or found.machine == move.home:
+        is_reported = found.machine == move.home and unit in view.placements.ties.loose_data
+        return Sequel.NONE if is_reported else Sequel.DATA
+    if wanted.desired is not Desired.LAUNCHED or move.run != wanted.run_id or found.machine == move.home:
         return Sequel.NONE
     if found.condition is Condition.BROKEN and view.now >= move.time + _BROKEN_S:
         return Sequel.RETURN

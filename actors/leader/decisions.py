@@ -16,7 +16,7 @@ from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.ingress.pauses import PAUSES
-from fleet.records import ALIVE, PLACES, STATES, Desired, Move, PlaceRecord, PlannedMove, key_of
+from fleet.records import ALIVE, PLACES, STATES, Move, PlaceRecord, PlannedMove, key_of
 from fleet.records.units import Sequel
 
 from . import pauses
@@ -154,8 +154,7 @@ class Pass:
         """Describe a unit's departure from a live machine, and what has to follow it."""
         view = self.view
         spec = view.specs[unit]
-        wanted = view.units[unit]
-        if not spec.is_service or wanted.desired is not Desired.LAUNCHED:
+        if not spec.is_service:
             return Move(round(view.now, 3), machine, "", why, reason)
         place = PlaceRecord.load(view.places[machine, unit].value)
         run = (place.hash, place.run) if place.launched else None

@@ -165,11 +165,11 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     began: float = 0.0  # of a job that remains after its exit, and so is not in ``runs``: when it was started
     cause: Cause | None = None  # of ``problem``, or of a start that waits for its image; hosts before 0.6.0 state none
     has_unnamed_volumes: bool = False  # its image has volumes that its file lacks, whose data only this machine keeps
-    has_written_files: bool = False  # it has changed a file with mount=rw, of which only this machine has the copy
     is_overdue: bool = False  # its start takes longer than expected, and is allowed to go on
     stop_timeout: float = 0.0  # while it stops: the seconds from its stop signal until it is killed; 0 if not known
     host_name: str = ""  # of its container, if Argosy keeps that
     missed_host_name: str = ""  # another one, under which its volume has data
+    has_written_files: bool = False  # it has changed a file with mount=rw, of which only this machine has the copy
 
     @property
     def blame(self) -> Cause:

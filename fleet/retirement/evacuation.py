@@ -76,14 +76,15 @@ class Evacuation:
             if rules is None or rules.is_global or ties.data_home(unit) != self._machine:
                 continue
             what = "an unnamed volume or a written file"
-            remedy = f"run '{argosy('machine', 'undrain', name)}', which starts it, and then this command again"
+            remedy = f"run '{argosy('machine', 'undrain', name)}', which takes it back, and then this command again"
             if unit in ties.loose_data:
                 _, kind = ties.loose_data[unit]
                 what = kind.noun
                 remedy = kind.remedy
+            unload = argosy("unit", "unload", unit)
             yield Blocker(
                 f"{unit} keeps data in {what} on {name}",
-                f"To keep the data, {remedy}. To give it up, stop the service until {name} has retired",
+                f"To keep the data, {remedy}. To give it up, run '{unload}', and start the service afterwards",
             )
 
     def move_units(self) -> Iterator[str | Blocker]:

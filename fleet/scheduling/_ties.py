@@ -113,7 +113,7 @@ class Ties:
             return f"it keeps data in {kind.noun} on {alive[machine].name}; {kind.remedy}"
         if machine := self.home_after(Sequel.DATA, [unit]):
             name = alive[machine].name if machine in alive else "a lost machine"
-            return f"it waits for {name}, which has its unnamed volume or written file; stopping it gives those up"
+            return f"it waits for {name}, which has its unnamed volume or written file; 'unit unload' gives those up"
         return ""
 
     def address_refusal(self, spec: UnitSpec, machine: str) -> str:

@@ -193,10 +193,14 @@ def test_a_service_that_a_deadline_stops_waits_for_its_data_through_a_reboot(
     estate.wait(lambda: estate.where("shop-db") not in ("", home))
 
 
-def test_a_stop_gives_the_data_up(estate: Estate, shop: Composed, shell: Shell) -> None:
+def test_a_stopped_service_keeps_its_data_until_it_is_unloaded(estate: Estate, shop: Composed, shell: Shell) -> None:
     home = deploy_with_unnamed_volume(estate, shop)
-    shell.ok("machine", "drain", home, "--deadline", "1s")
     shell.ok("app", "stop", "shop")
+    assert "argosy unit unload shop-db.service" in refusal(shell, "machine", "retire", home)
+    shell.ok("machine", "drain", home, "--deadline", "1s")
+    estate.world.run(2)
+    assert f"it waits for {home}" in estate.why("shop-db")
+    shell.ok("unit", "unload", "shop-db")
     estate.world.run(2)
     shell.ok("app", "start", "shop")
     assert estate.where("shop-db") not in ("", home)
@@ -223,13 +227,13 @@ def deploy_with_writable_file(estate: Estate, shell: Shell, folder: Path) -> str
     return estate.where("wiki-web")
 
 
-def test_the_written_file_of_a_stopped_service_stays_only_on_request(
+def test_the_written_file_of_an_unloaded_service_stays_only_on_request(
     writers: set[str], estate: Estate, shell: Shell, tmp_path: Path
 ) -> None:
     spare_the_shell(estate)
     home = deploy_with_writable_file(estate, shell, tmp_path)
     writers.add(home)
-    shell.ok("app", "stop", "wiki")
+    shell.ok("unit", "unload", "wiki-web")
     assert "add '--leave /copies/1'" in refusal(shell, "machine", "retire", home)
     assert f"/copies/1 stays on {home}" in retire(shell, home, "--leave", "/copies/1")
 

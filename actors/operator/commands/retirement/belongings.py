@@ -115,7 +115,7 @@ async def _read_ties(call: Call, plan: Plan) -> _Ties:
 
 
 async def _add_written_files(call: Call, plan: Plan, writable: dict[str, set[str]], left: Collection[str]) -> None:
-    """Add the written copies that no state reports, because their services are stopped or have failed over."""
+    """Add the written copies that no state reports, because their services are unloaded or have failed over."""
     requests = [(plan.machine, WRITTEN_HERE(owner, dict.fromkeys(sources, b""))) for owner, sources in writable.items()]
     for owner, answer in zip(writable, await call.on_all(requests, SEARCH_S) if requests else (), strict=True):
         if isinstance(answer, BaseException):
