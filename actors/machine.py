@@ -2,7 +2,8 @@
 
 It mirrors the machine's placements from the store, keeps one *supervisor* (a :class:`UnitManager`) for each unit, and
 answers the supervisors' requests. Its parts, in ``actors/local/``, hold the machine's lease, publish the machine's
-record, and write the units' states to the store.
+record, and write the units' states to the store. A service whose new run starts before the previous one stops has a
+supervisor for each of its two *sides*, so supervisors and their placements go by local names.
 
 Three rules ensure that a unit never runs twice, unless it has ``OnPartition=keep``. First, a unit starts only after its
 state is in the store, bound to the machine's lease. Second, the deadline in the local lease file, at which the shims
@@ -27,17 +28,19 @@ from fleet.files.records import piece_key
 from fleet.network.attachments import readiness
 from fleet.network.port import NetworkState
 from fleet.problem_codes import ProblemCode
-from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, PlaceRecord, key_of, name_in
+from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, key_of, name_in
+from fleet.records._sides import local_names, name_on_side, unit_of
 from fleet.storage.doubts import CUT_OFF
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
-from kernel.actor import ActorStop, Ref, Timer, handles
+from kernel.actor import Ref, Timer, handles
 from kernel.ports import DiskError
 from kernel.problems import ProblemsChanged
 from metrics.sample import Sample
 
 from .agent.agent import Voters
 from .agent.messages import LeaseRests
+from .local._supervisors import Supervisors, placements_of
 from .local.confirmations import Confirmations, await_pause
 from .local.engine import EngineWatch
 from .local.identity import Identity
@@ -134,9 +137,10 @@ class Machine(StoreClient):
         )
         #: The prefix of the keys of this machine's placements.
         self._placements_prefix = key_of(PLACES, identity.id) + b"/"
-        #: The supervisor of each unit. A unit that has lost its placement keeps its supervisor until it has ended.
-        self._units: dict[str, Ref] = {}
         self._placements: dict[str, Placement] = {}
+        self._supervisors = Supervisors(self.system, self._placements, self._spawn_supervisor)
+        #: The supervisor of each unit. A unit that has lost its placement keeps its supervisor until it has ended.
+        self._units = self._supervisors.by_name
         #: Whether the placements have been loaded from the store at least once.
         self._placements_known = False
         #: Whether the initial cleanup, :meth:`_sweep`, is under way or done.
@@ -163,10 +167,10 @@ class Machine(StoreClient):
             lease=self._lease,
             machine=identity.id,
             placements=self._placements,
-            supervised=self._units,
+            supervised=self._supervisors.units,
             is_resting=self._check_rest,
         )
-        self._predecessors = Predecessors(self._units, self._placements, self._states.of)
+        self._predecessors = Predecessors(self._units, self._placements, self._supervisors.last_state)
         self._pod_withdrawals = PodWithdrawals(self)
         self._shutdown = Shutdown(self, self._placements, self._units)
         self._volumes = UsedVolumes(self.system.publish)
@@ -343,9 +347,10 @@ class Machine(StoreClient):
         """Handle a complete load of this machine's placements: apply each, and drop those that no longer exist."""
         for key, item in items.items():
             self._on_place(key, item, None)
-        removed_units = [unit for unit in self._placements if self._placements_prefix + unit.encode() not in items]
-        for unit in removed_units:
-            self._remove_placement(unit)
+        for unit in dict.fromkeys(map(unit_of, self._placements)):
+            key = self._placements_prefix + unit.encode()
+            if key not in items:
+                self._on_place(key, None, None)
         self._placements_known = True
         self.start_task(self._lease.placements_known())
         self.start_task(self._sweep())
@@ -353,51 +358,31 @@ class Machine(StoreClient):
     def _on_place(self, key: bytes, item: Item | None, _: Item | None) -> None:
         """Pass a new, changed or deleted placement to the unit's supervisor, starting one if necessary."""
         unit = name_in(self._placements_prefix, key)
-        if item is None:
-            self._remove_placement(unit)
-            return
-        record = PlaceRecord.load(item.value)
-        keeps_running = record.on_partition == "keep"
-        if self._is_resting and not keeps_running:
+        placements = placements_of(unit, item) if item is not None else {}
+        for name in local_names(unit):
+            if name in placements:
+                self._assign(name, placements[name])
+            elif self._placements.pop(name, None) is not None and name in self._units:
+                self._units[name].offer(Assign(None))
+
+    def _assign(self, name: str, placement: Placement) -> None:
+        """Pass the placement of one side of a unit to its supervisor, unless it has that already."""
+        if self._is_resting and not placement.keeps_running:
             # A resting lease counts as held for a while after its end. An exclusive unit must not rely on that.
             self._lease.check_end()
-        placement = Placement(
-            unit=unit,
-            content=record.content,
-            hash=record.hash,
-            launched=record.launched,
-            fence=item.create,
-            run=record.run,
-            keeps_running=keeps_running,
-            withdraws=record.withdraws,
-            is_done=record.is_done,
-            writes=record.writes,
-            revision=item.mod if record.writes else 0,
-            mounts=record.mounts,
-            follows_storage=record.follows_storage,
-            host_name=record.host_name,
-        )
-        placement = keep_mounts(self._placements.get(unit), placement)
-        if self._placements.get(unit) == placement and unit in self._units:
+        placement = keep_mounts(self._placements.get(name), placement)
+        if self._placements.get(name) == placement and name in self._units:
             return
-        self._placements[unit] = placement
+        self._placements[name] = placement
         self._volumes.on_placed(placement)
-        if unit in self._units:
-            self._units[unit].offer(Assign(placement))
-        else:
-            self._supervise(unit)
+        if name in self._units:
+            self._units[name].offer(Assign(placement))
+        elif self._supervisors.is_free(name):  # Otherwise :meth:`_on_gone` is waiting to start it.
+            self._supervisors.start(name, may_be_running=not self._placements_known)
 
-    def _remove_placement(self, unit: str) -> None:
-        """Forget a unit's placement, and tell its supervisor to remove the unit from this machine."""
-        self._placements.pop(unit, None)
-        if unit in self._units:
-            self._units[unit].offer(Assign(None))
-
-    def _supervise(self, unit: str) -> None:
-        """Start a supervisor for a unit as a child actor. The supervisor then asks for its placement."""
-        self._units[unit] = self.system.spawn(
-            UnitManager, unit, self._here, self.actor_ref, self._ports, name=f"units/{unit}", parent=self
-        )
+    def _spawn_supervisor(self, name: str, path: str) -> Ref:
+        """Start a supervisor as a child actor. It then asks for its placement."""
+        return self.system.spawn(UnitManager, name, self._here, self.actor_ref, self._ports, name=path, parent=self)
 
     async def _sweep(self) -> None:
         """Clean up what an earlier incarnation of this actor, or an earlier host process, has left behind.
@@ -416,7 +401,9 @@ class Machine(StoreClient):
             self._swept = False
             self.after(SWEEP_AGAIN_S, self._sweep)
             return
-        placed = {name_in(self._placements_prefix, key) for key in places} | set(self._placements)
+        placed = set(self._placements)
+        for key, item in places.items():
+            placed.update(placements_of(name_in(self._placements_prefix, key), item))
         containers = self._ports.containers
         process_units = self._ports.processes.existing()
         container_units = containers.existing() if containers else []
@@ -445,9 +432,9 @@ class Machine(StoreClient):
         A supervisor without a placement stops its unit and removes what is left of it.
         """
         for unit in units:
-            if unit not in self._placements and unit not in self._units and self.system.find(f"units/{unit}") is None:
+            if unit not in self._placements and self._supervisors.is_free(unit):
                 logger.info("unit %s is not placed here: ending it", unit)
-                self._supervise(unit)
+                self._supervisors.start(unit, may_be_running=True)
 
     def _sweep_containers(self) -> None:
         """Have the engine remove this machine's containers that belong to no placed or supervised unit."""
@@ -476,9 +463,11 @@ class Machine(StoreClient):
         placement = self._placements.get(message.unit)
         if placement is None or placement.fence != message.fence or self._shutdown.has_begun:
             return False
+        self._supervisors.note_idle(message.unit)
         if self._predecessors.must_wait(placement, self.now()):
             return False
-        is_claimed = await self._states.claim(placement, message.token_hash, self._ports.clock.wall())
+        now = self._ports.clock.wall()
+        is_claimed = await self._states.claim(placement, message.token_hash, now, self._supervisors.with_claim)
         return is_claimed and not self._shutdown.has_begun  # A shutdown may have begun while the claim was written.
 
     @handles(ReadSpecifiers)
@@ -520,12 +509,20 @@ class Machine(StoreClient):
         Once the unit reports the placed version of its file, the volumes that only earlier versions used are released.
         """
         state = message.state
-        if state.unit not in self._units:
+        name = name_on_side(state.unit, state.side)
+        if name not in self._units:
             return  # This is a late report of a supervisor that has ended since.
-        self._states.report(self._shutdown.shown(state))
-        placement = self._placements.get(state.unit)
+        self._supervisors.note(name, self._shutdown.shown(state))
+        self._publish(state.unit)
+        placement = self._placements.get(name)
         if placement is not None and placement.hash == state.hash:
             self._volumes.on_current(placement)
+
+    def _publish(self, unit: str) -> None:
+        """Queue the state of a unit to be written to the store, once that of each of its sides is known."""
+        state = self._supervisors.combined(unit)
+        if state is not None:
+            self._states.report(state)
 
     @handles(AwaitPaused)
     async def _on_await_paused(self, message: AwaitPaused) -> str:
@@ -566,19 +563,19 @@ class Machine(StoreClient):
 
         If the unit was placed here again in the meantime, it gets a new supervisor as soon as the old one has ended.
         """
-        unit = message.unit
-        supervisor = self._units.pop(unit, None)
-        if supervisor is not None:
-            supervisor.offer(ActorStop())
+        name = message.unit
+        unit = unit_of(name)
+        self._supervisors.stop(name)
         self._states.remove(unit)
-        self._volumes.on_gone(unit, self._placements.get(unit))
+        self._publish(unit)
+        self._volumes.on_gone(name, self._placements.get(name))
         if self._ports.files is not None:
-            self._ports.files.drop(unit)
-        while unit in self._placements:
+            self._ports.files.drop(name)
+        if name not in self._placements:
+            self._states.touch(unit)  # This schedules the deletion of the stored state, unless the other side has one.
+        while not self._supervisors.has_ended(name):
             await self.sleep(SUPERVISE_AGAIN_S)
-            if unit in self._units:
-                return
-            if unit in self._placements and self.system.find(f"units/{unit}") is None:
-                self._supervise(unit)
-                return
-        self._states.touch(unit)  # This schedules the deletion of the stored state.
+        if name in self._placements and name not in self._units:
+            self._supervisors.start(name, may_be_running=False)
+        elif unit not in self._supervisors.units:
+            self._states.touch(unit)  # Its placement may have been deleted during the wait.

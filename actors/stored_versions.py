@@ -125,11 +125,13 @@ def begin(
     of_release: bool = False,
     gate: Gate = NO_GATE,
     is_undo: bool = False,
+    keeps_previous: bool = False,
 ) -> PlannedChange[Begun]:
     """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them is started.
 
     ``of_release``: the machines have the image, and instances with a health check are monitored side by side.
     ``is_undo``: it is the file that a failed release returns to.
+    ``keeps_previous``: each target overlaps with its previous run, so a template needs no surge instances.
     """
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}; submit its file first")
@@ -148,14 +150,17 @@ def begin(
     if spec is None or (is_at_rest and len(targets) <= AT_ONCE_MAX):
         return replace_files(stored, unit, content, now)
     policy = how or spec.update
-    if policy.order == "start-first" and not is_template:
+    if policy.order == "start-first" and not is_template and not spec.application:
         raise BadRequest(
-            f"{unit}: order start-first is for templates, because any other unit can only run once at a time"
+            f"{unit}: order start-first is for templates and for the services of applications, because any other "
+            "unit can only run once at a time"
         )
     kind = RolloutKind.TEMPLATE if is_template else RolloutKind.GLOBAL if spec.is_global else RolloutKind.UNIT
     old = active.old if active is not None else stored.units[unit].record.hash
     record = rollout.begin(old, digest, targets, policy, now, kind, fetch=spec.container is not None)
     record = replace(record, jobs=dict(gate.jobs), launches=gate.launches, skips_old=gate.skips_old)
+    if keeps_previous or not is_template:
+        record = replace(record, surge=0, keeps_previous=keeps_previous)
     if of_release:
         record = replace(record, fetch=False, overlaps=spec.is_checked, is_undo=is_undo, again=is_undo)
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))

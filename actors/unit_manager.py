@@ -27,6 +27,7 @@ from fleet.causes import Cause
 from fleet.container.host_names import Naming
 from fleet.figures.port import Target
 from fleet.records import StateRecord
+from fleet.records._sides import side_of, unit_of
 from fleet.recovery import CONTENT_CHARS_MAX, Notes
 from fleet.service import Service
 from fleet.service_types import Sub
@@ -83,6 +84,7 @@ class UnitManager(Actor):
 
     def __init__(self, unit: str, here: Here, owner: Ref, ports: Ports) -> None:
         super().__init__()
+        #: The local name of the side of the unit that it supervises; see ``fleet/records/_sides.py``.
         self.unit = unit
         #: The unit's current placement. None means that it must leave this machine, or that none has arrived yet.
         self.placement: Placement | None = None
@@ -136,7 +138,7 @@ class UnitManager(Actor):
         volumes = service.spec.volumes if service is not None else ()
         replicated = dict(workload.notes.mounts)
         return Target(
-            unit=self.unit,
+            unit=unit_of(self.unit),
             is_running=not workload.empty or bool(workload.main_pid),
             pid=workload.main_pid,
             container=workload.container,
@@ -145,9 +147,14 @@ class UnitManager(Actor):
             volumes=tuple(volume for volume in volumes if volume not in replicated),
         )
 
+    @property
+    def is_in_front(self) -> bool:
+        """Whether this actor stands for the unit. Of two sides, the machine gives its path to the one that serves."""
+        return not side_of(self.actor_ref.path)
+
     def metrics(self) -> Iterator[Sample]:
         """Return the metrics of the unit and of this actor's mailbox."""
-        return unit_metrics(self.state(), self.actor_inbox)
+        return unit_metrics(self.state(), self.actor_inbox) if self.is_in_front else iter(())
 
     # -- lifecycle ----------------------------------------------------------------------------------
 
@@ -175,7 +182,7 @@ class UnitManager(Actor):
         here = self._here
         specifiers = here.specifiers or parser.MachineSpecifiers(here.id, here.name, here.boot_id)
         try:
-            spec = parser.load_shared(self.unit, placement.content, specifiers)
+            spec = parser.load_shared(placement.unit, placement.content, specifiers)
             self.service = Service(spec)
             self._status.problem = ""
         except ValueError as error:  # The file was validated when it was submitted, but perhaps by another version.
@@ -283,6 +290,8 @@ class UnitManager(Actor):
                 self._stop_unit()
             else:
                 self._load(new)
+        elif old.trial != new.trial and self.workload.link is not Link.OPENING:
+            self._executor.report()
         self._settle()
 
     @handles(LeaseState)
@@ -577,7 +586,9 @@ class UnitManager(Actor):
             return placement if must_stop else None
         if not notes.content:
             return self._status.loaded if self._withdrawal.is_active else None
-        return Placement(self.unit, notes.content, notes.hash, launched=False, fence=notes.fence, run=notes.run)
+        unit = unit_of(self.unit)
+        side = side_of(self.unit)
+        return Placement(unit, notes.content, notes.hash, launched=False, fence=notes.fence, run=notes.run, side=side)
 
     # -- starting and restarting ------------------------------------------------------------------------
 
@@ -661,6 +672,7 @@ class UnitManager(Actor):
             mounts=self.placement.mounts,
             follows_storage=self.placement.follows_storage,
             host_name=self.placement.host_name,
+            is_on_trial=self.placement.trial is not None,
         )
         notes = self._executor.hooks.allocate(service.spec, notes)  # The hooks add the run's resources, such as ports.
         self.workload.note(notes)

@@ -37,6 +37,7 @@ class Place(NamedTuple):
     container_address: str = ""
     exposed: tuple[int, ...] = ()  # TCP ports, as the engine reports them
     follows_storage: bool = False  # as in its placement
+    side: int = 0
 
 
 def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointRecord | None:
@@ -57,6 +58,7 @@ def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointReco
         withdrawal=withdrawal,
         follows_storage=True if place.follows_storage and spec.routes else UNSET,
         ignores_sites=UNSET if spec.prefers_site else True,
+        side=place.side or UNSET,
     )
 
 

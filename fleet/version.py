@@ -124,6 +124,7 @@ HOLDS_MANY_APPS = Feature(
     "0.8.0", Scope.ALL, "keeping more than 1,000 applications, 5,000 secrets, or 10,000 routes or images"
 )
 MARKS_PARTIAL_RESTORES = Feature("0.8.0", Scope.ALL, "refusing to start a partly restored application")
+STARTS_FIRST = Feature("0.9.0", Scope.ALL, "starting a service's new container before the old one stops")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

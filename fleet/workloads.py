@@ -407,6 +407,8 @@ class LogFilter(NamedTuple):
     until: float = 0.0
     pattern: str = ""
     ignore_case: bool = False
+    #: The last lines come from this side of the unit alone, instead of both.
+    side: int | None = None
 
 
 class Credentials(Protocol):

@@ -126,6 +126,19 @@ class System:
         mailbox = self._by_path.get(path) or self._by_path.get(f"{self.name}/{path}")
         return mailbox.ref if mailbox is not None else None
 
+    def swap_names(self, one: str, other: str) -> None:
+        """Exchange the paths of two actors with the same parent. Either name may be free, and neither subscribes."""
+        paths = (f"{self.name}/{one}", f"{self.name}/{other}")
+        moved = [(self._by_path.pop(old), new) for old, new in (paths, paths[::-1]) if old in self._by_path]
+        for mailbox, _ in moved:
+            if mailbox.parent is not None and mailbox.parent.children is not None:
+                del mailbox.parent.children[mailbox.path]
+        for mailbox, path in moved:
+            mailbox.path = path
+            self._by_path[path] = mailbox
+            if mailbox.parent is not None and mailbox.parent.children is not None:
+                mailbox.parent.children[path] = mailbox
+
     def mailboxes(self) -> list[Mailbox]:
         """Every living actor's mailbox, by path."""
         return [self._by_path[path] for path in sorted(self._by_path)]

@@ -10,6 +10,7 @@ from fleet.ingress.front import FRONT
 from fleet.ingress.pauses import PAUSES
 from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation, RouteRecord
 from fleet.records import PLACES, STATES, key_of
+from fleet.records._sides import unit_of
 from fleet.steering.records import STEERING
 
 #: Ranges that every agent may read; none contains a private key.
@@ -45,7 +46,7 @@ def has_ingress(store: Store, agent: str) -> bool:
 
 def may_put(store: Store, agent: str, key: bytes) -> bool:
     """Stopping units wait for every machine that serves, and a machine confirms only for units that exist."""
-    unit = key.removeprefix(CONFIRMATIONS).rpartition(b"/")[0]
+    unit = unit_of(key.removeprefix(CONFIRMATIONS).rpartition(b"/")[0].decode()).encode()
     return has_ingress(store, agent) and (key.startswith(SERVING) or STATES + unit in store.live)
 
 

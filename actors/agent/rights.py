@@ -71,6 +71,7 @@ from fleet.records import (
     names_in,
     names_in_endpoint_key,
 )
+from fleet.records._sides import unit_of
 from fleet.storage.cluster import CLIENT_KEY, STORAGE
 from fleet.unitfile import names, parser, secrets
 from fleet.updates.rounds import ROUND
@@ -198,13 +199,21 @@ class _Claims(NamedTuple):
 
 @lru_cache(CLAIMS_MAX)
 def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _Claims:
+    """Return the rights that follow from a placement. They include what the unit's previous run needs to restart."""
     try:
-        spec = parser.load_shared(unit, json.loads(placement)["content"].removeprefix(MOUNTS_MARK), machine)
+        record = json.loads(placement)
+        runs = [record, record["previous"]] if "previous" in record else [record]
+        specs = [parser.load_shared(unit, run["content"].removeprefix(MOUNTS_MARK), machine) for run in runs]
     except ValueError:
         return _Claims()
-    networks = frozenset(network.name for network in spec.container.private_networks) if spec.container else frozenset()
-    files = frozenset(spec.file_versions.get(file.source, "") for file in spec.files)
-    return _Claims(spec.announcement.encode(), frozenset(parser.secret_names(spec)), spec.service, networks, files)
+    containers = [spec.container for spec in specs if spec.container is not None]
+    return _Claims(
+        announcement=specs[0].announcement.encode(),
+        secrets=frozenset(name for spec in specs for name in parser.secret_names(spec)),
+        service=specs[0].service,
+        networks=frozenset(network.name for container in containers for network in container.private_networks),
+        files=frozenset(spec.file_versions.get(file.source, "") for spec in specs for file in spec.files),
+    )
 
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
@@ -302,7 +311,8 @@ def _may_put_endpoint(store: Store, agent: str, key: bytes) -> bool:
     """
     if key in store.live:
         return True
-    service, _, unit = names_in_endpoint_key(key)
+    service, _, name = names_in_endpoint_key(key)
+    unit = unit_of(name)
     placed = store.live.get(key_of(PLACES, agent, unit))
     if placed is None:
         return False
@@ -325,7 +335,8 @@ def _leads_home(store: Store, agent: str, put: PutView) -> bool:
 
 def _may_put_member(store: Store, agent: str, put: PutView) -> bool:
     """Whether a unit that is placed on a machine names the network in a key, and the address is that machine's."""
-    network, _, unit = names_in_member_key(put.key)
+    network, _, name = names_in_member_key(put.key)
+    unit = unit_of(name)
     placed = store.live.get(key_of(PLACES, agent, unit))
     subnet = store.live.get(key_of(SUBNETS, agent))
     if placed is None or subnet is None or put.value is None:

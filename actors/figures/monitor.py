@@ -91,7 +91,7 @@ class Monitor(Actor):
 
     def _targets(self) -> list[Target]:
         actors = (mailbox.actor for mailbox in self.system.mailboxes())
-        return [actor.target() for actor in actors if isinstance(actor, UnitManager)]
+        return [actor.target() for actor in actors if isinstance(actor, UnitManager) and actor.is_in_front]
 
     def _check_space(self, disks: tuple[Disk, ...]) -> None:
         full = space.full_disks(disks, self._full)

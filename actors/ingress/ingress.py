@@ -248,8 +248,9 @@ class Ingress(StoreClient):
         }
 
     def _confirmations(self, withdrawn: Mapping[bytes, EndpointRecord], applied: Applied) -> dict[bytes, bytes]:
+        here = self._identity.id
         return {
-            confirmation_key(record.machine, record.unit, self._identity.id): Confirmation(record.withdrawal).dump()
+            confirmation_key(record.machine, record.local_name, here): Confirmation(record.withdrawal).dump()
             for key, record in withdrawn.items()
             if instance_id(key) not in applied.busy
         }

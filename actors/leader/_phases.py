@@ -6,6 +6,7 @@ from fleet.records import MACHINES, REBALANCE, MachineRecord
 from fleet.version import KEEPS_VOLUMES, lacking
 
 from ._arrivals import follow_moves
+from ._trials import end_trials
 from .clearances import Clearances, divert_jobs
 from .decisions import Pass
 from .downgrade import mark_volumes
@@ -48,6 +49,7 @@ class Phases:
         create_volumes(turn)
         keep_data(turn)
         record_host_names(turn)
+        end_trials(turn)
 
         # Tell updaters whether their machines can be drained, and whether the services that have left work.
         self._clearances.review(turn, now)

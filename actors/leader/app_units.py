@@ -170,7 +170,16 @@ def transaction(
             case Put():
                 steps += _put(application, number, edit, known, now, host_names or {})
             case Roll():
-                begun = begin(known, unit, edit.part.content, edit.policy, now, of_release=True, is_undo=edit.is_undo)
+                begun = begin(
+                    stored=known,
+                    unit=unit,
+                    content=edit.part.content,
+                    how=edit.policy,
+                    now=now,
+                    of_release=True,
+                    is_undo=edit.is_undo,
+                    keeps_previous=edit.keeps_previous,
+                )
                 guards += begun.guards
                 steps += begun.steps
             case Halt():

@@ -8,6 +8,7 @@ from brain import commands
 from brain.store import Item
 from fleet.container.host_names import generate, is_generated
 from fleet.records import STATES, UNITS, StateRecord, key_of
+from fleet.records._sides import name_on_side
 
 from .decisions import Pass
 from .view import View
@@ -22,7 +23,7 @@ def unrecorded_name(view: View, unit: str, state: Item | None) -> str:
     if record is None or spec is None or spec.is_global:
         return ""
     reported = StateRecord.load(state.value)
-    is_new = reported.host_name != (record.host_name or generate(unit))
+    is_new = reported.host_name not in (record.host_name or generate(unit), generate(name_on_side(unit, 1)))
     return reported.host_name if is_new and is_generated(reported.host_name) else ""
 
 

@@ -68,7 +68,8 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None, c
     writes: tuple[str, ...] = ()
     if spec is not None and wanted.desired is Desired.LAUNCHED and not is_skipped:
         writes = written(spec) if wanted.next is None else written_by(unit, wanted.content)
-    if writes and (handover := _handover_hold(view, unit, machine, writes, item)) is not None:
+    handover = _handover_hold(view, unit, machine, writes, item) if writes else None
+    if handover is not None:
         hold = handover
         writes = ()
     known = view.placements.volumes
@@ -96,6 +97,9 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None, c
         chosen_by=chosen_by if item is None else PlaceRecord.load(item.value).chosen_by,
         host_name=wanted.host_name,
         held_since=held_since,
+        side=wanted.side,
+        trial=wanted.trial,
+        previous=wanted.previous if handover is None else None,
     )
     return dumped(record)
 

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
+from itertools import islice
 
 from msgspec.structs import replace
 
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.deploy import restart
+from fleet.deploy import _overlap, restart
 from fleet.deploy.census import Target
-from fleet.deploy.restart import RESTARTS, Member, RestartRecord
+from fleet.deploy.restart import RESTARTS, STEP_UNITS_MAX, Member, RestartRecord
 from fleet.deploy.rollout import Policy
-from fleet.records import Desired, key_of
+from fleet.records import UNITS, UnitRecord, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import names
 
-from ..stored_units import StoredUnits
+from ..stored_units import StoredUnits, dumped
 from .leader_actor import Transaction
 
 
@@ -41,9 +42,28 @@ def advance(
         after = replace(record, failure=why)
         changed = []
     key = key_of(RESTARTS, name)
-    steps = [step for unit in changed if (step := stored.change(unit, Desired.LAUNCHED, again=True)) is not None]
+    records = {unit: _restarted(stored, unit, record, group) for unit in changed}
+    if after is not None and after.failure:
+        records = _returned(stored, after.restarted, group)
+    steps = [commands.put(key_of(UNITS, unit), dumped(updated)) for unit, updated in records.items()]
     steps.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))
-    return [commands.modified_at(key, item.mod), *map(stored.guard, changed)], steps
+    return [commands.modified_at(key, item.mod), *map(stored.guard, records)], steps
+
+
+def _restarted(stored: StoredUnits, unit: str, record: RestartRecord, group: Mapping[str, Member]) -> UnitRecord:
+    """Return the record of a launched unit with a new run."""
+    before = stored[unit].record
+    after = replace(before, run=before.run + 1)
+    spec = stored.spec(unit) if unit in record.starts_first and unit in group else None
+    if spec is None:
+        return _overlap.stopped_first(after)
+    return _overlap.started_first(before, after, group[unit].state.well, spec.update.monitor)
+
+
+def _returned(stored: StoredUnits, restarted: Iterable[str], group: Mapping[str, Member]) -> dict[str, UnitRecord]:
+    """Return the records in which the units whose new runs do not work keep their previous ones."""
+    failed = (unit for unit in restarted if not group[unit].state.well and stored[unit].record.previous is not None)
+    return {unit: _overlap.returned(stored[unit].record, is_well=False) for unit in islice(failed, STEP_UNITS_MAX)}
 
 
 def _with_dependents(stored: StoredUnits, units: list[str]) -> list[str]:

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.deploy import gates, health, rollout
+from fleet.deploy import _overlap, gates, health, rollout
 from fleet.deploy.census import Census, Target
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.deploy.rollout import surge_names
@@ -325,7 +325,7 @@ class Rollouts(IndexedActor):
         if remaining_s is not None and remaining_s < POLL_S:  # A target's monitoring ends before the next poll.
             self.after(remaining_s, self.wake)
         key = key_of(ROLLOUTS, name)
-        batches = _batches([*self._target_edits(step, contents, now), *self._own_edits(name, step, contents)])
+        batches = _batches([*self._target_edits(name, step, contents, now), *self._own_edits(name, step, contents)])
         _, first_edits = batches[0]
         if step.record == record and not first_edits:
             return []
@@ -405,7 +405,9 @@ class Rollouts(IndexedActor):
 
     # -- what a step changes -----------------------------------------------------------------------
 
-    def _target_edits(self, step: rollout.Step, contents: dict[str, str], now: float) -> Iterator[Transaction]:
+    def _target_edits(
+        self, name: str, step: rollout.Step, contents: dict[str, str], now: float
+    ) -> Iterator[Transaction]:
         """Yield the edits that update or restart the units that a step names.
 
         Updates beyond ``STEP_CHARS_MAX`` are left out, and the next step names those units again. The targets of a
@@ -420,6 +422,13 @@ class Rollouts(IndexedActor):
             before = stored[unit].record
             run = before.run + 1 if record.skips_old else before.run  # Each change of a job is a new run.
             updated = replace(before, hash=step.version, content=contents[step.version], run=run)
+            is_well = self._targets[name].census[unit].well
+            if before.previous is not None and before.previous.hash == step.version:
+                updated = _overlap.returned(before, is_well)
+            elif record.keeps_previous:
+                updated = _overlap.started_first(before, updated, is_well, rollout.trial_time(record))
+            elif before.trial is not None:
+                updated = _overlap.stopped_first(updated)
             guards, edits = self._edit(unit, updated)
             if record.skips_old and step.version == record.old:  # A rollback does not run a completed job again.
                 edits.append(skip(unit, updated, now))

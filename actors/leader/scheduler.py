@@ -59,6 +59,7 @@ from metrics.sample import Sample
 from ..ports import Ports
 from ..replica.messages import Silent, Unrenewed
 from ._phases import Phases
+from ._trials import is_on_trial
 from ._view_keeper import ViewKeeper
 from .decisions import Pass, Reason
 from .host_names import unrecorded_name
@@ -353,7 +354,9 @@ class Scheduler(ViewKeeper):
         """
         self._unconfirmed.remove(unit)
         view = self._view
-        is_awaited = view is not None and (unit in view.watched or view.dependencies.is_involved(unit))
+        is_awaited = view is not None and (
+            unit in view.watched or view.dependencies.is_involved(unit) or is_on_trial(view, unit)
+        )
         has_new_name = view is not None and unrecorded_name(view, unit, item)
         if keeps_being_killed(item):
             self._phases.killed.add(unit)

@@ -33,20 +33,23 @@ async def await_pause(owner: StoreClient, endpoint: EndpointRecord, is_shutdown:
     pause = Pause.load(item.value)
     if pause.fence != endpoint.fence or not pause.routes:
         return ""
-    return await Confirmations(owner, msgspec.structs.replace(endpoint, withdrawal=item.mod)).wait(IN_FLIGHT_S)
+    return await Confirmations(owner, endpoint, pause_revision=item.mod).wait(IN_FLIGHT_S)
 
 
 class Confirmations:
     """One wait, which begins once the withdrawal is stored: an ingress that starts later never uses the instance."""
 
-    def __init__(self, owner: StoreClient, endpoint: EndpointRecord) -> None:
+    def __init__(self, owner: StoreClient, endpoint: EndpointRecord, pause_revision: int = 0) -> None:
+        """With ``pause_revision``, it waits for the confirmations of the unit's pause instead."""
         self._owner = owner
         self._endpoint = endpoint
+        self._number = pause_revision or endpoint.withdrawal
+        self._name = endpoint.unit if pause_revision else endpoint.local_name
         self._missing: set[str] = set()  # machines
         self._over = Promise()
         self._serving = owner.mirror(SERVING, self._on_reset, self._on_change)
         self._confirmed = owner.mirror(
-            confirmations_prefix(endpoint.machine, endpoint.unit), self._on_reset, self._on_change
+            confirmations_prefix(endpoint.machine, self._name), self._on_reset, self._on_change
         )
         self._record = owner.mirror(endpoint.key, self._on_reset, lambda *_: self._check())
         self._mirrors = (self._serving, self._confirmed, self._record)
@@ -80,9 +83,9 @@ class Confirmations:
     def _is_missing(self, machine: str) -> bool:
         if SERVING + machine.encode() not in self._serving.items:
             return False
-        item = self._confirmed.items.get(confirmation_key(self._endpoint.machine, self._endpoint.unit, machine))
+        item = self._confirmed.items.get(confirmation_key(self._endpoint.machine, self._name, machine))
         try:
-            return item is None or Confirmation.load(item.value).withdrawal != self._endpoint.withdrawal
+            return item is None or Confirmation.load(item.value).withdrawal != self._number
         except msgspec.DecodeError:
             return True
 

@@ -17,6 +17,7 @@ from transport.router import Router
 from ..agent.messages import removal_request
 from ..ports import Ports
 from ..replica.membership import Rejected
+from ._supervisors import supervisors_of
 from .shutdown import POLL_S, ShutDown
 
 logger = logging.getLogger("argosy.machine")
@@ -74,7 +75,7 @@ class Departure(Actor):
         """
         runners = [runner for runner in (self._ports.processes, self._ports.containers) if runner is not None]
         found = [(runner, unit) for runner in runners for unit in runner.existing() if unit not in STORAGE_UNITS]
-        leftovers = [_Leftover(self, runner, unit) for runner, unit in found if not self.system.find(f"units/{unit}")]
+        leftovers = [_Leftover(self, runner, unit) for runner, unit in found if not supervisors_of(self.system, unit)]
         await self._await_end(leftovers, _UNKNOWN_STOP_S)
         for leftover in leftovers:
             leftover.send(signal.SIGKILL)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from fleet.records import ENDPOINTS, EndpointRecord, StateRecord, endpoint_key, names_in_endpoint_key
+from fleet.records._sides import unit_of
 from fleet.unitfile import names
 from kernel.errors import ArgosyError
 from kernel.turns import Turns
@@ -39,13 +40,15 @@ class StoredEndpoints:
         self._deferred: set[str] = set()  # units whose record waits for the next attempt
         self._is_refused = False
 
-    def changes(self, unit: str, wanted: EndpointRecord | None, lease: int) -> dict[bytes, bytes | None]:
-        """The changes that leave the store with the ``wanted`` record of a unit, and no other; None deletes a key.
+    def changes(
+        self, unit: str, wanted: EndpointRecord | None, lease: int, beside: EndpointRecord | None = None
+    ) -> dict[bytes, bytes | None]:
+        """The changes that leave the store with these records of a unit's sides, and no other; None deletes a key.
 
         The record counts as unknown until :meth:`confirm` is called.
         """
         stored = self._stored.get(unit, {})
-        kept = {wanted.key: wanted.dump()} if wanted is not None else {}
+        kept = {record.key: record.dump() for record in (wanted, beside) if record is not None}
         changes: dict[bytes, bytes | None] = {key: None for key in stored if key not in kept}
         changes |= {key: value for key, value in kept.items() if stored.get(key) != (lease, value)}
         if changes and self._is_refused:
@@ -58,7 +61,7 @@ class StoredEndpoints:
     def confirm(self, changes: Mapping[bytes, bytes | None], lease: int) -> None:
         """Note that the result of :meth:`changes` was committed."""
         for key, value in changes.items():
-            unit = names_in_endpoint_key(key).unit
+            unit = unit_of(names_in_endpoint_key(key).unit)
             stored = self._stored.setdefault(unit, {})
             if value is None:
                 stored.pop(key, None)
@@ -69,13 +72,14 @@ class StoredEndpoints:
 
     def note_state(self, state: StateRecord) -> None:
         """Note the record that an earlier incarnation may have written with a stored state."""
-        if state.endpoint is not None:
-            self._may_exist(state.endpoint.key)
-        elif state.ports:  # a voter of 0.2.0 may have refused its deletion; Service= cannot be used beside one
+        for endpoint in state.endpoints:
+            self._may_exist(endpoint.key)
+        # A voter of 0.2.0 may have refused its deletion. Service= cannot be used beside such a voter.
+        if state.endpoint is None and state.ports:
             self._may_exist(endpoint_key(names.parse(state.unit).prefix, self._machine, state.unit))
 
     def _may_exist(self, key: bytes) -> None:
-        self._stored.setdefault(names_in_endpoint_key(key).unit, {}).setdefault(key, _UNKNOWN)
+        self._stored.setdefault(unit_of(names_in_endpoint_key(key).unit), {}).setdefault(key, _UNKNOWN)
 
     def defer(self) -> None:
         """Leave records out of transactions for a while: a voter has refused them."""
@@ -99,7 +103,7 @@ class StoredEndpoints:
             except Exception:  # no quorum, or a voter of 0.2.0
                 await self._turns.sleep(RETRY_S)
         for key in keys:
-            _, machine, unit = names_in_endpoint_key(key)
+            _, machine, name = names_in_endpoint_key(key)
             if machine == self._machine:
                 self._may_exist(key)
-                self._rewrite(unit)
+                self._rewrite(unit_of(name))

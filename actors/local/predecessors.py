@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from fleet.records import StateRecord
+from fleet.records._sides import other_side
 from fleet.volumes import writes
 
 from ..unit.messages import Placement
@@ -40,14 +41,18 @@ class Predecessors:
 
     def must_wait(self, placement: Placement, now: float) -> bool:
         """Whether a unit that asks to start may not yet."""
-        self._found.discard(placement.unit)
+        name = placement.local_name
+        self._found.discard(name)
+        other = other_side(name)
+        if other in self._supervised and other not in self._placements:
+            return True  # Two runs of a unit overlap only if its placement says so.
         if not placement.writes:
             return False
         if self._found_at is None:
             return True
         if now - self._found_at > UNKNOWN_S:
             self._found.clear()
-        return any(self._gives_up(unit, placement.writes) for unit in self._supervised if unit != placement.unit)
+        return any(self._gives_up(unit, placement.writes) for unit in self._supervised if unit != name)
 
     def _gives_up(self, unit: str, storage: Collection[str]) -> bool:
         placement = self._placements.get(unit)

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from fleet.records import StateRecord
+from fleet.records._sides import local_names, unit_of
 from fleet.scheduling.stop_order import stop_order
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import parser
@@ -69,11 +70,14 @@ class Shutdown:
             await self._actor.sleep(_PROBE_S)
 
     async def _stop_units(self, seconds: float, keeps_storage: bool) -> list[str]:
-        self.has_begun, deadline, specs = True, self._actor.now() + seconds, {}
-        for unit, placement in self._placements.items():
+        self.has_begun = True
+        deadline = self._actor.now() + seconds
+        specs = {}
+        for placement in self._placements.values():
             with suppress(ValueError):
-                specs[unit] = parser.load_shared(unit, placement.content)
-        units = [unit for unit in self._supervisors if not (keeps_storage and unit in STORAGE_UNITS)]
+                specs[placement.unit] = parser.load_shared(placement.unit, placement.content)
+        supervised = dict.fromkeys(map(unit_of, self._supervisors))
+        units = [unit for unit in supervised if not (keeps_storage and unit in STORAGE_UNITS)]
         order = stop_order(specs, units)
         left = set(units)
         stopping = set[str]()
@@ -109,11 +113,11 @@ class Shutdown:
 
     async def _halt(self, units: set[str]) -> set[str]:
         """Returns those that still run."""
-        asked = sorted(unit for unit in units if unit in self._supervisors)
-        self._halted.update(asked)
-        questions = [(self._supervisors[unit], Halt()) for unit in asked]
+        asked = sorted(name for unit in units for name in local_names(unit) if name in self._supervisors)
+        self._halted.update(map(unit_of, asked))
+        questions = [(self._supervisors[name], Halt()) for name in asked]
         answers = await self._actor.ask_all(questions, ANSWER_S) if asked else []
-        return {unit for unit, has_ended in zip(asked, answers, strict=True) if has_ended is not True}
+        return {unit_of(name) for name, has_ended in zip(asked, answers, strict=True) if has_ended is not True}
 
     def shown(self, state: StateRecord) -> StateRecord:
         """A state for the store, where this end must neither complete a job nor trigger ``OnFailure=``."""

@@ -23,6 +23,7 @@ from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.records import PLACES, STATES, EndpointRecord, StateRecord, key_of, name_in
+from fleet.records.units import Trial
 from kernel.actor import Timer
 from kernel.errors import code_of
 from kernel.mailbox import Promise
@@ -47,8 +48,9 @@ _REFUSED_PAUSE_S_MAX = 8.0
 CLAIM_PAUSE_S_MAX = 0.5
 #: The maximum number of units in one write.
 UNITS_PER_WRITE = 40
-#: The most keys that can change for one unit: its state, and its old and new endpoint record and announcement.
-KEYS_PER_UNIT_MAX = 5
+#: The most keys that can change for one unit: its state, and the old and new keys of its announcement and of the
+#: endpoint records of both sides.
+KEYS_PER_UNIT_MAX = 7
 
 
 def _operations(changes: dict[bytes, bytes | None], lease: int) -> list[Operation]:
@@ -66,7 +68,31 @@ def _is_busy(error: Exception | None) -> bool:
 
 def _has_withdrawal(state: StateRecord, endpoint: EndpointRecord) -> bool:
     """Return whether a state contains the same withdrawal from service as ``endpoint``."""
-    return state.endpoint is not None and state.endpoint.withdrawal == endpoint.withdrawal
+    return any(stored.withdrawal == endpoint.withdrawal for stored in state.endpoints)
+
+
+def _claim_of(placement: Placement, token_hash: str, now: float, last_report: StateRecord | None) -> StateRecord:
+    """Return the state of a run that is about to start."""
+    return StateRecord(
+        unit=placement.unit,
+        load_state="loaded",
+        active="activating",
+        sub="start-pre",
+        result="success",
+        health="none",
+        restarts=0,
+        hash=placement.hash,
+        run=placement.run,
+        fence=placement.fence,
+        pid=0,
+        ports={},
+        since=round(now, 3),
+        token_hash=token_hash,
+        writes=placement.writes,
+        has_unnamed_volumes=last_report is not None and last_report.has_unnamed_volumes,
+        side=placement.side,
+        trial=Trial.RUNNING if placement.trial is not None else None,
+    )
 
 
 @dataclass(slots=True)
@@ -96,6 +122,7 @@ class UnitStates:
         is_resting: Callable[[], bool] = lambda: False,
     ) -> None:
         """``placements`` and ``supervised`` are live views of this machine's units, which the machine actor updates.
+        The placements go by local names.
 
         ``is_resting`` returns whether the machine's lease rests. Only then are refused writes repeated with backoff.
         """
@@ -192,36 +219,26 @@ class UnitStates:
 
     # -- permission to start --------------------------------------------------------------------
 
-    async def claim(self, placement: Placement, token_hash: str, now: float) -> bool:
+    async def claim(
+        self,
+        placement: Placement,
+        token_hash: str,
+        now: float,
+        combine: Callable[[StateRecord], StateRecord | None] = lambda state: state,
+    ) -> bool:
         """Record in the store that a unit is about to start here, and return whether it may start.
 
         The write succeeds only if the unit is still placed on this machine, which keeps it from running in two places.
-        ``now`` is in seconds since 1970.
+        ``now`` is in seconds since 1970. ``combine`` adds the unit's other side, or returns None while that is unknown.
 
         A claim may still be waiting for the store after its supervisor has stopped waiting for the answer. It is
         abandoned as soon as the supervisor claims or reports again, because it would then overwrite a newer state.
         """
         unit = placement.unit
         key = self._key(unit)
-        last_report = self.of(unit)
-        state = StateRecord(
-            unit=unit,
-            load_state="loaded",
-            active="activating",
-            sub="start-pre",
-            result="success",
-            health="none",
-            restarts=0,
-            hash=placement.hash,
-            run=placement.run,
-            fence=placement.fence,
-            pid=0,
-            ports={},
-            since=round(now, 3),
-            token_hash=token_hash,
-            writes=placement.writes,
-            has_unnamed_volumes=last_report is not None and last_report.has_unnamed_volumes,
-        )
+        state = combine(_claim_of(placement, token_hash, now, self.of(unit)))
+        if state is None:
+            return False
         self._last_claims[unit] = state
         value = state.dump()
         pause_s = WRITE_DELAY_S
@@ -243,7 +260,7 @@ class UnitStates:
                 return False
             lease = self._lease.id
             changes = {**self._withdrawals(unit, {}), key: value}
-            endpoints = self._endpoints.changes(unit, None, lease)
+            endpoints = self._endpoint_changes(unit, state, lease)
             self._claiming.add(unit)
             try:
                 revision = await writer.write(
@@ -272,7 +289,8 @@ class UnitStates:
 
     def _may_claim(self, placement: Placement, claim: StateRecord) -> bool:
         """Return whether a claim may still be written: it and its placement are current, and the lease is held."""
-        is_current = self._placements.get(placement.unit) == placement and self._last_claims.get(claim.unit) is claim
+        is_placed = self._placements.get(placement.local_name) == placement
+        is_current = is_placed and self._last_claims.get(claim.unit) is claim
         return is_current and self._lease.held and not self._stopped
 
     def _must_wait(self, placement: Placement) -> bool:
@@ -456,7 +474,7 @@ class UnitStates:
         state = self._states.get(unit)
         if state is None:
             return unit not in self._supervised
-        return state.endpoint is not None and state.endpoint.withdrawal != 0
+        return any(endpoint.withdrawal for endpoint in state.endpoints)
 
     def _next_write(self, lease: int) -> _Write:
         """Take as many changed units from the queue as fit into a transaction."""
@@ -470,8 +488,15 @@ class UnitStates:
             if state is not None or unit not in self._supervised:  # Otherwise, its supervisor is about to report.
                 write.announced[unit] = self._announcements(unit)
                 write.changes |= self._changes_of(unit, write.announced[unit])
-                write.endpoints |= self._endpoints.changes(unit, state.endpoint if state is not None else None, lease)
+                write.endpoints |= self._endpoint_changes(unit, state, lease)
         return write
+
+    def _endpoint_changes(self, unit: str, state: StateRecord | None, lease: int) -> dict[bytes, bytes | None]:
+        """Return the changes that leave the store with the endpoint records of a state, and no others of its unit."""
+        if state is None:
+            return self._endpoints.changes(unit, None, lease)
+        beside = state.beside.endpoint if state.beside is not None else None
+        return self._endpoints.changes(unit, state.endpoint, lease, beside)
 
     def _note_written(self, changes: dict[bytes, bytes | None], revision: int) -> None:
         """Update the bookkeeping with changes that the store has committed at ``revision``."""
@@ -541,7 +566,6 @@ class UnitStates:
         others = {key: value for key, value in written.items() if key not in states}
         endpoints = {}
         for value, _ in states.values():
-            endpoint = StateRecord.load(value).endpoint
-            if endpoint is not None:
+            for endpoint in StateRecord.load(value).endpoints:
                 endpoints[endpoint.key] = endpoint.dump()
         return await self._lease.outlast_restart(states, others, endpoints)

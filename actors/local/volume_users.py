@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from fleet.records._sides import unit_of
 from fleet.volumes.writes import written_by
 
 from ..storage.messages import VolumeUsers
@@ -25,17 +26,18 @@ class UsedVolumes:
 
     def __init__(self, publish: Callable[[VolumeUsers], None]) -> None:
         self._publish = publish
-        self._volumes: dict[str, set[str]] = {}  # by unit
+        self._volumes: dict[str, set[str]] = {}  # by local name
         self._unknown: set[str] | None = None  # units that were found without a placement
 
     def on_placed(self, placement: Placement) -> None:
         """A placement is new, or has changed."""
-        self._set(placement.unit, {*self._volumes.get(placement.unit, ()), *dict(placement.mounts)})
+        name = placement.local_name
+        self._set(name, {*self._volumes.get(name, ()), *dict(placement.mounts)})
 
     def on_current(self, placement: Placement) -> None:
         """No earlier run of the unit is left."""
-        self._set(placement.unit, set(dict(placement.mounts)))
-        self._mark_known(placement.unit)
+        self._set(placement.local_name, set(dict(placement.mounts)))
+        self._mark_known(placement.local_name)
 
     def on_found(self, unplaced: Iterable[str]) -> None:
         """All placements are known, and these other units are ending."""
@@ -62,8 +64,8 @@ class UsedVolumes:
     def _announce(self) -> None:
         if self._unknown is None:
             return
-        users: dict[str, list[str]] = {}
-        for unit, volumes in self._volumes.items():
+        users: dict[str, dict[str, None]] = {}
+        for name, volumes in self._volumes.items():
             for volume in volumes:
-                users.setdefault(volume, []).append(unit)
+                users.setdefault(volume, {})[unit_of(name)] = None
         self._publish(VolumeUsers({volume: tuple(units) for volume, units in users.items()}, not self._unknown))

@@ -29,6 +29,7 @@ from kernel._aliases import keep_old_names
 from kernel.actor import Ref, Timer, handles
 from kernel.mailbox import Promise
 
+from ..local._supervisors import supervisors_of
 from ..store_client import StoreClient
 from .members import NetworkMembers
 from .overlay import PROBLEM
@@ -244,7 +245,7 @@ class Attachments(StoreClient):
         for unit in sorted(self._attached.keys() - set(self._containers.existing())):
             self._on_detach(Detach(unit))
         for unit in self._attached:
-            if (supervisor := self.system.find(f"units/{unit}")) is not None:
+            for supervisor in supervisors_of(self.system, unit):
                 supervisor.offer(StillAttached(self.actor_ref))
         self._plan_sweep()
 

@@ -17,6 +17,7 @@ from fleet.network.names_table import Instance, NetworkNames, Service
 from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, NetworkConfig, SubnetRecord
 from fleet.network.services import ALIASES, SERVICES, AliasRecord, ServiceRecord
 from fleet.records import ENDPOINTS, EndpointRecord, endpoints_prefix, key_of, name_in, names_in_endpoint_key
+from fleet.records._sides import unit_of
 
 from ..store_client import Mirror, StoreClient
 
@@ -246,7 +247,7 @@ def _instance(endpoint: bytes, container_range: str, bridge: str) -> Instance | 
 @lru_cache(_DECODED_MAX)
 def _member(key: bytes, value: bytes, revision: int) -> Member:
     record = MemberRecord.load(value)
-    unit = names_in_member_key(key).unit
+    unit = unit_of(names_in_member_key(key).unit)
     return Member(revision, key, unit, application_of(unit, record.aliases), record.address, record.aliases)
 
 

@@ -21,6 +21,7 @@ from kernel.actor import Ref, handles
 from kernel.errors import Missing
 from kernel.replicated import Attachment, Connection, Replicated, StorageError, StorageTimeout, Stored, lineage
 
+from ..local._supervisors import supervisors_of
 from ..store_client import Mirror, StoreClient
 from . import chores, reach, takeover
 from .access import follow_cluster, read_key, status_of
@@ -241,7 +242,7 @@ class Mounter(StoreClient):
         logger.warning("the storage has not answered for %g s, so the shutdown does not wait for it", reach.SILENT_S)
         volumes = {unit: volume for volume, units in self._users.units.items() for unit in units}
         for unit, volume in volumes.items():
-            if (manager := self.system.find(f"units/{unit}")) is not None:
+            for manager in supervisors_of(self.system, unit):
                 manager.offer(MountBroke(volume, CUT_OFF))
         return set(volumes)
 
@@ -269,9 +270,9 @@ class Mounter(StoreClient):
             raise StorageError(f"its mount is broken ({problem}), and the units that use it are not known yet")
         logger.warning("the mount of %s is broken: %s", stored.label, problem)
         for unit in () if stored.snapshot else self._users.units.get(volume, ()):
-            manager = self.system.find(f"units/{unit}")
-            if manager is not None and not await self.ask(manager, MountBroke(volume, problem), LOOK_S):
-                raise StorageError(f"its mount is broken ({problem}), and {unit} cannot be stopped yet")
+            for manager in supervisors_of(self.system, unit):
+                if not await self.ask(manager, MountBroke(volume, problem), LOOK_S):
+                    raise StorageError(f"its mount is broken ({problem}), and {unit} cannot be stopped yet")
         if problem == CUT_OFF:  # the next machine must not wait for an unmount that waits for the storage
             await link.abandon(stored, found.client)
         await link.call(self._port.detach, stored, force=True)

@@ -83,7 +83,7 @@ class StartChecks:
         ports = self._ports(spec)
         listed = " or ".join(map(str, ports))
         self._on_result(HealthChanged("starting", f"nothing listens at port {listed}, or only on the loopback address"))
-        deadline = turns.now() + rules.port_patience(spec)
+        deadline = turns.now() + rules.port_patience(spec, self._workload.notes.is_on_trial)
         while round_ == self._round and turns.now() < deadline:
             if await self._passes(partial(self._workload.handle.check_ports, ports)):
                 break

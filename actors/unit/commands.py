@@ -121,7 +121,7 @@ class Commands:
             **execution.variables(spec),
             "INVOCATION_ID": notes.invocation,
             "ARGOSY_MACHINE": self._here.name,
-            "ARGOSY_UNIT": self._unit,
+            "ARGOSY_UNIT": spec.name.full,
             "ARGOSY_ENDPOINT": driver_of(spec).endpoint(self._here),
             "ARGOSY_FENCE": str(notes.fence),
         }

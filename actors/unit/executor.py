@@ -78,7 +78,7 @@ class Executor:
         self._health = Health(turns, ports, self.commands, self.report)
         self._healer = Healer(context, self._heal)
         self._start_checks = StartChecks(context, self._on_start_check)
-        self.status = Status(context, self._health)
+        self.status = Status(context, self._health, self.report)
         self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
         self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
         # The timer that reconsiders a failed health check that a backup's pause may have caused.

@@ -1,10 +1,14 @@
-"""Messages between a machine and the supervisors of its units."""
+"""Messages between a machine and the supervisors of its units.
+
+A supervisor runs one side of a unit, and calls itself by that side's local name (``fleet/records/_sides.py``).
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from fleet.records import EndpointRecord, StateRecord
+from fleet.records._sides import name_on_side
 from fleet.sessions import Channel, Execute
 from fleet.unitfile.draft import MachineSpecifiers
 
@@ -27,6 +31,13 @@ class Placement:
     mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
     follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
     host_name: str = ""  # of its containers, if that is not the generated one
+    side: int = 0
+    trial: float | None = None  # while this run is on trial: the seconds for which it must stay ready
+
+    @property
+    def local_name(self) -> str:
+        """The name of the unit's side that carries this placement out."""
+        return name_on_side(self.unit, self.side)
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -40,7 +40,7 @@ class Permission:
     async def ask(self, placement: Placement, token_hash: str) -> None:
         """Have the machine store that the unit runs here."""
         self.is_asked = True
-        request = MayStart(placement.unit, placement.fence, token_hash)
+        request = MayStart(placement.local_name, placement.fence, token_hash)
         try:
             is_allowed = await self._turns.ask(self._machine, request, ANSWER_S)
         except Exception:

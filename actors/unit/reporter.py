@@ -10,6 +10,7 @@ from fleet.container.weak_checks import only_connects
 from fleet.deploy.health import settling_time
 from fleet.endpoints import Place, fallback_routes, record_of
 from fleet.records import EndpointRecord, StateRecord
+from fleet.records._sides import side_of, unit_of
 from fleet.service import Service
 from fleet.service_types import Sub
 from fleet.unitfile.spec import UnitSpec
@@ -43,7 +44,8 @@ class Reporter:
     ) -> None:
         self._turns = turns
         self._machine = machine
-        self._unit = unit
+        self._unit = unit_of(unit)
+        self._side = side_of(unit)
         self._here = here
         self._workload = workload
         self._health = health
@@ -85,6 +87,7 @@ class Reporter:
             problem=problem or None,
             health_detail=health.detail if is_failing else health.fatal or None,
             starting=health.starting if is_failing else None,
+            side=self._side,
         )
         if service is None:
             return state
@@ -147,6 +150,7 @@ class Reporter:
             container_address=workload.address,
             exposed=workload.exposed,
             follows_storage=notes.follows_storage,
+            side=self._side,
         )
         return record_of(spec, place, withdrawal)
 

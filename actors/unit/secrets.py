@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fleet import unit_identity
+from fleet.records._sides import unit_of
 from fleet.unit_identity import TOKEN_FILE
 from fleet.unitfile.secrets import UNITS_OWN, Secret, resolve
 from fleet.unitfile.spec import UnitSpec
@@ -26,7 +27,7 @@ class UnitSecrets:
 
     def make_token(self) -> None:
         """Give the unit a new token."""
-        self.token = unit_identity.make_token(self._machine, self._unit, self._rng.token())
+        self.token = unit_identity.make_token(self._machine, unit_of(self._unit), self._rng.token())
         self.token_hash = unit_identity.token_hash(self.token)
 
     def give(self, spec: UnitSpec, invocation: str, secrets: dict[str, bytes]) -> None:

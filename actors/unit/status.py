@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec.structs import replace
 
 from fleet.causes import Cause
@@ -13,6 +15,7 @@ from fleet.service_types import Sub
 from fleet.unitfile.spec import UnitSpec
 from fleet.withdrawal import WITHDRAWING, WITHDRAWN
 
+from ._trial import TrialWatch
 from .context import UnitContext
 from .health import Health
 from .messages import Placement
@@ -22,7 +25,8 @@ from .reporter import Reporter
 class Status:
     """Completes the state of a service, and decides whether it can be reported yet."""
 
-    def __init__(self, context: UnitContext, health: Health) -> None:
+    def __init__(self, context: UnitContext, health: Health, on_change: Callable[[], None] = lambda: None) -> None:
+        """``on_change`` is called when the state must be reported again."""
         #: the placement that the service was loaded from
         self.loaded: Placement | None = None
         self.assigned: Placement | None = None  # the newest placement
@@ -44,6 +48,7 @@ class Status:
         self._clock = context.ports.clock
         self._workload = context.workload
         self._health = health
+        self._trial = TrialWatch(context, on_change)
         self._reporter = Reporter(
             turns=context.turns,
             machine=context.machine,
@@ -95,6 +100,7 @@ class Status:
             state = replace(state, has_unnamed_volumes=True)
         if self.naming.name:
             state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
+        state = self._trial.shown(state)
         return replace(state, sub=WITHDRAWN) if self.is_withdrawn and state.sub == WITHDRAWING else state
 
     def endpoint(self, spec: UnitSpec) -> EndpointRecord | None:
@@ -111,6 +117,7 @@ class Status:
 
         ``was_fenced``: the fence has ended it, which is neither a failure nor a completion; it starts again.
         """
+        self._follow_trial(service)
         if service is not None and service.is_up and self._health.status == "passing" and fallback_routes(service.spec):
             self._workload.note(replace(self._workload.notes, has_served=True))
         expects_main = service is not None and service.main_running and service.main_known and not service.is_overdue
@@ -124,6 +131,12 @@ class Status:
                 service is not None and service.is_idle and (was_fenced or (state.is_over and self._resumes(service)))
             )
             self._reporter.tell(replace(state, active="deactivating", sub="stop") if is_hidden else state)
+
+    def _follow_trial(self, service: Service | None) -> None:
+        assigned = self.assigned
+        is_assigned = assigned is not None and self.loaded is not None and assigned.start == self.loaded.start
+        seconds = assigned.trial if assigned is not None and is_assigned else None
+        self._trial.follow(seconds, service is not None and service.is_up, self._health.status)
 
     def _resumes(self, service: Service) -> bool:
         """Whether a run was stopped and is wanted again, so that its end is no outcome."""

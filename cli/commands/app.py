@@ -360,12 +360,19 @@ def app_routes(session: ClientSession, name: str) -> Answer:
     metavar="N",
     help=f"From now on, keep only the last N releases and their images; initially {RELEASES_KEPT}.",
 )
+@click.option(
+    "--order",
+    type=click.Choice(["start-first", "stop-first"]),
+    help="From now on, replace services with an HTTP route in this order, unless their files choose one.",
+)
 @lists
 @pass_session
-def app_releases(session: ClientSession, name: str, keep: int | None = None) -> Answer:
+def app_releases(session: ClientSession, name: str, keep: int | None = None, order: str | None = None) -> Answer:
     """List the releases of an application: who changed what, and when."""
     if keep is not None:
         session.call(app_verbs.KEEP(name, keep))
+    if order is not None:
+        session.call(app_verbs.ORDER(name, starts_first=order == "start-first"))
     reply = session.fetch_reply(app_verbs.RELEASES.query(name))
     rows = reply.value
     commits = [("COMMIT", _commit)] if any(map(_commit, rows)) else []

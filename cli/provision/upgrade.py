@@ -30,7 +30,7 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names as unit_names
 from fleet.unitfile import parser
 from fleet.updates.fitness import fitness, regression
-from fleet.version import UNNAMED, is_older
+from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -150,6 +150,8 @@ class Upgrade:
         for old, new in sorted({(member.installed.version, member.version) for member in members}):
             if old and is_older(new, old):
                 yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
+        if restarting := self._overlaps_lost_by(members).on_other_side:
+            yield f"the downgrade restarts these services once, and stops them first: {_some(restarting)}"
         rows = self._fetch(machine_verbs.LIST.query())
         voters = {row.id for row in rows if row.voter}
         if len(rows) > 1 and len(voters) < GUARDED_VOTERS_MIN and voters & {one.installed.machine for one in members}:
@@ -261,6 +263,7 @@ class Upgrade:
         trial.install_programs(lambda text: self._report(f"{name}: {text}"))
         self._report(f"{name}: copying {member.package.name}")
         trial.copy(member.package)
+        self._await_overlaps(member)
         self._lock(name, Subscription.of(row.metadata).group)
         try:
             if why := _persistent(lambda: self._quorum_needs(machine)):
@@ -302,6 +305,23 @@ class Upgrade:
         return progress
 
     # -- the cluster's view -----------------------------------------------------------------------
+
+    def _overlaps_lost_by(self, members: Sequence[Member]) -> unit_verbs.Overlaps:
+        """Return the overlaps of the cluster if these members are the first to get a version that knows none."""
+        if any(is_older(member.version, STARTS_FIRST) for member in members):
+            rows = self._fetch(machine_verbs.LIST.query())
+            if not any(is_older(row.argosy or UNNAMED, STARTS_FIRST) for row in rows):
+                return self._fetch(unit_verbs.OVERLAPS.query())
+        return unit_verbs.Overlaps([], [])
+
+    def _await_overlaps(self, member: Member) -> None:
+        """Wait until no service runs in two versions, since a downgraded host would stop the one that serves."""
+        reported = list[str]()
+        while on_trial := self._overlaps_lost_by([member]).on_trial:
+            if on_trial != reported:
+                self._report(f"waiting until these services have replaced their previous versions: {_some(on_trial)}")
+                reported = on_trial
+            time.sleep(AGAIN_S)
 
     def _quorum_needs(self, machine: str) -> str:
         """The lock counts leases, and that of a restart outlasts its host: ask the leader who answers."""
@@ -370,6 +390,10 @@ class Upgrade:
                 if time.monotonic() > until:
                     raise AddError(f"the cluster does not answer {query.command.verb}: {error}") from None
             time.sleep(AGAIN_S)
+
+
+def _some(units: Sequence[str]) -> str:
+    return ", ".join(units[:NAMED_MAX]) + (", and more" if len(units) > NAMED_MAX else "")
 
 
 def reinstall(

@@ -131,7 +131,7 @@ class RollbackTurn(Turn):
             edits = [Delete(unit) for unit in seen.surplus(part)]
         elif needs_rollout(name, part, seen) and (name in seen.runs or stale_units(part, seen)):
             policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, TRIAL_S), on_failure="continue")
-            edits = [Roll(name, part, policy, is_undo=True)]
+            edits = [Roll(name, part, policy, is_undo=True, keeps_previous=name in self._deployment.starts_first)]
         else:
             edits = start_edits(name, part, seen, part.is_job, retries=False, stopped=self._deployment.stopped)
             reached = Stage.RETURNED

@@ -50,6 +50,6 @@ def span_of(release: Release, states: Sequence[StateRecord], now: float) -> LogS
     if state.runs and (state.restarts or state.last_exit):
         # A unit that has given up may have been refused its last start, which then counts as a run without lines.
         runs = state.runs[-2:] if state.restarts and state.active == "failed" else state.runs[-1:]
-        return LogSpan(runs[0].began, runs[-1].ended + _LATE_S)
+        return LogSpan(runs[0].began, runs[-1].ended + _LATE_S, side=state.side)
     since = state.runs[-1].ended if state.runs else release.began
-    return LogSpan(since, now, is_running=True)
+    return LogSpan(since, now, is_running=True, side=state.side)

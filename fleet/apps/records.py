@@ -162,6 +162,8 @@ class LogSpan(Record, frozen=True, omit_defaults=True):
     until: float
     #: The run had not ended, so the times are less exact.
     is_running: bool = False
+    #: The side of the unit that has the log.  Hosts before 0.9.0 drop it.
+    side: int | None = None
 
 
 class Release(Record, frozen=True, omit_defaults=True):
@@ -308,6 +310,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     leaves_damage: bool = False
     #: The host names that new instances inherit, by names such as ``shop-web@1``.  Hosts before 0.8.0 drop them.
     host_names: dict[str, str] = {}
+    #: The parts whose new runs start before their previous ones stop, also in a rollback of this release.
+    starts_first: tuple[str, ...] = ()
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):
@@ -348,6 +352,9 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     #: The containers that get their restart policy back when the deployment has ended.  They are dropped if it may have
     #: started a service, and by hosts before 0.7.0.
     retired: tuple[RetiredContainer, ...] = ()
+    #: Whether its services with an HTTP route start first unless their files choose an order.  None if nobody has
+    #: decided, because a host before 0.9.0 has created or written the record; they stop first then.
+    starts_first: bool | None = None
 
     @property
     def kept(self) -> set[int]:

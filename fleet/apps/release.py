@@ -63,6 +63,8 @@ def step(record: AppRecord, facts: Facts) -> Step:
         decided = _Turn(record, facts).take()
     except ReleaseFailure as failure:
         why = wording.about_unit(facts.application, record, failure.unit, failure.why)
+        if failure.cause is Cause.APPLICATION:
+            why += wording.about_overlap(record, failure.unit)
         decided = Step(fail(record, why, failure.unit, failure.cause))
     if decided.record is None or decided.record == record or not facts.new.parts:
         return decided
@@ -386,7 +388,8 @@ class _Turn(RollbackTurn):
             # Behind the maintenance page, a canary would get no request, and keep the site closed.
             skips_canaries = self._release.is_proven or self._deployment.maintenance is not None
             policy = replace(part.policy, canary=0) if skips_canaries else part.policy
-            self._edit_part(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
+            roll = Roll(name, part, policy, keeps_previous=name in self._deployment.starts_first)
+            self._edit_part(name, [roll], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
             # A job that is running with its old file may finish first, but is interrupted at the deadline.
             edits = start_edits(name, part, seen, self._skips_run(name), not has_rolled, self._deployment.stopped)

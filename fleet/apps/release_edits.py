@@ -36,6 +36,7 @@ class Roll:
     part: Part
     policy: RolloutPolicy
     is_undo: bool = False
+    keeps_previous: bool = False  # each new run starts before the previous one stops
 
 
 @dataclass(frozen=True, slots=True)

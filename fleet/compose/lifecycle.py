@@ -208,7 +208,7 @@ def _updates(unit: Unit, is_awaited: bool) -> None:
     if unit.replicas is not None:
         text.add("deploy.replicas", "X-Argosy.Replicas", str(unit.replicas))
     parts = [] if config.parallelism is None else [f"parallel {min(config.parallelism or PARALLEL_MAX, PARALLEL_MAX)}"]
-    if config.order == "start-first" and unit.replicas is None:
+    if config.order == "start-first" and unit.replicas is None and (unit.is_job or unit.is_global):
         text.note(origin, "start-first has no effect on a job or a global service")
     elif config.order:
         parts.append(f"order {config.order}")

@@ -48,7 +48,11 @@ def _expand_templates(context: Context, unit: Unit) -> None:
                 text.warn(origin, f"{{{{{field}}}}} is not expanded; the supported templates are {', '.join(values)}")
             elif field in (".Task.ID", ".Task.Name"):
                 text.note(origin, f"unlike with Swarm, {field} stays the same when the container is replaced")
-            elif field == ".Task.Slot" and service.deploy.update_config.order == "start-first":
+            elif (
+                field == ".Task.Slot"
+                and unit.replicas is not None
+                and service.deploy.update_config.order == "start-first"
+            ):
                 text.warn(origin, f"with start-first, {field} is not a number in the extra instance of an update")
         return TEMPLATE.sub(replacement, value)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from ..apps.project import Project, check_name, name_from
 from ..container import companions
 from ..unitfile import limits, parser, secrets
+from ..version import STARTS_FIRST
 from . import (
     confinement,
     contents,
@@ -163,10 +164,16 @@ def _add_units(context: Context) -> None:
         if deploy.mode.startswith("global") or (is_job and replicas == 1):
             replicas = None
         elif replicas is None and deploy.update_config.order == "start-first" and not is_job:
-            replicas = 1  # Only a template can have a second instance during an update.
+            replicas = 1 if _starts_first_as_template(context, stem) else None
         if stem != name:
             text.note("", f"its unit is named {stem}")
         context.units[name] = Unit(name, stem, service, text, is_job, replicas)
+
+
+def _starts_first_as_template(context: Context, stem: str) -> bool:
+    """Return whether a service needs a template to start first, as before 0.9.0, or keeps the one that it has."""
+    deployed = context.source.deployed.texts if context.source.deployed is not None else {}
+    return not context.source.is_since(STARTS_FIRST) or f"{context.application}-{stem}@.service" in deployed
 
 
 def _verify(context: Context, name: str, unit_text: UnitText) -> None:

@@ -60,11 +60,11 @@ def awaited_ports(spec: UnitSpec, place: Place) -> tuple[int, ...]:
     return tuple(sorted({port for _, port in filter(None, targets)} - {routes.DISCARD_PORT}))
 
 
-def port_patience(spec: UnitSpec) -> float:
+def port_patience(spec: UnitSpec, is_on_trial: bool) -> float:
     """Return the seconds for which a container is not ready while its ports are closed.
 
     An update that starts first reaches its deadline sooner, and keeps the old instance. Any other has nothing to keep,
     and must not fail for a slow start.
     """
     deadline = spec.update.deadline
-    return 2 * deadline if spec.update.order == "start-first" else min(PORT_S_MAX, deadline / 2)
+    return 2 * deadline if is_on_trial or spec.update.order == "start-first" else min(PORT_S_MAX, deadline / 2)

@@ -51,6 +51,8 @@ class Target:
     awaits_stop: bool = False
     #: when its old instance got the stop signal, by its machine's clock; ``reason`` then says how long that may take
     signaled_at: float | None = None
+    #: its previous run stays until this one has lasted
+    is_on_trial: bool = False
 
     def is_slow_to_stop(self, now: float) -> bool:
         """Return whether its old instance has been stopping for long enough to tell a person."""

@@ -13,6 +13,7 @@ from functools import lru_cache
 from ..causes import Cause
 from ..container.weak_checks import only_connects
 from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
+from ..records.units import Trial
 from ..troubles.units import RESULTS
 from ..unitfile import parser
 from ..unitfile.spec import UnitSpec
@@ -189,6 +190,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         is_young=state.is_young,
         is_looping=not is_healthy and state.restarts >= LOOP_RESTARTS,
         cause=Cause.MACHINE if is_starved(unit, wanted, state) else state.blame,
+        is_on_trial=state.trial is Trial.RUNNING,
     )
     return Run(
         state=target if is_launched else Target(wanted.hash, True),

@@ -23,10 +23,11 @@ class RestartRecord(Record, frozen=True):
     """A rolling restart.  It is deleted when it has succeeded."""
 
     waiting: dict[str, RunId]  # the units that are still to be restarted, each with the run that must end
-    restarted: tuple[str, ...]  # those that are not healthy again yet
+    restarted: tuple[str, ...]  # those that are not healthy again yet, or still on trial
     since: float  # the last progress, in seconds since 1970
     failure: str = ""  # why nothing more is restarted
     is_alone: bool = False  # the units that require them are not restarted with them
+    starts_first: tuple[str, ...] = ()  # the units whose new runs start before their previous ones stop
 
     @property
     def units(self) -> list[str]:
@@ -56,10 +57,11 @@ def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, d
     """
     waiting = {unit: run for unit, run in record.waiting.items() if unit in group and group[unit].run == run}
     down = {unit: member.state for unit, member in group.items() if not member.state.well}
-    restarted = tuple(unit for unit in record.restarted if unit in down)
+    on_trial = {unit for unit, member in group.items() if member.state.is_on_trial}
+    restarted = tuple(unit for unit in record.restarted if unit in down or unit in on_trial)
     if not waiting and not restarted:
         return Step(None)
-    if failed := [unit for unit in restarted if down[unit].failed]:
+    if failed := [unit for unit in restarted if unit in down and _has_failed(down[unit])]:
         return Step(RestartRecord(waiting, restarted, now, f"{failed[0]} has failed: {down[failed[0]].reason}"))
     healthy = [unit for unit in waiting if unit not in down]
     chosen = (*(unit for unit in waiting if unit in down), *healthy[: max(0, unavailable - len(down))])[:STEP_UNITS_MAX]
@@ -68,7 +70,12 @@ def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, d
         return Step(replace(record, waiting=left, restarted=(*restarted, *chosen), since=now), chosen)
     awaits_stop = any(state.awaits_stop for state in down.values())
     record = replace(record, since=deadline_start(record.since, awaits_stop, deadline, now))
-    if now - record.since > deadline:
-        unit = (*restarted, *down)[0]
+    if down and now - record.since > deadline:
+        unit = next((unit for unit in restarted if unit in down), next(iter(down)))
         return Step(replace(record, failure=f"{unit} is not healthy after {deadline:g} s: {down[unit].reason}"))
     return Step(record)
+
+
+def _has_failed(state: Target) -> bool:
+    """A crash loop is not waited for if there is a previous run to return to."""
+    return state.failed or (state.is_on_trial and state.is_looping)

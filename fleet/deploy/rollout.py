@@ -379,6 +379,11 @@ def _monitoring_time(record: RolloutRecord, census: Census) -> float:
     return min(record.policy.monitor, TRIAL_S) if census.todo and not record.is_proven else 0.0
 
 
+def trial_time(record: RolloutRecord) -> float:
+    """Return the seconds for which a changed target must stay ready before its previous run is stopped."""
+    return min(record.policy.monitor, TRIAL_S) if _is_rollback(record) else record.policy.monitor
+
+
 def monitored_for(record: RolloutRecord, targets: Mapping[str, Target], now: float) -> float | None:
     """Return the seconds until the next healthy target finishes its monitoring, or None if none is being monitored."""
     remaining = []

@@ -8,6 +8,7 @@ import msgspec
 
 from kernel.host_port import join_host_port
 
+from ._sides import name_on_side
 from .base import Record
 from .keys import ENDPOINTS, key_of
 
@@ -50,15 +51,22 @@ class EndpointRecord(Record, frozen=True):
     fallback_for: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     #: stored only if true: it gets its share of the traffic of distant sites, too
     ignores_sites: bool | msgspec.UnsetType = msgspec.UNSET
+    #: stored only if it is 1; see ``_sides.py``
+    side: int | msgspec.UnsetType = msgspec.UNSET
 
     def offers(self, route: str) -> bool:
         """Return whether the unit has a route, and its health allows it to get the requests."""
         return route in self.routes and (not self.fallback_for or route in self.fallback_for)
 
     @property
+    def local_name(self) -> str:
+        """The name that tells it from the record of the same unit's other side."""
+        return name_on_side(self.unit, self.side or 0)
+
+    @property
     def key(self) -> bytes:
         """Where the record is stored."""
-        return endpoint_key(self.service, self.machine, self.unit)
+        return endpoint_key(self.service, self.machine, self.local_name)
 
     def addresses(self) -> dict[str, str]:
         """``HOST:PORT`` by the name of the port."""
@@ -75,7 +83,7 @@ class EndpointName(NamedTuple):
 
     service: str
     machine: str
-    unit: str
+    unit: str  # its local name
 
 
 def endpoints_prefix(service: str) -> bytes:

@@ -96,6 +96,8 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     #: if ``targets`` lacks some: how many there are, and how many of them have the version that they are to get
     counts: tuple[int, int] | None = None
     failure: RolloutFailure | None = None  # leaders before 0.6.0 state none
+    #: A healthy target keeps its previous run until the new one has passed its monitoring.
+    keeps_previous: bool = False
 
     @property
     def goal(self) -> str:

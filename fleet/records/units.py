@@ -38,6 +38,21 @@ class NextVersion(Record, frozen=True):
     machines: tuple[str, ...]  # those that have it
 
 
+class PreviousRun(Record, frozen=True):
+    """The run of a service that keeps running, on the other side, while the wanted one is on trial."""
+
+    content: str
+    hash: str
+    run: int
+
+
+class Trial(StrEnum):
+    """How far a run has got that must stay ready for a while before the previous one is stopped."""
+
+    RUNNING = "running"
+    PASSED = "passed"
+
+
 class Origin(Record, frozen=True, omit_defaults=True):
     """Where ``unit apply`` read a unit's file; ``fleet/deploy/pruning.py`` tells applications apart by it."""
 
@@ -66,11 +81,21 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
     next: NextVersion | None = None
     origin: Origin | None = None  # hosts before 0.3.0 drop it when they write the record
     host_name: str = ""  # of its containers, unless it has only had the generated one; hosts before 0.8.0 drop it
+    #: The side of the wanted run; see ``_sides.py``. Hosts before 0.9.0 drop it, and the next two fields.
+    side: int = 0
+    #: While the wanted run is on trial: the seconds for which it must stay ready.
+    trial: float | None = None
+    previous: PreviousRun | None = None
 
     def __post_init__(self) -> None:
         """Units with the same file share its text in memory."""
         force_setattr(self, "content", intern(self.content))
         force_setattr(self, "hash", intern(self.hash))
+
+    def dump(self) -> bytes:
+        """The stored form. Whatever stops a unit also ends its trial, so that no start brings the previous run back."""
+        is_stopped = self.trial is not None and self.desired is not Desired.LAUNCHED
+        return Record.dump(replace(self, trial=None, previous=None) if is_stopped else self)
 
     @property
     def run_id(self) -> RunId:
@@ -107,6 +132,9 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     chosen_by: str = ""  # the criterion that decided for this machine; see ``fleet/scheduling/criteria.py``
     host_name: str = ""  # as in the unit's record
     held_since: float = 0.0  # when this job began to wait for an automatic reboot, in seconds since 1970
+    side: int = 0  # as in the unit's record, like the next two fields
+    trial: float | None = None
+    previous: PreviousRun | None = None
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -170,6 +198,14 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     host_name: str = ""  # of its container, if Argosy keeps that
     missed_host_name: str = ""  # another one, under which its volume has data
     has_written_files: bool = False  # it has changed a file with mount=rw, of which only this machine has the copy
+    side: int = 0
+    trial: Trial | None = None  # None unless its placement puts this run on trial
+    beside: StateRecord | None = None  # the run on the other side, until it has ended
+
+    @property
+    def endpoints(self) -> list[EndpointRecord]:
+        """The endpoint records of the runs on both sides."""
+        return [state.endpoint for state in (self, self.beside) if state is not None and state.endpoint is not None]
 
     @property
     def blame(self) -> Cause:

@@ -223,6 +223,7 @@ class AppSettings(_Section, frozen=True):
     updates: UpdateSettings | None = None
     heal: _Texts | None = None
     close_ports: _Texts | None = None
+    release_order: Literal["start-first", "stop-first"] | None = None
 
 
 class Settings(_Section, frozen=True):

@@ -46,6 +46,7 @@ _OF_RISKS = {
     "obstacle": Cost.OUTAGE,
     "no-notifications": Cost.UNNOTICED_OUTAGE,
     "no-heartbeat": Cost.UNNOTICED_OUTAGE,
+    "stops-first": Cost.UNGUARDED_SERVICE,
     "no-restart": Cost.UNGUARDED_SERVICE,
     "no-health-check": Cost.UNGUARDED_SERVICE,
     "no-memory-limit": Cost.UNGUARDED_SERVICE,

@@ -122,6 +122,19 @@ def no_restart(unit: str, application: str) -> Problem:
     )
 
 
+def stops_first(application: str) -> Problem:
+    """An application from an earlier version has a service that could start first."""
+    return Problem(
+        check=Check.UNITS,
+        id=f"stops-first/{application}",
+        app=application,
+        summary=f"{application} stops each old container before it starts the new one",
+        reason="visitors wait during every release, and a release that fails takes the site down",
+        remedy="Start the new container first. If two versions must never run at once, choose --order stop-first",
+        fix=argosy("app", "releases", application, "--order", "start-first"),
+    )
+
+
 def weak_check(unit: str, application: str, weakness: str) -> Problem:
     """A Compose service has a health check that passes while it cannot serve."""
     return Problem(

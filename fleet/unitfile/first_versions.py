@@ -12,7 +12,7 @@ from ..container import companion_keys, podman_args, pods, words
 from ..container import keys as container_keys
 from ..ingress import route_options, routes
 from ..records import MachineRecord
-from ..version import Feature, Scope, is_older, lacking, refusal
+from ..version import STARTS_FIRST, Feature, Scope, is_older, lacking, refusal
 from . import instances, keys, native, quoting, syntax, timer
 from .dialect import unmarked
 from .since import Name
@@ -29,7 +29,10 @@ def needs(settings: Iterable[Setting]) -> Iterator[tuple[str, Setting]]:
 def needs_of_file(unit: str, text: str) -> Iterator[tuple[str, Setting]]:
     """The same for a file, with the drop-ins of its instances."""
     for whole in (unmarked(text), *instances.own_texts(unmarked(text)).values()):
-        yield from needs(syntax.read(unit, whole).settings)
+        settings = syntax.read(unit, whole).settings
+        yield from needs(settings)
+        if "@" not in unit:  # Earlier versions accept this order only in a template.
+            yield from ((STARTS_FIRST, one) for one in settings if one.key == "Update" and "start-first" in one.value)
 
 
 def require(unit: str, text: str, machines: Iterable[MachineRecord]) -> None:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from ..container import assembly, hooks, seal, service
 from ..container.section import ContainerSpec, mounted_at, volumes_by_target
+from ..records._sides import SIDE_SUFFIX, side_of
 from ..volumes import of_images, usage, writers
 from . import files, routes, syntax
 from .draft import Draft
@@ -176,8 +177,10 @@ def _placement_problems(spec: UnitSpec) -> Problems:
                 problems.append(("MachineOf", f"names {peer}, which Conflicts= or Replaces= matches"))
     if is_single and spec.replicas is not None:
         problems.append(("Replicas", "is for templates (NAME@.service): other units have only one instance"))
-    if is_single and spec.update.order == "start-first":
-        problems.append(("Update", "order start-first is for templates: there is one copy of a unit at a time"))
+    if is_single and spec.update.order == "start-first" and spec.container is None:
+        problems.append(("Update", "order start-first is for templates and containers: a process runs once at a time"))
+    if side_of(spec.name.full):
+        problems.append(("", f"names that end in {SIDE_SUFFIX} are reserved; rename the unit"))
     if spec.reachable == "running" and spec.routes:
         problems.append(("Reachable", "running conflicts with Route=: the ingress serves only healthy instances"))
     if spec.reschedule and spec.is_global:

@@ -150,6 +150,9 @@ def second_writers(spec: UnitSpec, content: str, count: int, order: str) -> Iter
         else:
             risk = f"serves requests without the data in {own[0]}"
         yield f"{name}: with order start-first, each update runs a second instance that {risk}; use stop-first"
+    if order == "start-first" and not spec.name.is_template:
+        risk = f"writes to {written(spec)[0]} beside the first, which corrupts the data of most databases"
+        yield f"{name}: with order start-first, an update may run a second instance that {risk}; use stop-first"
     if spec.container is None or spec.on_partition or spec.machine_id or spec.type == "oneshot":
         return
     for volume in remote_volumes(spec):

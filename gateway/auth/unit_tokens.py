@@ -1,6 +1,6 @@
 """Authenticates units by their tokens, and limits them to the keys that ``Keys=`` names.
 
-A token is valid while the unit is placed on the machine that made it, and until its next start there.
+A token is valid while the unit is placed on the machine that made it, and until its next start on the same side.
 """
 
 from __future__ import annotations
@@ -41,7 +41,8 @@ class UnitTokens:
         if placement is None or state is None or alive is None:
             return None
         record = json.loads(state.value)
-        if record["fence"] != placement.create or not unit_identity.is_token(token, record.get("token_hash")):
+        runs = (run for run in (record, record.get("beside")) if run and run["fence"] == placement.create)
+        if not any(unit_identity.is_token(token, run.get("token_hash")) for run in runs):
             return None
         return _grants_of(machine, unit, placement.value, alive.value)
 

@@ -8,8 +8,10 @@ import os
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 
+from fleet.records._sides import local_names
 from fleet.volumes.backup_jobs import NotCaptured, Unsafe
 
 from ..container_guard import RECORD_FILE
@@ -32,7 +34,7 @@ def all_processes() -> set[int]:
 def of_units(base: Path, units: Iterable[str]) -> set[int]:
     """The processes of units, with their health checks in containers and operators' sessions."""
     found: set[int] = set()
-    for unit in units:
+    for unit in chain.from_iterable(map(local_names, units)):
         folder = base / "units" / folder_name(unit)
         if container := _container(unit, folder):
             found.update(pid for pid in all_processes() if is_in_container(pid, container))

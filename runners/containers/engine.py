@@ -347,6 +347,10 @@ class Engine:
         """Start a container."""
         self.call(CHANGE_S_MAX, lambda client: client.start(container))
 
+    def rename(self, container: str, name: str) -> None:
+        """Give a container another name."""
+        self.call(CHANGE_S_MAX, lambda client: client.rename(container, name))
+
     def kill(self, container: str, number: int | str) -> None:
         """Send a signal to a container."""
         self.call(SIGNAL_S_MAX, lambda client: client.kill(container, number))

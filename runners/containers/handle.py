@@ -18,6 +18,7 @@ from fleet.causes import Cause
 from fleet.container import hooks
 from fleet.container.arguments import ContainerRun
 from fleet.container.host_names import HostName, Naming, is_generated
+from fleet.records._sides import other_side, unit_of
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute, Observe
 from fleet.workloads import (
@@ -51,7 +52,17 @@ from .engine_log import Tail, write_note
 from .kept_volumes import KeptVolumes
 from .machine_commands import MachineCommands, Owner
 from .one_off import AttachedSession, Rendezvous
-from .record import CLUSTER, MACHINE, REMOVED, SEAL, UNIT, ContainerContext, ContainerRecord, RunningContainer
+from .record import (
+    CLUSTER,
+    MACHINE,
+    OVERLAP_SUFFIX,
+    REMOVED,
+    SEAL,
+    UNIT,
+    ContainerContext,
+    ContainerRecord,
+    RunningContainer,
+)
 from .seal import UnitSeal
 from .session import ContainerSession
 from .socket_session import SocketSession
@@ -73,7 +84,7 @@ class ContainerHandle(Handle):
         self._context = context
         self._calls = context.calls
         self._engine = context.calls.engine
-        self._labels = {**context.labels, UNIT: unit}
+        self._labels = {**context.labels, UNIT: unit_of(unit)}
         self.is_fenced = fenced
         self._on_event = on_event
         self._ready = False  # Hello was reported; until then there is nothing to command
@@ -240,6 +251,17 @@ class ContainerHandle(Handle):
         """Run a check in a thread.  It is no task of this handle, because ``done`` must follow even after a close."""
         self._calls.stream(check).add_done_callback(lambda ended: done(None if ended.exception() else ended.result()))
 
+    def take_usual_name(self) -> None:
+        """Rename a container that has got a temporary name, unless the unit's other side still exists."""
+        current = self._current
+        if current is not None and current.name.endswith(OVERLAP_SUFFIX):
+            if not self._context.folder(other_side(self.unit)).exists():
+                self._spawn(self._rename(current))
+
+    async def _rename(self, container: ContainerState) -> None:
+        with suppress(EngineUnavailable, Refused):  # Only people use the name, and the next handle tries again.
+            await self._call(partial(self._engine.rename, container.id, container.name.removesuffix(OVERLAP_SUFFIX)))
+
     def find_main(self, pid_file: str, guess: bool) -> None:
         """The main process of a container is its first."""
 
@@ -404,7 +426,7 @@ class ContainerHandle(Handle):
 
     async def _find(self) -> ContainerState | None:
         """The running container of this run; one that ended is noted in the record and removed."""
-        found = await self._call(lambda: self._engine.labelled(self._labels))
+        found = await self._call(partial(self._context.containers_of, self.unit))
         invocation = self._record.invocation
         current = None
         self._stale = []
@@ -489,6 +511,7 @@ class ContainerHandle(Handle):
             self._context.fence.watch(self.unit, seen.id, recorded.process, kill)
         else:
             self._context.fence.unwatch(self.unit)
+        self.take_usual_name()
         if self._anchor.may_exist:
             self._spawn(self._remove_anchor(seen))
         if seen.labels.get(SEAL):
@@ -691,7 +714,7 @@ class ContainerHandle(Handle):
         while True:
             try:
                 async with self._calls.lock(self.unit):
-                    for seen in await self._call(lambda: self._engine.labelled(self._labels)):
+                    for seen in await self._call(partial(self._context.containers_of, self.unit)):
                         await self._call(partial(self._volumes.remove_container, seen.id, True, is_leaving=True))
                     await self._seal.remove()
                     if self._anchor.may_exist:

@@ -21,6 +21,7 @@ from fleet.container import pods
 from fleet.container.arguments import ImageSource
 from fleet.container.host_names import Naming
 from fleet.images.names import local_name
+from fleet.records._sides import other_side
 from fleet.records.machines import Devices
 from fleet.workloads import Event
 
@@ -39,7 +40,7 @@ from .guard_contacts import GuardContacts
 from .handle import ContainerHandle
 from .host_names import last_naming
 from .kept_volumes import declared_paths
-from .record import CLUSTER, HOLDS, MACHINE, UNIT, ContainerContext
+from .record import CLUSTER, HOLDS, MACHINE, ContainerContext, owner_of
 from .secrets import ContainerSecrets
 from .throwaway import run_throwaway
 
@@ -163,6 +164,9 @@ class Containers(workloads.Containers):
         if unit not in self._open_handles():
             self._handles.pop(unit, None)
             self._calls.forget(unit)
+        other = self._handles.get(other_side(unit))
+        if other is not None and not other.is_closed:
+            other.take_usual_name()
 
     def close(self) -> None:
         """Disconnect from the engine; the containers and the guard stay."""
@@ -261,13 +265,13 @@ class Containers(workloads.Containers):
         self._unknown = {seen.id: self._unknown.get(seen.id, now) for seen in orphans}
         due = [seen for seen in orphans if now - self._unknown[seen.id] >= self._sweep_grace_s]
         for seen in due if not dry_run else ():
-            async with self._calls.lock(seen.labels.get(UNIT, "")):
+            async with self._calls.lock(owner_of(seen)):
                 await self._calls.call("", partial(self.engine.remove, seen.id, True))
             self._unknown.pop(seen.id, None)
         return sorted(seen.name for seen in due)
 
     def _is_orphan(self, seen: ContainerState, known: set[str]) -> bool:
-        unit = seen.labels.get(UNIT) or seen.labels.get(HOLDS, "")
+        unit = owner_of(seen) or seen.labels.get(HOLDS, "")
         handle = self._open_handles().get(unit)
         if handle is None:
             return unit not in known

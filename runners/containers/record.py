@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from fleet.records._sides import name_on_side, unit_of
 from fleet.service import Exit
 from fleet.workloads import Ended
 from kernel.atomic_file import write_atomically
@@ -29,6 +30,8 @@ from .secrets import ContainerSecrets
 CLUSTER = "argosy.cluster"
 MACHINE = "argosy.machine"
 UNIT = "argosy.unit"
+#: The side of its unit; see ``fleet/records/_sides.py``.  Hosts before 0.9.0 set none.
+SIDE = "argosy.side"
 GENERATION = "argosy.generation"
 FENCED = "argosy.fenced"
 #: The unit of the pod that a container is in.
@@ -38,6 +41,14 @@ SEAL = "argosy.seal"
 HOLDS = "argosy.holds"
 #: The end of a container that somebody else removed.
 REMOVED = Exit(signal=signal.SIGKILL)
+#: Ends the name of a container while the one on its unit's other side has the usual name.
+OVERLAP_SUFFIX = ".overlap"
+
+
+def owner_of(container: ContainerState) -> str:
+    """Return the local name of the unit that a container runs, or an empty string if it runs none."""
+    unit = container.labels.get(UNIT, "")
+    return name_on_side(unit, 1) if unit and container.labels.get(SIDE) == "1" else unit
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +73,11 @@ class ContainerContext:
     def variables(self) -> dict[str, str]:
         """Variables that identify the machine's processes when the machine is switched off."""
         return {DIRECTORY_VARIABLE: str(self.base)}
+
+    def containers_of(self, unit: str) -> list[ContainerState]:
+        """Return the containers of one side of a unit, including those that have ended.  This blocks."""
+        found = self.calls.engine.labelled({**self.labels, UNIT: unit_of(unit)})
+        return [container for container in found if owner_of(container) == unit]
 
     def name_of(self, unit: str) -> str:
         """The name of a unit's container, in which fewer characters are allowed than in a unit's."""

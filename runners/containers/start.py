@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from fleet.container.arguments import ContainerRun
+from fleet.records._sides import side_of, unit_of
 from fleet.workloads import EngineSilent, Event, Pulled
 from kernel.weak import weakly
 
@@ -29,7 +30,18 @@ from .kept_volumes import KeptVolumes
 from .networking import Connector
 from .one_off import Rendezvous
 from .preparation import Preparer
-from .record import FENCED, GENERATION, MACHINE, SEAL, UNIT, ContainerContext, ContainerRecord
+from .record import (
+    FENCED,
+    GENERATION,
+    MACHINE,
+    OVERLAP_SUFFIX,
+    SEAL,
+    SIDE,
+    UNIT,
+    ContainerContext,
+    ContainerRecord,
+    owner_of,
+)
 from .seal import UnitSeal
 
 #: How often to try a container name that is still taken by the unit's previous container, while that is being removed.
@@ -78,7 +90,7 @@ class ContainerStart:
         self._engine = context.calls.engine
         self._unit = unit
         self._wanted = wanted
-        self._unit_labels = {**context.labels, UNIT: unit}
+        self._unit_labels = {**context.labels, UNIT: unit_of(unit)}
         self._invocation = record.invocation
         self._generation = str(record.notes.get("fence", ""))
         self._fenced = fenced
@@ -164,8 +176,9 @@ class ContainerStart:
         """Return the container of this run, after pulling its image and creating it if it does not exist.
 
         If its name is still taken by an earlier container of the unit (HTTP 409), the creation is retried for a while.
+        If the unit's other side has it, the container gets a temporary name.
         """
-        name = self._wanted.name or self._context.name_of(self._unit)
+        name = self._wanted.name or self._context.name_of(unit_of(self._unit))
         body: dict[str, Any] = {}
         for _ in range(NAME_TRIES_MAX):
             self._raise_if_cancelled()
@@ -190,7 +203,9 @@ class ContainerStart:
             except Refused as error:
                 if error.status != 409:
                     raise
-                await self._call(lambda: self._check_owner(name))
+                if await self._call(partial(self._is_of_other_side, name)):
+                    name += OVERLAP_SUFFIX
+                    continue
             await asyncio.sleep(NAME_PAUSE_S)
         if self._may_be_creating:  # It reserves the name first, and may then fill large volumes from the image.
             raise EngineUnavailable("the engine is still creating its container")
@@ -224,7 +239,7 @@ class ContainerStart:
         holder of its network namespace may be gone.
         """
         kept = None
-        for container in self._engine.labelled(self._unit_labels):
+        for container in self._context.containers_of(self._unit):
             is_this_run = container.invocation == self._invocation
             if is_this_run and (container.started or not (container.id in self.sent or container.labels.get(SEAL))):
                 kept = container
@@ -248,6 +263,7 @@ class ContainerStart:
         labels = {
             **create.get("Labels", {}),
             **self._unit_labels,
+            SIDE: str(side_of(self._unit)),
             INVOCATION: self._invocation,
             STEP: self.step,
             GENERATION: self._generation,
@@ -268,14 +284,18 @@ class ContainerStart:
         options["Mounts"] = [*options.get("Mounts", []), *secret_mounts, *volume_mounts]
         return {**create, "Labels": labels, "Env": env, "HostConfig": options}
 
-    def _check_owner(self, name: str) -> None:
-        """Raise ``Refused`` if the container with this name belongs to somebody else, so that waiting is pointless."""
+    def _is_of_other_side(self, name: str) -> bool:
+        """Return whether the container with this name is that of the unit's other side.
+
+        Raise ``Refused`` if it belongs to somebody else, so that waiting is pointless.
+        """
         try:
-            labels = self._engine.inspect(name).labels
+            container = self._engine.inspect(name)
         except Missing:
-            return  # The container has just been removed.
+            return False  # The container has just been removed.
+        labels = container.labels
         if self._unit_labels.items() <= labels.items():
-            return
+            return owner_of(container) != self._unit
         owner = f"of unit {labels[UNIT]} of machine {labels.get(MACHINE, '?')}" if UNIT in labels else _UNMANAGED
         raise Refused(f"the name {name} is taken by a container {owner}", 0)
 

@@ -19,13 +19,14 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from fleet import workloads
+from fleet.records._sides import name_on_side, unit_of
 from fleet.unitfile.spec import Condition
 from fleet.workloads import Event, Handle, Instance, LogFilter, LogPage, Probe, RunningProcess
 from kernel.errors import CodedError
 
 from ..fence import LeaseFile
 from ..machine.interfaces import reserve_port
-from ..units import logs
+from ..units import _two_logs, logs
 from ..units.credentials import Credentials
 from ..units.labels import folder_name, unit_name
 from ..units.log_search import Search
@@ -118,7 +119,7 @@ class Processes(workloads.Processes):
 
         def read() -> LogPage:
             try:
-                return self._log_page(unit, lines, after, since)
+                return self._unit_page(unit, lines, after, since)
             except OSError as error:
                 return LogPage(after, [], (f"the log cannot be read: {error}",))
 
@@ -144,8 +145,8 @@ class Processes(workloads.Processes):
                 if after in ("", logs.START):
                     search.check()
                 if after:
-                    return search.forwards(after, lambda position: self._log_page(unit, lines, position, since))
-                page = self._log_page(unit, lines, after, since, search)
+                    return search.forwards(after, lambda position: self._unit_page(unit, lines, position, since))
+                page = self._unit_page(unit, lines, after, since, search, wanted.side)
                 return page._replace(notices=search.notices or page.notices)
             except OSError as error:
                 return LogPage(after, [], (f"the log cannot be searched: {error}",))
@@ -153,6 +154,18 @@ class Processes(workloads.Processes):
         self._searches.submit(find).add_done_callback(
             lambda ended: done(None, error) if (error := ended.exception()) else done(ended.result(), None)
         )
+
+    def _unit_page(
+        self, unit: str, lines: int, after: str, since: float, search: Search | None = None, side: int | None = None
+    ) -> LogPage:
+        """Return a page of a unit's log, with the lines of both its sides.  ``side`` limits the last lines to one."""
+        second = name_on_side(unit, 1)
+        if side is not None:
+            return self._log_page(name_on_side(unit, side), lines, after, since, search)
+        if not any(folder.exists() for folder in self._log_folders(second)):
+            return self._log_page(unit, lines, _two_logs.positions_in(after)[0], since, search)
+        sides = [_two_logs.Log(*self._log_folders(name)) for name in (unit, second)]
+        return _two_logs.following(sides, after, since) if after else _two_logs.last(sides, lines, since, search)
 
     def _log_page(self, unit: str, lines: int, after: str, since: float, search: Search | None = None) -> LogPage:
         folder, kept = self._log_folders(unit)
@@ -165,7 +178,7 @@ class Processes(workloads.Processes):
         found: set[str] = set()
         for folder in self._log_folders("any"):
             with suppress(OSError):
-                found.update(map(unit_name, os.listdir(folder.parent)))
+                found.update(unit_of(unit_name(name)) for name in os.listdir(folder.parent))
         matches = (fnmatch.filter(found, one) if glob.has_magic(one) else found & {one} for one in patterns)
         return sorted(set[str]().union(*matches))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from fleet.records._sides import local_names, unit_of
 from kernel.sim import World
 
 
@@ -12,7 +13,7 @@ class ProcessLedger:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        self.running: dict[str, dict[str, int]] = {}  # unit -> machine -> fence
+        self.running: dict[str, dict[str, int]] = {}  # local name -> machine -> fence
         self.violations: list[str] = []
         self.starts = 0
         self.highest_fence: dict[str, int] = {}
@@ -29,8 +30,9 @@ class ProcessLedger:
         """A main process begins; a second one elsewhere is a violation."""
         self.starts += 1
         where = self.running.setdefault(unit, {})
-        is_exclusive = unit not in self.everywhere | self.kept
-        others = sorted(m for m in where if m != machine and (unit, m) not in self.following) if is_exclusive else []
+        is_exclusive = unit_of(unit) not in self.everywhere | self.kept
+        copies = {(name, other) for name in local_names(unit_of(unit)) for other in self.running.get(name, ())}
+        others = sorted(other for _, other in copies - self.following if other != machine) if is_exclusive else []
         self.world.note(f"{unit} starts on {machine} (fence {fence})")
         if others:
             self.violations.append(

@@ -75,6 +75,8 @@ class _Shim:
         self.notes: dict[str, Any] = {}
         self.main: KnownProcess | None = None
         self.pid = 0
+        #: of its last container, on the private network
+        self.address = ""
         #: the host name of its last container; simulated volumes have no marks
         self.naming = Naming()
         self.listener: SimHandle | None = None
@@ -114,7 +116,7 @@ class _Shim:
         self.main = KnownProcess(step, True, str(self.pid))
         self.was_fenced = False
         self.workloads.ledger.started(self.unit, self.workloads.machine.name, fence)
-        self.emit(Started(step, True, self.pid))
+        self.emit(Started(step, True, self.pid, address=self.address))
         self.watch_lease()
         if self.fenced and self.follows:
             self.workloads.ledger.following.add((self.unit, self.workloads.machine.name))
@@ -319,7 +321,7 @@ class SimHandle(Handle):
         processes = {shim.pid: shim.main} if shim.main is not None else {}
         self.report(
             Hello(
-                keeper=Keeper(),
+                keeper=Keeper(address=shim.address),
                 notes=shim.notes,
                 processes=processes,
                 ends=shim.ends,
@@ -369,6 +371,7 @@ class SimHandle(Handle):
             self.report(Empty())
         elif isinstance(command, ContainerRun):
             self._shim.follows = command.follows
+            self._shim.address = command.networking.address
             if command.host_name is not None and not self._shim.naming.name:
                 self._shim.naming = Naming(command.host_name.default)
             self._shim.start(step, True, int(command.create["Labels"]["argosy.generation"]))

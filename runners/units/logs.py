@@ -8,6 +8,7 @@ when the log is rotated or moved (an inode would not do: it may be reused).
 
 from __future__ import annotations
 
+import math
 import os
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
@@ -91,10 +92,12 @@ def only_the_last(count: int) -> str:
     return f"only the last {count} lines fit into one answer; since version 0.3.0, --all prints every line"
 
 
-def following(folder: Path, position: str, since: float = 0.0, kept: Path | None = None) -> LogPage:
+def following(
+    folder: Path, position: str, since: float = 0.0, kept: Path | None = None, until: float = math.inf
+) -> LogPage:
     """Whole lines after a position and since a Unix time, out of :data:`BYTES_MAX` of the log.
 
-    The position stays the same at the end of the log, and only there.
+    The position stays the same only at the end of the log, or before a line that is later than ``until``.
     """
     was_told = position.endswith(_TOLD)
     position = position.removesuffix(_TOLD)
@@ -117,14 +120,27 @@ def following(folder: Path, position: str, since: float = 0.0, kept: Path | None
             elif not is_resumed:
                 notices += _rotated(part, since)
             offset = part.end if part.is_before(since) else int(_number(text)) if is_resumed else 0
-            data = part.read(offset, BYTES_MAX - size)
+            whole = part.read(offset, BYTES_MAX - size)
+            data = _lines_until(whole, until)
             size += len(data)
             lines += [line for line in map(runs.line, data.split(b"\n")[:-1]) if line and line.time >= since]
             position = f"{part.name}:{offset + len(data)}"
-            if size >= BYTES_MAX:
+            if size >= BYTES_MAX or len(data) < len(whole):
                 return LogPage(position, lines, tuple(notices))
     dropping = _dropping(kept if kept is not None and not (folder / "log").exists() else folder)
     return LogPage(position + (_TOLD if dropping else ""), lines, (*notices, *(() if was_told else dropping)))
+
+
+def _lines_until(data: bytes, until: float) -> bytes:
+    """Return the lines before the first that is later than a Unix time."""
+    if until == math.inf:
+        return data
+    end = 0
+    for raw in data.split(b"\n")[:-1]:
+        if _number(raw.partition(b" ")[0].decode("ascii", "replace")) > until:
+            break
+        end += len(raw) + 1
+    return data[:end]
 
 
 def _number(text: str) -> float:

@@ -26,6 +26,7 @@ from brain.protocol import EXTERNAL
 from brain.raft import Settings
 from fleet.cluster.leases import is_large_fleet
 from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, key_of
+from fleet.records._sides import side_of, unit_of
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.sim.ledger import ProcessLedger
 from runners.sim.network import SimNetwork
@@ -308,8 +309,10 @@ class Fleet:
         if len(replicas) < len(voters) or not all(isinstance(replica, Replica) for replica in replicas):
             return False
         newest = max(replicas, key=lambda replica: (replica.store.revision, replica.leads))
-        item = newest.store.live.get(key_of(STATES, machine, unit)) if newest.leads else None
+        item = newest.store.live.get(key_of(STATES, machine, unit_of(unit))) if newest.leads else None
         state = StateRecord.load(item.value) if item is not None else None
+        if state is not None and state.side != side_of(unit):
+            state = state.beside
         if state is None or state.pid != pid or state.endpoint is None:
             return False
         return bool(state.announce or (state.endpoint.routes and not state.endpoint.withdrawal))

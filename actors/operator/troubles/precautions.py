@@ -11,6 +11,7 @@ from itertools import chain
 from msgspec.structs import replace
 
 from fleet import memory_settings
+from fleet.apps import _start_first
 from fleet.apps.backups import storage, tasks
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
@@ -33,6 +34,8 @@ from fleet.volumes.usage import Volumes
 from ...pace import Pace
 from ...replica.window import scan_samples
 from ...stored_units import unit_record
+from .. import _start_order
+from .._start_order import Replacement
 from ..call import Call
 from ..commands.backup.app_exports import stored_specs
 from ..commands.unit.edits import is_timer
@@ -71,6 +74,8 @@ class Services:
     only_connecting: set[str] = field(default_factory=set)  # services whose check only opens a connection
     low_limits: list[Problem] = field(default_factory=list)
     unlimited_apps: set[str] = field(default_factory=set)
+    #: the applications with a service that stops first only because nobody has chosen an order
+    stopping_first: set[str] = field(default_factory=set)
 
 
 async def survey(call: Call, application: str = "") -> Services:
@@ -130,6 +135,8 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
     if spec.type != "oneshot" and unit not in (*INGRESS_UNITS, *STORAGE_UNITS) and not _is_limited(spec, record):
         found.unlimited.add(family(unit))
         found.unlimited_apps.add(app_of(fleet, unit))
+    if _could_start_first(fleet, unit, spec, record):
+        found.stopping_first.add(spec.application)
     if spec.container is not None:
         _read_container(found, family(unit), spec, spec.container)
     if (
@@ -160,6 +167,14 @@ def _read_container(found: Services, name: str, spec: UnitSpec, container: Conta
                 found.low_limits.append(
                     advice.low_memory_limit(name, spec.application, container.memory, setting, size)
                 )
+
+
+def _could_start_first(fleet: FleetMirror, unit: str, spec: UnitSpec, record: UnitRecord) -> bool:
+    application = fleet.find(AppRecord, APPS, spec.application) if _start_first.has_http_route(spec) else None
+    if application is None or application.starts_first is not None or spec.update.order == _start_first.START_FIRST:
+        return False
+    chosen = replace(application, starts_first=True)
+    return not _start_order.obstacle(fleet, spec.application, chosen, spec, Replacement([unit], record.content))
 
 
 def _is_running(fleet: FleetMirror, unit: str) -> bool:

@@ -52,6 +52,7 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
             preparations = await equipment.before_storage(call)
             found.append(production.no_storage((problem.app for problem in unreplicated), preparations))
     found += services.without_restart[:PROBLEMS_MAX] + services.weak_checks[:PROBLEMS_MAX]
+    found += map(production.stops_first, sorted(services.stopping_first)[:PROBLEMS_MAX])
     return found + await _unverified(call, saved)
 
 

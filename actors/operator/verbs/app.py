@@ -131,6 +131,12 @@ class KeepArguments(AppArguments, frozen=True):
     releases: int
 
 
+class OrderArguments(AppArguments, frozen=True):
+    """``starts_first``: whether services with an HTTP route start first, unless their files choose an order."""
+
+    starts_first: bool
+
+
 class MaintenanceArguments(AppArguments, frozen=True):
     """What is None stays as it is.  An empty ``html`` stands for the default page."""
 
@@ -340,6 +346,7 @@ STATUS = Verb("app.status", StatusArguments).answering(AppStatus)
 RELEASES = Verb("app.releases", AppArguments).answering(list[ReleaseRow])
 MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(MaintenanceState)
 KEEP = Verb("app.keep", KeepArguments).answering(type(None))
+ORDER = Verb("app.order", OrderArguments).answering(type(None))
 DEPLOYED = Verb("app.deployed", DeployedArguments).answering(_deployed)
 DEPLOYED_SINCE = "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments).answering(list[LogStream])

@@ -71,6 +71,7 @@ class LogsArguments(Arguments, frozen=True):
     ``notices``: the caller shows the notices of a log; otherwise they are part of its ``error``.
     ``app``: the units are this application's, or were; without ``units``, all of them.
     ``until`` and ``grep``: only lines up to a Unix time, and those that match a regular expression.
+    ``side``: with ``until``, only the last lines of one side of each unit.
     """
 
     units: list[str] = []
@@ -84,6 +85,7 @@ class LogsArguments(Arguments, frozen=True):
     until: float = 0.0
     grep: str = ""
     ignore_case: bool = False
+    side: int | None = None
 
     def named_application(self) -> str:
         """The application in the arguments; the command checks that the units belong to it."""
@@ -103,6 +105,7 @@ class LogArguments(UnitArguments, frozen=True):
     until: float = 0.0
     grep: str = ""
     ignore_case: bool = False
+    side: int | None = None
 
 
 class EnterArguments(UnitArguments, frozen=True):
@@ -186,6 +189,13 @@ def _page() -> type[UnitPage]:
     return UnitPage
 
 
+class Overlaps(Struct):
+    """The first units that are on trial, and the first that run on side 1. Hosts before 0.9.0 know neither."""
+
+    on_trial: list[str]
+    on_other_side: list[str]
+
+
 SUBMIT = Verb("unit.submit", SubmitArguments).answering(Submitted)
 START = Verb("unit.start", ChangeArguments).answering(_rows)
 STOP = Verb("unit.stop", ChangeArguments)
@@ -193,6 +203,7 @@ LOAD = Verb("unit.load", ChangeArguments)
 UNLOAD = Verb("unit.unload", ChangeArguments)
 RESTART = Verb("unit.restart", ChangeArguments).answering(_rows)
 RESTART_ROLLING = Verb("unit.restart-rolling", ChangeArguments)
+OVERLAPS = Verb("unit.overlaps", Arguments).answering(Overlaps)
 RELOAD = Verb("unit.reload", UnitsArguments)
 DESTROY = Verb("unit.destroy", ChangeArguments)
 RELOAD_HERE = Verb("host.reload", UnitArguments)

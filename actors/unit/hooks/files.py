@@ -50,7 +50,7 @@ class FilesHook(Hook):
         if synced:
             _, first_version = synced[0]
             application = first_version.partition("/")[0]
-            question = IsOutdated(application, unit)
+            question = IsOutdated(application, spec.name.full)
             ask = partial(self.context.turns.ask, self.context.machine, question, READ_TIMEOUT_S)
             delivery = replace(delivery, is_outdated=await waiter.retry(ask, "its files cannot be read yet"))
         await self._on_disk(partial(self._folders.write, unit, delivery, pieces), waiter)

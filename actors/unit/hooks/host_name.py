@@ -6,7 +6,8 @@ from dataclasses import replace
 
 from fleet.apps import host_names
 from fleet.container.arguments import ContainerRun
-from fleet.container.host_names import HostName
+from fleet.container.host_names import HostName, generate
+from fleet.records._sides import side_of
 from fleet.unitfile.spec import UnitSpec
 from kernel.replicated import Stored
 
@@ -30,4 +31,5 @@ class HostNameHook(Hook):
         notes = self.context.workload.notes
         port = self.context.ports.replicated
         folders = {volume: port.path(Stored(name)) for volume, name in notes.mounts} if port is not None else {}
-        return host_names.wanted_by(spec, self.context.here.id, notes.host_name, folders)
+        recorded = generate(self.context.unit) if side_of(self.context.unit) else notes.host_name
+        return host_names.wanted_by(spec, self.context.here.id, recorded, folders)

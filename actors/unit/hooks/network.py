@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import msgspec
+
 from fleet.causes import Cause
 from fleet.container import connection
 from fleet.container.arguments import ContainerRun
@@ -61,7 +63,8 @@ class NetworkHook(Hook):
         actor = self.context.system.find(ATTACHMENTS)
         if actor is None or not state.is_ready or state.engine_problem:
             raise NetworkError(state.engine_problem or state.reason or "it is being set up")
-        address: str = await turns.ask(actor, Attach(attachments.wanted_by(spec)), ATTACH_S_MAX + 2.0)
+        wanted = msgspec.structs.replace(attachments.wanted_by(spec), unit=self.context.unit)
+        address: str = await turns.ask(actor, Attach(wanted), ATTACH_S_MAX + 2.0)
         return address
 
     def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:

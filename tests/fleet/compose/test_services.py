@@ -109,9 +109,9 @@ def test_a_single_container_is_reached_before_it_is_healthy_unless_it_has_a_rout
     assert [spec(found, name).reachable for name in ("peer", "many@1", "web")] == ["running", "healthy", "healthy"]
 
 
-def test_an_update_that_starts_first_needs_a_template() -> None:
+def test_an_update_that_starts_first_needs_no_template() -> None:
     found = project({"web": {"deploy": {"update_config": {"order": "start-first", "monitor": "2s"}}}})
-    assert {"Replicas=1", "Update=order start-first, monitor 2s"} <= lines(found, "web@.container")
+    assert "Update=order start-first, monitor 2s" in lines(found, "web.container")
 
 
 def test_an_image_is_built_once_for_all_services_that_name_it() -> None:

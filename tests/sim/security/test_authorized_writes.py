@@ -60,6 +60,7 @@ WRITERS = {
     "app.rollback": SHOP,
     "app.restart": SHOP | NOW,
     "app.restart-services": SHOP | NOW | {"services": ["web"]},
+    "app.order": SHOP | {"starts_first": False},
     "app.maintenance": SHOP | {"retry_after_s": 5},
     "app.stop": SHOP | NOW,
     "app.start": SHOP | NOW,

@@ -85,7 +85,7 @@ RECORDS = {
     MaintenancePage: (model.AppSettings, "html", ""),
     AppRecord: (
         model.AppSettings,
-        "keep",
+        "keep starts_first",
         "releases current deployment checkout half_restored failed_images platforms window retired",
     ),
 }
@@ -115,7 +115,7 @@ OPTIONS = {
         "machines all_machines trusted_proxy floating_address floating_token_file",
         "floating_take_over",
     ),
-    "app releases": (model.AppSettings, "name keep", "again"),
+    "app releases": (model.AppSettings, "name keep order", "again"),
     "app maintenance set": (model.AppSettings, "name page default_page", ""),
     "volume replicate": (model.VolumeSettings, "name shared", ""),
     "volume resize": (model.VolumeSettings, "name", ""),
@@ -132,7 +132,7 @@ OPTIONS = {
 #: The verbs that need the right to operate or to administer, except ``host.*``, which machines send each other.
 VERBS = {
     "applied": """
-        app.backup app.deploy app.keep app.maintenance app.update app.verify cluster.backup cluster.history
+        app.backup app.deploy app.keep app.maintenance app.order app.update app.verify cluster.backup cluster.history
         cluster.stall-grace cluster.voters ingress.dns.disable ingress.dns.enable ingress.enable-with-provider
         lock.set-max machine.metadata network.enable notify.add release.policy storage.configure storage.connect
         heartbeat.set cluster.metrics storage.enable unit.destroy volume.localize volume.replicate volume.resize
@@ -178,7 +178,7 @@ VERBS = {
         cluster.snapshot file.compare file.written image.layers image.resolve image.show image.unused image.volumes
         machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
-        secret.users
+        secret.users unit.overlaps
         volume.backups volume.open-dump volume.path volume.plan-restore volume.read-dump
     """,
 }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TypeVar
 
@@ -23,7 +23,7 @@ from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, VOLUMES, Desired, key_of, name_in
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
-from fleet.version import LIMITS_RELEASES, REMEMBERS_CHOICES
+from fleet.version import LIMITS_RELEASES, REMEMBERS_CHOICES, STARTS_FIRST
 from fleet.volumes import backups
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
@@ -41,6 +41,7 @@ from ...verbs.app import (
     AppRow,
     AppStatus,
     KeepArguments,
+    OrderArguments,
     ReleaseRow,
     RemoveArguments,
     Removed,
@@ -180,18 +181,28 @@ def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:
 
 async def keep_releases(call: Call, args: KeepArguments) -> None:
     """Set how many releases an application keeps, and forget the others."""
-    fleet = call.fleet
-    name = args.name
-    key = key_of(APPS, args.name)
     if not KEEP_MIN <= args.releases <= KEEP_MAX:
         raise BadRequest(f"--keep: an application keeps from {KEEP_MIN} to {KEEP_MAX} releases")
-    fleet.require(LIMITS_RELEASES)
+    call.fleet.require(LIMITS_RELEASES)
+    await _change_record(call, args.name, lambda record: trimmed(replace(record, keep=args.releases)))
+
+
+async def set_order(call: Call, args: OrderArguments) -> None:
+    """Set whether an application's services with an HTTP route start first. Nothing is restarted."""
+    call.fleet.require(STARTS_FIRST)
+    await _change_record(call, args.name, lambda record: replace(record, starts_first=args.starts_first))
+
+
+async def _change_record(call: Call, name: str, change: Callable[[AppRecord], AppRecord]) -> None:
+    """Change a setting in the record of an application that is not being deployed."""
+    fleet = call.fleet
+    key = key_of(APPS, name)
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
         record = find_app(fleet, name)
         if record.deployment is not None:
             raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
-        if (after := trimmed(replace(record, keep=args.releases))) == record:
+        if (after := change(record)) == record:
             return
         steps = [commands.put(key, after.dump())]
         steps += [commands.delete(release_key(name, number)) for number in sorted(record.kept - after.kept)]

@@ -20,7 +20,9 @@ async def read_failure_log(call: Call, name: str, release: Release, lines: int) 
     if kept is not None and kept.began == release.began:
         return await _readable(call, kept)
     span = release.log_span or LogSpan(release.began, release.ended)
-    wanted = LogsArguments([release.culprit], lines=lines, since=span.since, until=span.until, earlier=True)
+    wanted = LogsArguments(
+        [release.culprit], lines=lines, since=span.since, until=span.until, earlier=True, side=span.side
+    )
     streams = (await show_logs(call, wanted)).streams
     if span.is_running:  # The span may begin with the last words of the previous version.
         for stream in streams:

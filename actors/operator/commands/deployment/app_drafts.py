@@ -11,6 +11,7 @@ from fleet.apps.data_search import Search
 from fleet.apps.maintenance import services_to_stop
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePlan, Part
+from fleet.apps.release_edits import needs_rollout
 from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
 from fleet.records import key_of
@@ -24,6 +25,7 @@ from kernel.errors import Failed
 
 from ....leader import storage_ledger
 from ....pace import Pace
+from ..._start_order import Replacement, StartOrder, choose
 from ...app_rights import check_release
 from ...call import Call
 from ...fleet_view import view_of
@@ -60,6 +62,7 @@ class Draft:
     #: by image of this release and of the live one, the platforms that it is known to be available for
     platforms: dict[str, tuple[str, ...]] = field(default_factory=dict)
     maintenance: MaintenancePlan | None = None
+    order: StartOrder = field(default_factory=StartOrder)
 
     @property
     def is_new(self) -> bool:
@@ -165,6 +168,7 @@ async def draft_release(
     texts = {unit: part.content for unit, part in new.parts.items()}
     data.warnings += await volatile_paths.warnings(call, texts, candidates=machines)
     data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
+    is_of_code = not stops_all and Kind.RESTORE not in part_of
     return Draft(
         name=name,
         record=record,
@@ -179,7 +183,18 @@ async def draft_release(
         room=room,
         platforms=platforms,
         maintenance=window,
+        order=await _start_order(call, name, new, seen, has_window) if is_of_code else StartOrder(),
     )
+
+
+async def _start_order(call: Call, name: str, new: Contents, seen: Mapping[str, Seen], has_window: bool) -> StartOrder:
+    """Choose the order in which each running service that the release changes is replaced."""
+    replaced = {
+        file: Replacement([unit for unit, run in seen[file].runs.items() if run.is_launched], part.content)
+        for file, part in new.parts.items()
+        if needs_rollout(file, part, seen[file])
+    }
+    return await choose(call, name, replaced, has_window)
 
 
 async def _is_in_maintenance(call: Call, name: str, record: AppRecord | None) -> bool:

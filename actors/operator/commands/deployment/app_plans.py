@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleet.apps import differences, parts
+from fleet.apps._start_first import START_FIRST
 from fleet.apps.data_search import Search
 from fleet.apps.notes import HAS_ROUTES, digest_of, facts_of, parse_note
 from fleet.apps.project import Note
@@ -76,6 +77,7 @@ async def plan_of(
     warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
+    notes += _about_order(draft)
     if draft.maintenance is not None:
         stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
         notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")
@@ -106,6 +108,15 @@ async def plan_of(
         homes=homes,
         snapshots=snapshots,
     )
+
+
+def _about_order(draft: Draft) -> list[str]:
+    """Return a note for each service that stops first although it has visitors, unless it gets surge instances."""
+    return [
+        f"note: {differences.service_of(draft.name, name)} stops first, because {why}"
+        for name, why in draft.order.obstacles.items()
+        if not ("@." in name and draft.new.parts[name].policy.order == START_FIRST)
+    ]
 
 
 def _usual_reason(draft: Draft, name: str, is_rollback: bool) -> str:

@@ -41,7 +41,7 @@ async def refuse_collisions(call: Call, draft: Draft) -> None:
         if added:
             raise Failed(f"nothing would serve the route {added[0]}; run 'argosy ingress enable' first")
         return
-    forwarded -= _given_up(before, live, draft.new)
+    forwarded -= _given_up(before, live, draft)
     forwarded |= _forwarded_by(specs.values())
     for name, machines in draft.machines.items():
         if name in specs and machines and draft.changes[name] in (Change.CREATE, Change.UPDATE):
@@ -86,14 +86,15 @@ def _forwarded_by(specs: Iterable[UnitSpec]) -> set[int]:
     return {tcp_port(route.name) for spec in specs for route in spec.routes} - {0}
 
 
-def _given_up(specs: Mapping[str, UnitSpec], live: Contents, new: Contents) -> set[int]:
+def _given_up(specs: Mapping[str, UnitSpec], live: Contents, draft: Draft) -> set[int]:
     """The ports of the live release's routes that are free by the time its successor starts."""
-    return _forwarded_by(spec for name, spec in specs.items() if not _overlaps(live.parts[name], new.parts.get(name)))
+    stopping = (name for name in specs if not _overlaps(live.parts[name], draft.new.parts.get(name)))
+    return _forwarded_by(specs[name] for name in stopping if name not in draft.order.starts_first)
 
 
 def _overlaps(old: Part, new: Part | None) -> bool:
     """Whether an old instance, and so its route, is still there when the first new one starts."""
-    return new is None or len(old.units) > 1 or new.policy.order == "start-first"
+    return new is None or len(old.units) > 1 or (new.replicas is not None and new.policy.order == "start-first")
 
 
 def _taken_everywhere(

@@ -8,6 +8,7 @@ from fleet.apps.clones.records import CLONES
 from fleet.apps.deployed import Deployed, is_confined
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
+from fleet.version import STARTS_FIRST, UNNAMED, is_older
 
 from ....pace import Pace
 from ...call import Call
@@ -16,6 +17,8 @@ from ..app.app_records import catch_up, contents
 
 #: The lines that 0.8.0 adds to an unchanged project.  Older clients parse the live files, and would fail on them.
 _LINES_OF_0_8 = re.compile(r"^(?:PrivateKey|CopySecret)=.*\n", re.MULTILINE)
+#: The order in the file of a service without replicas, which clients before 0.9.0 refuse.
+_START_FIRST = re.compile(r"^(Update=.*order )start-first", re.MULTILINE)
 
 
 async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
@@ -30,7 +33,10 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     for unit in texts if call.keeps_rights else ():
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))
-    if not (isinstance(args, DeployedArguments) and args.client_version):
+    client_version = args.client_version if isinstance(args, DeployedArguments) else ""
+    if is_older(client_version or UNNAMED, STARTS_FIRST):
+        texts |= {unit: _START_FIRST.sub(r"\1stop-first", text) for unit, text in texts.items() if "@" not in unit}
+    if not client_version:
         texts = {unit: _LINES_OF_0_8.sub("", text) for unit, text in texts.items()}
     has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
     # The options of a clone's release would deploy its source.

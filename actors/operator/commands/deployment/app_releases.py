@@ -38,7 +38,7 @@ from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.records import VolumeOperation, VolumePhase, key_of
 from fleet.storage import conversions
-from fleet.version import HAS_APPLICATIONS
+from fleet.version import HAS_APPLICATIONS, STARTS_FIRST
 from fleet.volumes.usage import Volumes
 from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
@@ -408,6 +408,7 @@ def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan) -> Deploymen
         snapshots_yield=bool(answer.snapshots) and (bool(entry.restores) or not draft.runs_job),
         maintenance=draft.maintenance,
         host_names=draft.data.host_names,
+        starts_first=tuple(draft.order.starts_first),
         stopped=parts.stopped_by_hand(draft.new, draft.seen) if entry.conversion is not None else (),
     )
 
@@ -418,7 +419,11 @@ def _with_release(fleet: FleetMirror, draft: Draft, entry: Release, answer: AppP
     record = draft.record and relapses.noting_late(draft.record, draft.seen)
     fetch_on = _fetch_on(fleet, draft, answer.rows)
     described = _with_words(entry, draft, answer)
-    return release_history.begin(record, described, draft.waits, fetch_on, rolling_back, answer.snapshots)
+    begun = release_history.begin(record, described, draft.waits, fetch_on, rolling_back, answer.snapshots)
+    is_new = not begun.current and not entry.backup  # A restored application may rely on stopping first.
+    if is_new and begun.starts_first is None and not fleet.lacking(STARTS_FIRST):
+        return replace(begun, starts_first=True)
+    return begun
 
 
 def _record_transaction(name: str, draft: Draft, begun: AppRecord, new: Contents) -> Transaction:

@@ -69,6 +69,7 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
             until=args.until,
             grep=args.grep,
             ignore_case=args.ignore_case,
+            side=args.side,
         )
         targets.append((machine, unit_verbs.LOG_HERE.of(request)))
     streams = []
@@ -160,7 +161,7 @@ async def read_log(call: Call, args: LogArguments) -> LogReply:
     unit = names.parse(args.unit).full  # a name, and no path to another directory
     _check_filter(args)
     processes = call.host.ports.processes
-    wanted = LogFilter(args.until, args.grep, args.ignore_case)
+    wanted = LogFilter(args.until, args.grep, args.ignore_case, args.side)
     part = (unit, args.lines, args.after, args.since)
     is_filtered = bool(args.until or args.grep)
     if is_filtered:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from fleet.apps import path_volumes
 from fleet.apps.project import check_name, scoped
+from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals.records import Probe
 from fleet.compose.rerouting import ComposeFileNeeded
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
@@ -90,6 +91,11 @@ class AppPlanner:
                 planner.step(changes.values(), command, Risk.RETENTION, "older releases and their images are deleted")
             else:
                 planner.step(changes.values(), command)
+        record = planner.call.fleet.find(AppRecord, APPS, name)
+        if record is not None and record.starts_first:  # The exported settings leave this default out.
+            current = replace(current, release_order="start-first")
+        if wanted.release_order is not None and (changes := differences(current, wanted, "release_order")):
+            planner.step(changes.values(), app_verbs.ORDER(name, starts_first=wanted.release_order == "start-first"))
         if changes := differences(current, wanted, "maintenance_page", "retry_after"):
             command = app_verbs.MAINTENANCE(name, html=wanted.maintenance_page, retry_after_s=wanted.retry_after)
             planner.step(changes.values(), command)

@@ -8,17 +8,20 @@ from brain import commands
 from brain.commands import Compare, Operation
 from fleet.conflicts import Kind, Request
 from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.records import key_of
+from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
 from fleet.unitfile import names
 from fleet.version import RESTARTS_IN_STEPS
 from kernel.errors import BadRequest, Failed, Missing
 
+from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits
+from ..._start_order import Replacement, choose
+from ...arguments import PAGE_MAX, Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.rows import UnitRow
-from ...verbs.unit import ChangeArguments
+from ...verbs.unit import ChangeArguments, Overlaps
 from ..admission import admit
 from ..volume.storage_guards import refuse_storage_units
 from .edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
@@ -40,11 +43,12 @@ async def restart_rolling(
         await call.actor.events_taken()
         groups = _groups(fleet, await unit_names(call, args.units, paths=True))
         await refuse_storage_units(call, groups)
+        starts_first = await _starting_first(call, application, groups) if application else set[str]()
         owners = {*groups, *(unit for units in groups.values() for unit in units)}
         admission = admit(
             call, Request(Kind.RESTART, (application,) if application else (), units=tuple(sorted(owners)))
         )
-        guards, steps = _begin(fleet, groups, call.wall(), is_alone)
+        guards, steps = _begin(fleet, groups, call.wall(), is_alone, starts_first)
         if revision := await call.transaction([*guards, *admission.guards], [*steps, *admission.steps]):
             break
     else:
@@ -54,6 +58,20 @@ async def restart_rolling(
         if records := _records(fleet, groups):
             raise ReplicaError(TIMED_OUT, await _why_not(call, records[0]))
     return await rows_in_turns(call, (unit for units in groups.values() for unit in units if fleet.unit(unit)))
+
+
+async def list_overlaps(call: Call, _: Arguments) -> Overlaps:
+    """Return the units that a downgrade to a version without overlaps would interrupt."""
+    found = Overlaps([], [])
+    pace = Pace(call.actor)
+    for key, item in list(call.fleet.items(UNITS).items()):
+        await pace.count()
+        record = UnitRecord.load(item.value)
+        if record.trial is not None and len(found.on_trial) < PAGE_MAX:
+            found.on_trial.append(name_in(UNITS, key))
+        if record.side and record.desired is Desired.LAUNCHED and len(found.on_other_side) < PAGE_MAX:
+            found.on_other_side.append(name_in(UNITS, key))
+    return found
 
 
 def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
@@ -74,6 +92,17 @@ def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
     return {template or units[0]: units for template, units in groups.items()}
 
 
+async def _starting_first(call: Call, application: str, groups: dict[str, list[str]]) -> set[str]:
+    """Return the units of an application whose new runs start before their previous ones stop."""
+    known = call.fleet.stored_units()
+    services: dict[str, list[str]] = {}
+    for unit in (unit for units in groups.values() for unit in units):
+        services.setdefault(names.parse(unit).template or unit, []).append(unit)
+    replaced = {name: Replacement(units, known[units[0]].record.content) for name, units in services.items()}
+    order = await choose(call, application, replaced, has_window=False)
+    return {unit for name in order.starts_first for unit in services[name]}
+
+
 def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) -> None:
     """Refuse a unit, or a template with these instances, that cannot be restarted in steps."""
     if name not in known and not any(unit in known for unit in units):
@@ -87,7 +116,7 @@ def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) 
 
 
 def _begin(
-    fleet: FleetMirror, groups: dict[str, list[str]], now: float, is_alone: bool
+    fleet: FleetMirror, groups: dict[str, list[str]], now: float, is_alone: bool, starts_first: set[str]
 ) -> tuple[list[Compare], list[Operation]]:
     """The transaction that begins the restarts; one that is under way gets the further units."""
     known = fleet.stored_units()
@@ -97,11 +126,15 @@ def _begin(
         key = key_of(RESTARTS, name)
         active = fleet.find(RestartRecord, RESTARTS, name)
         record = RestartRecord({unit: known[unit].record.run_id for unit in units}, (), round(now, 3))
+        overlapping = starts_first.intersection(units)
         if active is not None and not active.failure:
+            overlapping.update(unit for unit in active.starts_first if unit not in record.waiting)
             restarted = tuple(unit for unit in active.restarted if unit not in record.waiting)
             record = RestartRecord(active.waiting | record.waiting, restarted, record.since)
         guards.append(commands.modified_at(key, fleet.items(RESTARTS)[key].mod if active is not None else 0))
-        steps.append(commands.put(key, replace(record, is_alone=is_alone).dump()))
+        steps.append(
+            commands.put(key, replace(record, is_alone=is_alone, starts_first=tuple(sorted(overlapping))).dump())
+        )
     return guards, steps
 
 

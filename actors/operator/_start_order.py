@@ -1,0 +1,94 @@
+"""Chooses which of an application's services start first in a release or a restart, as the cluster is now."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from fleet.apps import _start_first as rules
+from fleet.apps.records import APPS, AppRecord
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import STARTS_FIRST
+
+from ..pace import Pace
+from .call import Call
+from .fleet_mirror import FleetMirror
+from .fleet_view import view_of
+
+_IN_WINDOW = "the application is in a maintenance window"
+
+
+@dataclass(frozen=True, slots=True)
+class Replacement:
+    """The launched units of one service, and the file with which they are to run again."""
+
+    units: Sequence[str]
+    content: str
+
+
+@dataclass(frozen=True, slots=True)
+class StartOrder:
+    """The services whose new runs start first, and why the others to which that matters do not."""
+
+    starts_first: list[str] = field(default_factory=list)
+    obstacles: dict[str, str] = field(default_factory=dict)
+
+
+async def choose(call: Call, application: str, services: Mapping[str, Replacement], has_window: bool) -> StartOrder:
+    """Return the order for each service. ``has_window`` tells that the change opens a maintenance window."""
+    order = StartOrder()
+    record = call.fleet.find(AppRecord, APPS, application)
+    if record is None:
+        return order
+    pace = Pace(call.actor)
+    candidates: dict[str, UnitSpec] = {}
+    for name, replacement in services.items():
+        if not replacement.units or not ("Route" in replacement.content or rules.START_FIRST in replacement.content):
+            continue
+        spec = parser.load_shared(replacement.units[0], replacement.content)
+        await pace.spend(len(replacement.content) + len(replacement.units))
+        if not rules.is_concerned(spec):
+            continue
+        if why := _IN_WINDOW if has_window else obstacle(call.fleet, application, record, spec, replacement):
+            order.obstacles[name] = why
+        else:
+            candidates[name] = spec
+    if not candidates:
+        return order
+    async with view_of(call) as view:
+        room = rules.Room(view.state)
+        for name, spec in candidates.items():
+            if why := room.obstacle(spec, services[name].units):
+                order.obstacles[name] = why
+            else:
+                order.starts_first.append(name)
+    return order
+
+
+def obstacle(fleet: FleetMirror, application: str, record: AppRecord, spec: UnitSpec, replacement: Replacement) -> str:
+    """Return why a service stops first whatever room there is, or an empty string.
+
+    A reason that a person has chosen comes last, so that no advice is given that would not help.
+    """
+    if record.window is not None:
+        return _IN_WINDOW
+    why = rules.obstacle(spec, _running(fleet, replacement.units), shares_data=spec.update.order == rules.START_FIRST)
+    if why:
+        return why
+    if any(state.has_unnamed_volumes for unit in replacement.units for state in fleet.states_of(unit).values()):
+        return "its image has a volume without a name"
+    if older := fleet.lacking(STARTS_FIRST):
+        return f"{older[0]} does not have Argosy {STARTS_FIRST} yet"
+    return rules.choice_obstacle(application, spec, replacement.content, record.starts_first)
+
+
+def _running(fleet: FleetMirror, units: Sequence[str]) -> list[UnitSpec]:
+    """Return the different files with which these units run, including those of previous runs."""
+    files: dict[str, str] = {}
+    for unit in units:
+        record = fleet.unit(unit)
+        for run in (record, record.previous) if record is not None else ():
+            if run is not None:
+                files[run.hash] = run.content
+    return [parser.load_shared(units[0], content) for content in files.values()]
