@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 
 from fleet.cluster.leases import FleetSize
+from fleet.ingress._interruptions import Interruption
 from fleet.ingress.front import Front
 from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
@@ -39,6 +40,7 @@ from .messages import (
     ReleaseProxy,
     ReloadProxy,
     ShowAnswers,
+    ShowInterruptions,
 )
 from .paused_routes import Order
 from .presence import Presence
@@ -296,6 +298,13 @@ class Ingress(StoreClient):
     @handles(ShowAnswers)
     def _on_show_answers(self, _: ShowAnswers) -> dict[str, Answers]:
         return self._history.answers(self.now())
+
+    @handles(ShowInterruptions)
+    def _on_show_interruptions(self, message: ShowInterruptions) -> list[Interruption]:
+        if self._sources is None:
+            return []
+        now = self.now()
+        return self._sources.gaps.of_application(message.app, now - message.began_s, now - message.ended_s, now)
 
     @handles(FindRequests)
     async def _on_find_requests(self, message: FindRequests) -> list[Request]:

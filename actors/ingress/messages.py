@@ -55,6 +55,15 @@ class CheckPorts:
 
 
 @dataclass(frozen=True, slots=True)
+class ShowInterruptions:
+    """Answer: the interruptions of an application's routes that have begun between two moments, given by their ages."""
+
+    app: str
+    began_s: float
+    ended_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class FindRequests:
     """Answer: the matching requests in HAProxy's log."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from brain.store import Item
+from fleet.ingress._gaps import Gaps
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.handovers import Handovers
 from fleet.ingress.proxy import Layout, Server, Wanted
@@ -44,6 +45,7 @@ class Sources:
         """``place``: the key of the placement of HAProxy's unit on this machine.  ``wall`` reads the wall clock."""
         self.table = table
         self.notice = StopNotice(owner)
+        self.gaps = Gaps(table.routes)
         self._handovers = Handovers(table)
         self._goodbye: Timer | None = None  # until the streams of the next stopping instance are closed
         self._lost = LostInstances(owner, table, self._on_lost)
@@ -107,7 +109,9 @@ class Sources:
         if self._goodbye is not None:
             self._goodbye.cancel()
         self._goodbye = self._owner.after(min(signaled.values()) + _LATE_S, self._on_change) if signaled else None
-        servers = {**self.table.servers(), **self._closed}
+        offered = self.table.servers()
+        self.gaps.observe(offered, held, now)
+        servers = {**offered, **self._closed}
         required = self.table.protections()
         return Wanted(
             layout=self._layout,

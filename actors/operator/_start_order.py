@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from msgspec.structs import replace
+
 from fleet.apps import _start_first as rules
 from fleet.apps.records import APPS, AppRecord
 from fleet.unitfile import parser
@@ -27,12 +29,14 @@ class Replacement:
     content: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class StartOrder:
     """The services whose new runs start first, and why the others to which that matters do not."""
 
     starts_first: list[str] = field(default_factory=list)
     obstacles: dict[str, str] = field(default_factory=dict)
+    #: Whether :func:`awaits_choice` holds for any service.
+    awaits_choice: bool = False
 
 
 async def choose(call: Call, application: str, services: Mapping[str, Replacement], has_window: bool) -> StartOrder:
@@ -50,8 +54,9 @@ async def choose(call: Call, application: str, services: Mapping[str, Replacemen
         await pace.spend(len(replacement.content) + len(replacement.units))
         if not rules.is_concerned(spec):
             continue
-        if why := _IN_WINDOW if has_window else obstacle(call.fleet, application, record, spec, replacement):
+        if why := _IN_WINDOW if has_window else _obstacle(call.fleet, record, spec, replacement):
             order.obstacles[name] = why
+            order.awaits_choice |= not has_window and awaits_choice(call.fleet, record, spec, replacement)
         else:
             candidates[name] = spec
     if not candidates:
@@ -66,7 +71,14 @@ async def choose(call: Call, application: str, services: Mapping[str, Replacemen
     return order
 
 
-def obstacle(fleet: FleetMirror, application: str, record: AppRecord, spec: UnitSpec, replacement: Replacement) -> str:
+def awaits_choice(fleet: FleetMirror, record: AppRecord, spec: UnitSpec, replacement: Replacement) -> bool:
+    """Return whether a routed service stops first only because nobody has chosen an order for its application."""
+    if record.starts_first is not None or spec.update.order == rules.START_FIRST:
+        return False
+    return not _obstacle(fleet, replace(record, starts_first=True), spec, replacement)
+
+
+def _obstacle(fleet: FleetMirror, record: AppRecord, spec: UnitSpec, replacement: Replacement) -> str:
     """Return why a service stops first whatever room there is, or an empty string.
 
     A reason that a person has chosen comes last, so that no advice is given that would not help.
@@ -80,7 +92,7 @@ def obstacle(fleet: FleetMirror, application: str, record: AppRecord, spec: Unit
         return "its image has a volume without a name"
     if older := fleet.lacking(STARTS_FIRST):
         return f"{older[0]} does not have Argosy {STARTS_FIRST} yet"
-    return rules.choice_obstacle(application, spec, replacement.content, record.starts_first)
+    return rules.choice_obstacle(spec.application, spec, replacement.content, record.starts_first)
 
 
 def _running(fleet: FleetMirror, units: Sequence[str]) -> list[UnitSpec]:

@@ -85,6 +85,7 @@ from .commands.security import access, identity, permissions, secrets
 from .commands.settings import api as settings
 from .commands.system import release_chunks, release_rollbacks, release_rollouts, releases, update_policy
 from .commands.traffic import (
+    _interruptions,
     certificates,
     ingress,
     ingress_dns,
@@ -112,6 +113,7 @@ from .commands.volume import (
 )
 from .troubles import _costs, distances, own_proxies, volatile_paths, watches
 from .verb import A, Verb
+from .verbs import _interruptions as interruption_verbs
 from .verbs import access as access_verbs
 from .verbs import (
     actor,
@@ -515,6 +517,8 @@ _ROWS = (
     _define(ingress_verbs.HOLDING_HERE, ADMINISTER, ingress_front.holding_here, is_logged=False),
     _define(ingress_verbs.CHECK_MAINTENANCE_HERE, ADMINISTER, app_maintenance.check_here, is_logged=False),
     _define(ingress_verbs.CHECK_PORTS_HERE, ADMINISTER, routes.check_ports_here, is_logged=False),
+    _define(interruption_verbs.SHOW, READ, _interruptions.show),
+    _define(interruption_verbs.SHOW_HERE, ADMINISTER, _interruptions.show_here, is_logged=False),
     _define(ingress_verbs.ANSWERS_HERE, ADMINISTER, routes.answers_here, is_logged=False),
     _define(ingress_verbs.COUNT_HERE, ADMINISTER, routes.count_here, is_logged=False),
     # locks, keys and actors

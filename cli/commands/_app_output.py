@@ -6,9 +6,11 @@ import click
 from msgspec import to_builtins
 
 from actors.operator.verbs.app import ReleaseRow, Site
+from fleet.apps._start_first import command_to_start_first
+from fleet.apps.notes import HAS_ROUTES
 from fleet.apps.records import ROLLBACK_STOPPED
 
-from ..apps import sites
+from ..apps import _interruptions, sites
 from ..apps.plan_report import Detail, PlanReport
 from ..apps.progress import Followed, about_pull, follow_to_end
 from ..output import show
@@ -46,7 +48,7 @@ def _describe_failure(name: str, followed: Followed) -> str:
 
 
 def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -> None:
-    """Follow a release that has begun unless ``no_block`` is set, and print its sites, warnings and outcome.
+    """Follow a release that has begun unless ``no_block`` is set, and print its sites, warnings, cost and outcome.
 
     Exit with status 1 if the release fails.
     """
@@ -66,10 +68,16 @@ def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -
             click.echo(line)
     finally:  # The release goes on after Ctrl-C or a timeout, so its warnings still matter.
         report.print_warnings()
+    interruptions = []
     if followed is not None:
         followed.print_warnings()
+        interruptions = _interruptions.of_release(session, plan.app) if HAS_ROUTES in (plan.facts or ()) else []
     if as_json:
-        print_json(report.as_json() | {"sites": to_builtins(site_list), "state": state} | outcome)
+        seen = {"sites": to_builtins(site_list), "interruptions": to_builtins(interruptions), "state": state}
+        print_json(report.as_json() | seen | outcome)
+    elif cost := _interruptions.describe(interruptions):
+        remedy = f"; '{command_to_start_first(plan.app)}' avoids that" if plan.could_start_first else ""
+        click.echo(show.cell(cost + remedy))
     if followed is not None and followed.release.state == "failed":
         advice = about_pull(followed.release.reason, followed.release.cause)
         die(show.cell(_describe_failure(plan.app, followed) + advice), FAILED)

@@ -171,10 +171,8 @@ def _read_container(found: Services, name: str, spec: UnitSpec, container: Conta
 
 def _could_start_first(fleet: FleetMirror, unit: str, spec: UnitSpec, record: UnitRecord) -> bool:
     application = fleet.find(AppRecord, APPS, spec.application) if _start_first.has_http_route(spec) else None
-    if application is None or application.starts_first is not None or spec.update.order == _start_first.START_FIRST:
-        return False
-    chosen = replace(application, starts_first=True)
-    return not _start_order.obstacle(fleet, spec.application, chosen, spec, Replacement([unit], record.content))
+    replacement = Replacement([unit], record.content)
+    return application is not None and _start_order.awaits_choice(fleet, application, spec, replacement)
 
 
 def _is_running(fleet: FleetMirror, unit: str) -> bool:

@@ -125,6 +125,22 @@ def test_an_only_instance_restarts_without_a_failed_request_or_a_wait_for_its_st
     wait_until("the route to go", lambda: all(get(port, "only.test").status == 404 for port in ports(shop)))
 
 
+def test_a_release_that_stops_first_says_for_how_long_visitors_have_waited(shop: Cluster, tmp_path: Path) -> None:
+    def deploy(version: int) -> list[dict[str, object]]:
+        text = unit_file("kiosk.test,tls=none", version, "WithdrawDelay=1s\n").replace("parallel 1", "order stop-first")
+        (tmp_path / "web.service").write_text(text)
+        return list(shop.json("app", "deploy", str(tmp_path), "--name", "kiosk")["interruptions"])
+
+    assert not deploy(1)
+    await_instances(shop, "kiosk.test", 1)
+    with Traffic("kiosk.test", *ports(shop)) as load:
+        [found] = deploy(2)
+        load.await_more()
+    assert (found["route"], found["refused_s"]) == ("kiosk.test", 0) and found["waited_s"] and not load.failures
+    shop.ok("app", "remove", "kiosk")
+    wait_until("the route to go", lambda: all(get(port, "kiosk.test").status == 404 for port in ports(shop)))
+
+
 def test_a_restarted_host_takes_over_haproxy(shop: Cluster) -> None:
     before = workers(shop)
     with Traffic("shop.test", *ports(shop)) as traffic:

@@ -25,7 +25,7 @@ def test_visitors_switch_once_in_each_release_restart_and_rollback(site: Visited
     site.begin(deploy=on_agent)
     for version in "23":
         output = site.release(version, deploy=on_agent)
-        assert "stops first" not in output
+        assert "stops first" not in output and "visitors" not in output
         site.settles_on(version)
     site.run(0, "restart")
     site.settles_on("3")
@@ -47,7 +47,7 @@ def test_a_failed_release_leaves_the_old_container_running(site: Visited, versio
     first = site.begin(**keys)
     output = site.release(version, 1, **keys)
     assert site.settles_on("1") == [first] and site.visits() == ["1"]
-    assert "'order: stop-first'" in output
+    assert "'order: stop-first'" in output and "visitors" not in output
     site.release("2", **keys)
     site.settles_on("2")
     assert site.visits() == ["1", "2"]
@@ -153,7 +153,9 @@ def test_an_older_application_stops_first_until_a_person_decides(site: Visited, 
         assert "m1 does not have Argosy 0.9.0 yet" in site.release("2")
     site.restart()
     command = "argosy app releases shop --order start-first"
-    assert command in site.release("3") and site.most_alive == 1
+    output = site.release("3")
+    assert f"web stops first, because shop dates from an earlier Argosy; '{command}' changes that" in output
+    assert f"s; '{command}' avoids that" in output and site.most_alive == 1
     assert command in site.yard.run("doctor").output
     site.yard.ok(*command.split()[1:])
     site.forget_visits()

@@ -107,6 +107,7 @@ async def plan_of(
         copies=data.copies,
         homes=homes,
         snapshots=snapshots,
+        could_start_first=draft.order.awaits_choice,
     )
 
 

@@ -1,0 +1,89 @@
+"""Measures for how long HTTP routes have had no instance, and what that meant for visitors.  Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+
+from ._interruptions import Interruption
+from .proxy import HOLD_S, Server
+from .records import RouteRecord
+from .routes import is_stream
+
+#: The most gaps that are remembered of a route.
+GAPS_MAX = 32
+
+
+@dataclass(slots=True)
+class _Gap:
+    """One time in which a route had no instance."""
+
+    began: float
+    #: For how long requests have been held since the last refusal, and the longest such time.
+    held_s: float = 0.0
+    longest_s: float = 0.0
+    refused_s: float = 0.0
+
+    def extend(self, seconds: float, is_held: bool) -> None:
+        """Add some time. When the holding ends, the requests that have waited are refused too."""
+        if is_held:
+            self.held_s += seconds
+            self.longest_s = max(self.longest_s, self.held_s)
+        else:
+            self.refused_s += self.held_s + seconds
+            self.held_s = 0.0
+
+
+class Gaps:
+    """Follows what one ingress tells its proxy. ``routes`` is the table's own mapping, which changes over time."""
+
+    def __init__(self, routes: Mapping[str, RouteRecord]) -> None:
+        self._routes = routes
+        self._gaps: dict[str, deque[_Gap]] = {}
+        # The routes whose last gap is open, each with whether it holds requests. None: it expects no visitors.
+        self._open: dict[str, bool | None] = {}
+        self._servers: Mapping[str, frozenset[Server]] = {}
+        self._noted_at = 0.0
+
+    def observe(self, servers: Mapping[str, frozenset[Server]], held: Collection[str], now: float) -> None:
+        """Note the servers of all routes. A route that has never had one is not interrupted."""
+        self._advance(now)
+        for route in self._gaps.keys() - servers.keys():
+            del self._gaps[route]
+        empty = [route for route, some in servers.items() if not some]
+        for route in empty:
+            if self._servers.get(route):
+                self._gaps.setdefault(route, deque(maxlen=GAPS_MAX)).append(_Gap(now))
+        self._open = {
+            route: route in held if self._expects_visitors(route) else None
+            for route in empty
+            if route in self._open or self._servers.get(route)
+        }
+        self._servers = servers
+
+    def of_application(self, application: str, since: float, until: float, now: float) -> list[Interruption]:
+        """Sum up the gaps that have begun between two times."""
+        self._advance(now)
+        found = []
+        for route, all_gaps in self._gaps.items():
+            record = self._routes.get(route)
+            if record is None or record.service.partition(".")[2] != application:
+                continue
+            gaps = [gap for gap in all_gaps if since <= gap.began <= until]
+            waited_s = min(max((gap.longest_s for gap in gaps), default=0.0), HOLD_S)
+            refused_s = sum(gap.refused_s + max(0.0, gap.held_s - HOLD_S) for gap in gaps)
+            if waited_s or refused_s:
+                found.append(Interruption(route, round(waited_s, 1), round(refused_s, 1)))
+        return found
+
+    def _expects_visitors(self, route: str) -> bool:
+        """Return whether a route should forward requests, and is not stopped or in maintenance on purpose."""
+        record = self._routes[route]
+        return not (is_stream(route) or record.is_stopped or record.maintenance or record.options.redirect)
+
+    def _advance(self, now: float) -> None:
+        for route, is_held in self._open.items():
+            if is_held is not None:
+                self._gaps[route][-1].extend(now - self._noted_at, is_held)
+        self._noted_at = now
