@@ -21,6 +21,8 @@ from .unitfile.spec import UnitSpec
 
 #: The ports of a container that its record lists.
 MAPPINGS_MAX = 256
+#: The longest stop timeout in a record, since JSON has no infinity.
+_STOP_S_MAX = 86_400.0
 _PROTOCOLS = ("tcp", "udp")
 _HOST = re.compile(r"[A-Za-z0-9_.:%-]{1,253}")
 _WORD = re.compile(r"[!-~]+")
@@ -56,6 +58,7 @@ def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointReco
         mappings=mappings,
         routes=offers.write(spec.routes),
         withdrawal=withdrawal,
+        stop_timeout=min(spec.timeout_stop_sec, _STOP_S_MAX) if withdrawal and spec.routes else UNSET,
         follows_storage=True if place.follows_storage and spec.routes else UNSET,
         ignores_sites=UNSET if spec.prefers_site else True,
         side=place.side or UNSET,

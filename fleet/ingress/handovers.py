@@ -6,8 +6,10 @@ from ..records import EndpointRecord
 from .proxy import HOLD_S
 from .table import RouteTable, instance_id
 
-#: The seconds that an instance has after its stop signal to close its streams itself.
-GOODBYE_S = 5.0
+#: The seconds that an instance has after its stop signal to close its streams itself: at most, and if its record does
+#: not tell its stop timeout.
+_GOODBYE_S_MAX = 10.0
+_GOODBYE_S = 5.0
 
 
 class Handovers:
@@ -31,7 +33,7 @@ class Handovers:
         if after is not None:
             self._stopping.pop(instance_id(key), None)
         elif before is not None and before.withdrawal:
-            self._stopping[instance_id(key)] = now + GOODBYE_S
+            self._stopping[instance_id(key)] = now + _goodbye_s(before)
 
     def note_route(self, route: str, now: float) -> None:
         """The record of a route has changed: it may have passed to a service that does not run yet."""
@@ -58,6 +60,11 @@ class Handovers:
         """The instances that have had their time to close their streams."""
         self._stopping = _recent(self._stopping, now)
         return frozenset(instance for instance, due in self._stopping.items() if due <= now)
+
+
+def _goodbye_s(record: EndpointRecord) -> float:
+    """Leave half the stop timeout to a server that waits for its clients, so that it can still exit by itself."""
+    return min(record.stop_timeout / 2, _GOODBYE_S_MAX) if record.stop_timeout else _GOODBYE_S
 
 
 def _recent(times: dict[str, float], now: float) -> dict[str, float]:

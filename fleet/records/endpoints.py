@@ -53,6 +53,8 @@ class EndpointRecord(Record, frozen=True):
     ignores_sites: bool | msgspec.UnsetType = msgspec.UNSET
     #: stored only if it is 1; see ``_sides.py``
     side: int | msgspec.UnsetType = msgspec.UNSET
+    #: stored only while a unit with routes is withdrawn: the seconds from its stop signal until it is killed
+    stop_timeout: float | msgspec.UnsetType = msgspec.UNSET
 
     def offers(self, route: str) -> bool:
         """Return whether the unit has a route, and its health allows it to get the requests."""

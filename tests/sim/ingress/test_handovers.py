@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import pytest
 
 from actors.ingress.ingress import IDLE_S
-from fleet.ingress.handovers import GOODBYE_S
 from fleet.ingress.proxy import HOLD_S, Done, Wanted
 from kernel.sim import Faults, World
 
@@ -75,13 +74,18 @@ def test_a_route_that_a_release_drops_is_removed(edge: Edge) -> None:
     edge.wait(lambda: not edge.routes())
 
 
-def test_a_stop_holds_nothing_and_lets_the_instance_close_its_streams_first(edge: Edge, told: list[str]) -> None:
+@pytest.mark.parametrize(("stop_timeout", "goodbye_s"), [("4s", 2), ("infinity", 10)])
+def test_a_stop_holds_nothing_and_lets_the_instance_close_its_streams_first(
+    edge: Edge, told: list[str], stop_timeout: str, goodbye_s: float
+) -> None:
+    edge.ask("app.deploy", name="shop", files=[file("shop-web", f"{KEYS}\nTimeoutStopSec={stop_timeout}")])
+    edge.wait(lambda: edge.ask("app.releases", name="shop")[-1]["ended"])
     instances = edge.proxies["m1"].instances(ROUTE)
     edge.do("unit.stop", "shop-web", no_block=True)
     edge.world.run(2)
     assert told[-1] == "fails" and not wanted(edge).signaled
     edge.wait(lambda: wanted(edge).signaled == instances, 2)
-    edge.world.run(GOODBYE_S - 0.2)
+    edge.world.run(goodbye_s - 0.2)
     assert not wanted(edge).stopping
     edge.wait(lambda: wanted(edge).stopping == instances, 0.3)
 
