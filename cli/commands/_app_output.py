@@ -5,10 +5,12 @@ from __future__ import annotations
 import click
 from msgspec import to_builtins
 
-from actors.operator.verbs.app import ReleaseRow, Site
-from fleet.apps._start_first import command_to_start_first
+from actors.operator.verbs.app import AppPlan, ReleaseRow, Site
 from fleet.apps.notes import HAS_ROUTES
 from fleet.apps.records import ROLLBACK_STOPPED
+from fleet.apps.wording import command_for_order
+from fleet.causes import Cause
+from fleet.unitfile import names
 
 from ..apps import _interruptions, sites
 from ..apps.plan_report import Detail, PlanReport
@@ -29,6 +31,13 @@ def _is_partly_undone(release: ReleaseRow) -> bool:
     Hosts before 0.6.0 record no cause, and show this only in the text of the reason.
     """
     return release.is_partly_undone if release.cause else release.reason.endswith(ROLLBACK_STOPPED)
+
+
+def _has_failed_in_overlap(plan: AppPlan, release: ReleaseRow) -> bool:
+    """Return whether the service at fault may have failed only because its previous version was running too."""
+    if release.cause is not Cause.APPLICATION or not release.culprit:
+        return False
+    return (names.parse(release.culprit).template or release.culprit) in plan.overlap_by_default
 
 
 def _describe_failure(name: str, followed: Followed) -> str:
@@ -76,9 +85,12 @@ def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -
         seen = {"sites": to_builtins(site_list), "interruptions": to_builtins(interruptions), "state": state}
         print_json(report.as_json() | seen | outcome)
     elif cost := _interruptions.describe(interruptions):
-        remedy = f"; '{command_to_start_first(plan.app)}' avoids that" if plan.could_start_first else ""
+        remedy = f"; '{command_for_order(plan.app, 'start-first')}' avoids that" if plan.could_start_first else ""
         click.echo(show.cell(cost + remedy))
     if followed is not None and followed.release.state == "failed":
+        if not as_json and _has_failed_in_overlap(plan, followed.release):
+            command = command_for_order(plan.app, "stop-first")
+            click.echo(f"note: the new version ran beside the old one; if it cannot, run '{command}'")
         advice = about_pull(followed.release.reason, followed.release.cause)
         die(show.cell(_describe_failure(plan.app, followed) + advice), FAILED)
     if not as_json:

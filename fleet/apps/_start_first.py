@@ -19,6 +19,7 @@ from ..unitfile.files import SYNCED, WRITABLE
 from ..unitfile.spec import UnitSpec
 from ..volumes import databases, writes
 from .storage import mounts
+from .wording import command_for_order
 
 START_FIRST = "start-first"
 STOP_FIRST = "stop-first"
@@ -45,12 +46,7 @@ def choice_obstacle(application: str, spec: UnitSpec, content: str, is_default: 
     if is_default:
         return ""
     why = f"{application} is set to" if is_default is not None else f"{application} dates from an earlier Argosy"
-    return f"{why}; '{command_to_start_first(application)}' changes that"
-
-
-def command_to_start_first(application: str) -> str:
-    """Return the command that makes starting first an application's default."""
-    return f"argosy app releases {application} --order {START_FIRST}"
+    return f"{why}; '{command_for_order(application, START_FIRST)}' changes that"
 
 
 def _declares_stop_first(spec: UnitSpec, content: str) -> bool:

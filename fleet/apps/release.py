@@ -63,8 +63,6 @@ def step(record: AppRecord, facts: Facts) -> Step:
         decided = _Turn(record, facts).take()
     except ReleaseFailure as failure:
         why = wording.about_unit(facts.application, record, failure.unit, failure.why)
-        if failure.cause is Cause.APPLICATION:
-            why += wording.about_overlap(record, failure.unit)
         decided = Step(fail(record, why, failure.unit, failure.cause))
     if decided.record is None or decided.record == record or not facts.new.parts:
         return decided

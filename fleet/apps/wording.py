@@ -39,15 +39,9 @@ def _shortened(text: str) -> str:
     return text if len(text) <= LINE_CHARS_MAX else f"{text[: LINE_CHARS_MAX - 3]}..."
 
 
-def about_overlap(record: AppRecord, unit: str) -> str:
-    """Return what to add to the failure of a unit that may have failed only because its previous version ran too."""
-    part = names.parse(unit).template or unit
-    if record.deployment is None or part not in record.deployment.starts_first:
-        return ""
-    reading = record.releases[-1].reading or record.reading_of(record.current)
-    is_compose = reading is not None and reading.kind != "units"
-    setting = "'order: stop-first' in its deploy.update_config" if is_compose else "'Update=order stop-first'"
-    return f"; if it cannot run beside its previous version, set {setting}"
+def command_for_order(application: str, order: str) -> str:
+    """Return the command that sets in which order an application's routed services are replaced."""
+    return f"argosy app releases {application} --order {order}"
 
 
 def about_unit(application: str, record: AppRecord, unit: str, reason: str) -> str:

@@ -296,6 +296,8 @@ class AppPlan(Struct, frozen=True):
     known_notes: list[str] = []
     #: What the final files do, among the things that a client's notes may assume.  It is None if that is unknown.
     facts: list[str] | None = None
+    #: The unit files whose new runs start before their previous ones stop, although they do not ask for that.
+    overlap_by_default: list[str] = []
     #: Whether a service stops first only because nobody has chosen an order for the application.
     could_start_first: bool = False
 

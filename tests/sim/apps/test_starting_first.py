@@ -47,7 +47,7 @@ def test_a_failed_release_leaves_the_old_container_running(site: Visited, versio
     first = site.begin(**keys)
     output = site.release(version, 1, **keys)
     assert site.settles_on("1") == [first] and site.visits() == ["1"]
-    assert "'order: stop-first'" in output and "visitors" not in output
+    assert "--order stop-first" in output and "visitors" not in output
     site.release("2", **keys)
     site.settles_on("2")
     assert site.visits() == ["1", "2"]

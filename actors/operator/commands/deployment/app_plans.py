@@ -107,6 +107,7 @@ async def plan_of(
         copies=data.copies,
         homes=homes,
         snapshots=snapshots,
+        overlap_by_default=[name for name in draft.order.starts_first if not _asks_to_start_first(draft, name)],
         could_start_first=draft.order.awaits_choice,
     )
 
@@ -116,8 +117,12 @@ def _about_order(draft: Draft) -> list[str]:
     return [
         f"note: {differences.service_of(draft.name, name)} stops first, because {why}"
         for name, why in draft.order.obstacles.items()
-        if not ("@." in name and draft.new.parts[name].policy.order == START_FIRST)
+        if not ("@." in name and _asks_to_start_first(draft, name))
     ]
+
+
+def _asks_to_start_first(draft: Draft, name: str) -> bool:
+    return draft.new.parts[name].policy.order == START_FIRST
 
 
 def _usual_reason(draft: Draft, name: str, is_rollback: bool) -> str:
