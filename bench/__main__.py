@@ -68,6 +68,8 @@ from bench import (
 
 from .cores import rows as cores
 from .deploy import code, crowded, everyday, imports, pushes, releases, single
+from .deploy.daily import failover as daily_failover
+from .deploy.daily import rows as daily
 from .held import rows as held
 from .lab import FULL, QUICK, Lab, MissingError
 from .storage import (
@@ -103,6 +105,11 @@ WORKS: dict[str, Work] = {
     "traffic-dns": names.answers,
     "traffic-fleet": fleet.reach,
     "traffic-sites": distance.page,
+    "deploy-daily-releases": daily.releases,
+    "deploy-daily-volume": daily.volume,
+    "deploy-daily-distance": daily.distance,
+    "deploy-daily-cpu": daily.cpu,
+    "deploy-daily-failover": daily_failover.failovers,
     "deploy-code": code.one_line,
     "deploy-first": releases.first,
     "deploy-update": releases.update,
@@ -229,6 +236,14 @@ def _arguments() -> argparse.Namespace:
         help="the size of the rows 'compose-fleet', 'cores-list', 'cores-day' and 'cores-compose'",
     )
     parser.add_argument("--seeds", type=faults.seeds, metavar="FIRST:END", help="a part of the row 'faults': 0:100")
+    parser.add_argument(
+        "--releases",
+        type=int,
+        nargs=3,
+        metavar=("GOOD", "EXITING", "UNHEALTHY"),
+        help="the counts of the row 'deploy-daily-releases'; 0 leaves a kind out",
+    )
+    parser.add_argument("--edits", type=int, metavar="N", help="the rounds of the other rows 'deploy-daily'")
     parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
     parser.add_argument("--list", action="store_true", help="name the rows and end")
     parser.add_argument("--no-write", action="store_true", help="keep nothing in bench/results")
@@ -279,6 +294,9 @@ def main() -> int:
     signal.signal(signal.SIGTERM, _ended)
     effort = QUICK if arguments.quick else FULL
     effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
+    effort = replace(
+        effort, releases=tuple(arguments.releases or effort.releases), edits=arguments.edits or effort.edits
+    )
     if arguments.hollow:
         effort = replace(effort, updated_fleet=arguments.hollow[0], cores_plain=arguments.hollow[0])
     if arguments.compose:

@@ -1,0 +1,1 @@
+"""A team's daily deployments of Django with PostgreSQL, as its visitors notice them."""
