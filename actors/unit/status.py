@@ -16,6 +16,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.withdrawal import WITHDRAWING, WITHDRAWN
 
 from ._trial import TrialWatch
+from ._writes import Writes
 from .context import UnitContext
 from .health import Health
 from .messages import Placement
@@ -49,6 +50,7 @@ class Status:
         self._workload = context.workload
         self._health = health
         self._trial = TrialWatch(context, on_change)
+        self._writes = Writes(context, on_change)
         self._reporter = Reporter(
             turns=context.turns,
             machine=context.machine,
@@ -98,6 +100,8 @@ class Status:
             state = replace(state, cause=self.cause)
         if self.has_unnamed_volumes:
             state = replace(state, has_unnamed_volumes=True)
+        if service is not None and self._writes.exist(service.spec):
+            state = replace(state, has_written_files=True)
         if self.naming.name:
             state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
         state = self._trial.shown(state)

@@ -227,6 +227,20 @@ def deploy_with_writable_file(estate: Estate, shell: Shell, folder: Path) -> str
     return estate.where("wiki-web")
 
 
+def test_a_file_keeps_its_service_as_soon_as_it_is_written(
+    writers: set[str], estate: Estate, shell: Shell, tmp_path: Path
+) -> None:
+    first = deploy_with_writable_file(estate, shell, tmp_path)
+    shell.ok("machine", "drain", first)
+    home = estate.where("wiki-web")
+    writers.add(home)
+    for command in ("drain", "retire"):
+        assert "argosy app cp" in refusal(shell, "machine", command, home)
+    assert estate.where("wiki-web") == home
+    writers.clear()
+    estate.wait(lambda: estate.where("wiki-web") not in ("", home))
+
+
 def test_the_written_file_of_an_unloaded_service_stays_only_on_request(
     writers: set[str], estate: Estate, shell: Shell, tmp_path: Path
 ) -> None:
