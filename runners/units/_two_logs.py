@@ -32,8 +32,8 @@ def positions_in(position: str) -> tuple[str, str]:
 
 
 def last(sides: Sequence[Log], lines: int, since: float, search: Search | None) -> LogPage:
-    """Return the last lines, as :func:`logs.last` does."""
-    page = _joined([logs.last(side.folder, lines, since, side.kept, search) for side in sides])
+    """Return the last lines, as :func:`logs.last` does. Each release keeps one log, so those count too."""
+    page = _joined([logs.last(side.folder, lines, since, side.kept, search, reads_both=True) for side in sides])
     found, notices = logs.newest(reversed(page.lines), lines)
     return LogPage(page.position, found, tuple(dict.fromkeys((*notices, *page.notices))))
 

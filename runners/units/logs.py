@@ -52,18 +52,24 @@ def parts(folder: Path) -> list[Path]:
 
 
 def last(
-    folder: Path, lines: int, since: float = 0.0, kept: Path | None = None, search: Search | None = None
+    folder: Path,
+    lines: int,
+    since: float = 0.0,
+    kept: Path | None = None,
+    search: Search | None = None,
+    reads_both: bool = False,
 ) -> LogPage:
     """The last ``lines`` since a Unix time, within :data:`LAST_BYTES_MAX`.
 
-    Without a ``search``, they come from the ``kept`` log only if the unit has none in its ``folder``.
+    Without a ``search`` or ``reads_both``, they come from the ``kept`` log only if the unit has none in its ``folder``.
     """
     own = kept if kept is not None and not (folder / "log").exists() else folder
     runs = _Runs(folder, kept)
     dropping = _dropping(own)
     with _opened(folder, kept) as files:
         position = f"{files[-1].name}:{files[-1].end}" if files else START
-        recent = [part for part in files if (search is not None or part.folder == own) and not part.is_before(since)]
+        wanted = files if reads_both or search is not None else [part for part in files if part.folder == own]
+        recent = [part for part in wanted if not part.is_before(since)]
         read = [part for part in recent if search is None or not 0 < search.until < part.time]
         parsed = (runs.line(raw) for part in reversed(read) for raw in part.backwards())
         backwards = (line for line in parsed if line is not None and line.time >= since)

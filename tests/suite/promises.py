@@ -49,6 +49,9 @@ CLAIMS = {
 #: What the rest of the manual promises.
 GUARANTEES = {
     "a release keeps its route and its volume": _FIRST_SITE,
+    "no visitor notices a release, even if it fails": (
+        "real/apps/test_starting_first.py::test_no_visitor_notices_a_good_or_a_failed_release"
+    ),
     "a site is as available as under Compose": (
         "real/apps/availability/test_events.py::test_argosy_is_as_available_as_compose[crash]"
     ),
