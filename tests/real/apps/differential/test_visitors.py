@@ -109,6 +109,7 @@ class Side:
     ("mount", "expected"),
     [
         pytest.param("data:/data", Answered.WHEN_THE_NEW_VERSION_LISTENS, id="stops-first"),
+        pytest.param("data:/data:ro", Answered.BY_THE_OLD_VERSION, id="starts-first"),
     ],
 )
 def test_visitors_wait_no_longer_than_under_compose(site: Site, mount: str, expected: Answered) -> None:
