@@ -295,10 +295,11 @@ class SimMachine:
         self.world.note(f"{self.name} starts")
         self.host = self._boot(self)
 
-    def crash(self, power: bool = True) -> None:
+    def crash(self, power: bool = True, is_silent: bool = False) -> None:
         """Power loss: everything in memory is gone, unsynced writes are at stake.
 
         Without ``power`` only the host process dies: what it had written to files stays.
+        With ``is_silent`` no connection is reset, so the others notice only that nothing arrives.
         """
         if not self.alive:
             return
@@ -315,6 +316,8 @@ class SimMachine:
                 self.on_power_off()
         else:
             self.disk.abandon()
+        if is_silent:
+            return
         for other in self.world.machines.values():
             if other is not self and other.alive and other.net is not None:
                 self.world.call_later(0.001, partial(other.net.link_down, self.name))
@@ -522,6 +525,19 @@ class SimDisk(Disk):
         self._directory: Changes = []  # unsynced directory changes
         self._queue: deque[tuple[Operations, _Done]] = deque()
         self._busy = False
+        self._holds_writes = False
+
+    def fill(self) -> None:
+        """Run out of space: writes wait until :meth:`free` is called."""
+        self.full = "disk full: the log could not be written"
+        self._holds_writes = True
+
+    def free(self) -> None:
+        """Make room, and continue with the writes that have waited."""
+        self.full = ""
+        self._holds_writes = False
+        if not self._busy:
+            self._start()
 
     def install(self, name: str, data: bytes) -> None:
         """Put a durable file there before the machine is first started."""
@@ -556,7 +572,7 @@ class SimDisk(Disk):
         return operations[: len(operations) // 2], refuse
 
     def _start(self) -> None:
-        if not self._queue:
+        if not self._queue or self._holds_writes:
             self._busy = False
             return
         self._busy = True

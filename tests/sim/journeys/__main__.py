@@ -6,13 +6,14 @@ import argparse
 import gc
 import sys
 import time
-from collections import Counter
-from collections.abc import Callable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection
 from contextlib import nullcontext
 
 from ...conftest import GC_THRESHOLDS
-from .journey import Journey, shorten, travel, travel_in_pool
+from .journey import Journey, shorten, travel, travel_in_pool, travel_with_faults
 from .mutants import MUTANTS, POOL_MUTANTS, planted
+from .rules import Rule
 
 #: Journeys in which more of the commands are refused test too little.
 REFUSED_SHARE_MAX = 0.2
@@ -26,7 +27,21 @@ def _seeds(text: str) -> range:
 def main() -> int:
     parser = argparse.ArgumentParser("python -m tests.sim.journeys", description=__doc__)
     parser.add_argument("--seeds", type=_seeds, nargs="+", required=True, metavar="N|FIRST:END")
-    parser.add_argument("--pool", action="store_true", help="run journeys of the fleet, on unequal machines")
+    parser.set_defaults(journey_of=travel)
+    kinds = parser.add_mutually_exclusive_group()
+    for flag, journey_of, text in (
+        ("--pool", travel_in_pool, "run journeys of the fleet, on unequal machines"),
+        ("--ordinary", travel_with_faults, "run journeys of the fleet with ordinary applications and lasting faults"),
+    ):
+        kinds.add_argument(flag, dest="journey_of", action="store_const", const=journey_of, help=text)
+    parser.add_argument(
+        "--rules",
+        nargs="+",
+        choices=Rule.__members__,
+        default=list(Rule.__members__),
+        metavar="RULE",
+        help="fail only for these rules of rules.py, and merely list the seeds that break others",
+    )
     parser.add_argument("--no-shorten", action="store_true", help="print failing journeys as they are")
     parser.add_argument("--verbose", action="store_true", help="print every journey, with the output of its commands")
     parser.add_argument(
@@ -37,25 +52,30 @@ def main() -> int:
     gc.freeze()
     with planted(args.mutant) if args.mutant else nullcontext():
         seeds = [seed for group in args.seeds for seed in group]
-        return _run(travel_in_pool if args.pool else travel, seeds, not args.no_shorten, args.verbose)
+        return _run(args.journey_of, seeds, args.rules, not args.no_shorten, args.verbose)
 
 
-def _run(journey_of: Callable[[int], Journey], seeds: list[int], shortens: bool, is_verbose: bool) -> int:
+def _run(
+    journey_of: Callable[[int], Journey], seeds: list[int], rules: Collection[str], shortens: bool, is_verbose: bool
+) -> int:
     counts: Counter[str] = Counter()
-    failed = []
+    failed: defaultdict[str, list[int]] = defaultdict(list)  # by rule
     for seed in seeds:
         began = time.process_time()
         journey = journey_of(seed)
         counts += journey.counts
         verdict = f"FAILED ({journey.violation.rule.name})" if journey.violation else "passed"
         print(f"seed {seed}: {verdict}, {len(journey.steps)} steps, {time.process_time() - began:.1f} s", flush=True)
-        if journey.violation:
-            failed.append(seed)
-            journey = shorten(journey) if shortens else journey
-        if journey.violation or is_verbose:
+        broken = journey.violation.rule.name if journey.violation else ""
+        if broken:
+            failed[broken].append(seed)
+        if broken in rules and shortens:
+            journey = shorten(journey)
+        if broken in rules or is_verbose:
             print(journey.report(is_verbose), end="\n\n", flush=True)
     refused = counts["refused"] / max(counts["commands"], 1)
-    print(f"{len(seeds) - len(failed)} of {len(seeds)} journeys passed in {time.process_time():.0f} s of CPU time")
+    passed = len(seeds) - sum(map(len, failed.values()))
+    print(f"{passed} of {len(seeds)} journeys passed in {time.process_time():.0f} s of CPU time")
     print(
         f"{counts['steps']} steps, {counts['faults']} faults, {counts['commands']} commands: {counts['refused']} "
         f"refused ({refused:.1%}), {counts['failed']} failed releases, {counts['interrupted']} ended by a fault"
@@ -64,9 +84,9 @@ def _run(journey_of: Callable[[int], Journey], seeds: list[int], shortens: bool,
         if total := counts[f"{level} verdicts"]:
             shares = (f"{counts[f'{level} {answer}'] / total:.1%} {answer}" for answer in ("yes", "no", "unknown"))
             print(f"{total} verdicts before the loss of a {level}: {', '.join(shares)}")
-    if failed:
-        print("failed seeds:", *failed)
-    return int(bool(failed) or refused >= REFUSED_SHARE_MAX)
+    for rule, breaking in sorted(failed.items()):
+        print(f"{rule} is broken by {len(breaking)}:", *breaking)
+    return int(any(rule in rules for rule in failed) or refused >= REFUSED_SHARE_MAX)
 
 
 if __name__ == "__main__":

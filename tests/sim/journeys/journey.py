@@ -6,7 +6,7 @@ import tempfile
 import textwrap
 import traceback
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
@@ -19,7 +19,7 @@ from .model import Model
 from .pool import layouts
 from .pool import steps as pool_steps
 from .pool.admin import Admin
-from .pool.model import Pool, PoolModel, draw_pool
+from .pool.model import Pool, PoolModel, draw_ordinary, draw_pool
 from .project import APP, NEIGHBOUR
 from .rules import Rule, Violation, require
 from .site import Setting
@@ -30,6 +30,8 @@ from .user import CtrlC, PowerCut, User
 LENGTH = 16
 #: The steps of a journey of the fleet, each of which takes far more virtual time.
 POOL_LENGTH = 5
+#: The steps of a journey with ordinary applications, whose health checks make each take minutes.
+ORDINARY_LENGTH = 4
 #: The share of steps that get a fault.
 _FAULT_SHARE = 0.2
 #: One of so many journeys has three machines, which cost three times as much as one.
@@ -68,7 +70,7 @@ def travel(seed: int) -> Journey:
         has_storage=bool(seed % 2),
         has_awkward_files=seed not in _PLAIN_SEEDS,
     )
-    return _run(setting, lambda model: _draw_steps(Random(seed), model, STEPS, LENGTH))
+    return _run(setting, lambda model: _draw_steps(Random(seed), model, dict.fromkeys(STEPS, 1), LENGTH))
 
 
 def travel_in_pool(seed: int) -> Journey:
@@ -80,7 +82,14 @@ def travel_in_pool(seed: int) -> Journey:
     else:
         pool = layouts.draw_sites(seed, random) if seed % _ONE_SITE_EVERY else draw_pool(seed, random)
         kinds = pool_steps.STEPS_WITH_SITES
-    return _run(pool, lambda model: _draw_steps(random, model, kinds, POOL_LENGTH))
+    return _run(pool, lambda model: _draw_steps(random, model, dict.fromkeys(kinds, 1), POOL_LENGTH))
+
+
+def travel_with_faults(seed: int) -> Journey:
+    """Run the random journey of a seed with ordinary applications, and with faults that last."""
+    random = Random(seed)
+    pool = draw_ordinary(seed, random)
+    return _run(pool, lambda model: _draw_steps(random, model, pool_steps.ORDINARY_STEPS, ORDINARY_LENGTH))
 
 
 def replay(setting: Setting | Pool, steps: Sequence[Step]) -> Journey:
@@ -109,9 +118,12 @@ def shorten(journey: Journey) -> Journey:
     return journey
 
 
-def _draw_steps(random: Random, model: Model | PoolModel, kinds: Sequence[type[Step]], length: int) -> Iterator[Step]:
+def _draw_steps(
+    random: Random, model: Model | PoolModel, shares: Mapping[type[Step], float], length: int
+) -> Iterator[Step]:
+    kinds = list(shares)
     # Each user has habits, so that some journeys repeat a few kinds of steps often.
-    habits = {kind: random.choice([0.5, 1, 1, 2]) for kind in kinds}
+    habits = {kind: random.choice([0.5, 1, 1, 2]) * shares[kind] for kind in kinds}
     for _ in range(length):
         (kind,) = random.choices(kinds, [kind.weight(model) * habits[kind] for kind in kinds])
         step = kind.draw(random, model)

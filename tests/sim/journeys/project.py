@@ -96,11 +96,12 @@ def cache_compose(patch: pytest.MonkeyPatch) -> None:
         text = "".join(file.read_text() for file in sorted(program.directory.glob("compose*.yaml")))
         image = next(iter(_IMAGE.findall(text)), "<image>")
         key = (program.directory.name, text.replace(image, ""), *options, *arguments, given)
+        directory = str(program.directory).encode()
         if key not in _outputs:
             output, warnings = config(program, options, arguments, given)
-            _outputs[key] = output.replace(image.encode(), b"<image>"), warnings
+            _outputs[key] = output.replace(image.encode(), b"<image>").replace(directory, b"<directory>"), warnings
         output, warnings = _outputs[key]
-        return output.replace(b"<image>", image.encode()), warnings
+        return output.replace(b"<image>", image.encode()).replace(b"<directory>", directory), warnings
 
     patch.setenv("ARGOSY_COMPOSE", str(docker_compose.program()))
     patch.setattr(compose, "find_program", _find_compose)

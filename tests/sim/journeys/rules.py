@@ -38,6 +38,10 @@ class Rule(Enum):
     QUORUM = "no command and no advice costs the quorum"
     REST = "once the faults end, no unit, vote or leader keeps moving"
     SECRETS = "a service gets the secret of its release, and a secret keeps the value that was last set"
+    AVAILABILITY = "planned work leaves no service down that worked before and could still work"
+    CUSTODY = "planned work parts no service from data that it has written, unless a person has accepted that"
+    BYSTANDERS = "a fault or a command restarts nothing on machines that it does not concern"
+    PATCHING = "without a fault that prevents it, every machine gets every update"
     INDEXES = "every index equals its recomputation from the store"
     CRASH = "nothing raises an unexpected exception"
 
@@ -48,6 +52,7 @@ class Violation(BaseException):
     def __init__(self, rule: Rule, detail: str) -> None:
         super().__init__(f"{detail}\nrule: {rule.value}")
         self.rule = rule
+        self.detail = detail
 
 
 def require(condition: object, rule: Rule, detail: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import pytest
@@ -13,16 +13,23 @@ import pytest
 from fleet.troubles.report import Problem, Report
 from fleet.troubles.survival import Survival
 from kernel.sim import Faults, World
+from runners.sim.images import RATE_LIMITED
 
 from ...notify.pager import TOLD_S, Pager
 from .. import project
+from ..containers import Container
 from ..rules import Rule, check_alarms, require
-from ..steps import Step
+from ..site import DAY_S
 from ..user import REPOSITORY_PASSWORD, Outcome, Person
 from . import projects
+from .containers import INTERVAL_S
 from .judge import Judge
-from .model import GIB, SEARCH, Pool, PoolModel
+from .model import GIB, OFFICE, SEARCH, Fault, Pool, PoolModel
 from .site import PoolSite
+from .watch import Watch
+
+if TYPE_CHECKING:
+    from .steps.base import PoolStep
 
 #: Virtual seconds within which a cluster recovers once nothing is in its way. They include backoffs.
 RECOVERY_S = 100
@@ -30,10 +37,14 @@ RECOVERY_S = 100
 _MEASURED_S = 12
 #: Virtual seconds in which nothing may move at the end of a journey.
 _REST_S = 15
+#: Virtual seconds for which lasting faults may hold up a command, before they are repaired.
+_HELD_UP_S = 150
+#: So many elections while a command waits mean that the leadership goes back and forth.
+_ELECTIONS_MAX = 3
 
 
 class Admin(Person):
-    """Between two steps all machines are on, and all applications work."""
+    """Between two steps all machines are on, and all applications work that the lasting faults allow."""
 
     site: PoolSite
     judge: Judge
@@ -44,7 +55,11 @@ class Admin(Person):
         self.pool = pool
         #: whether this step has a real problem, which justifies alarms
         self.has_problem = False
+        #: the virtual seconds that the first health checks add to the start of an application
+        self.checks_s = 2 * INTERVAL_S if pool.has_default_checks else 0
+        self.watch: Watch | None = None
         self._deployed: list[str] = []
+        self._first_term = 0  # of this step
 
     # -- the course of a journey ----------------------------------------------------------------------------
 
@@ -60,7 +75,7 @@ class Admin(Person):
         self.judge = Judge(site, self.model)
         self.pager = Pager(site.fleet, site.targets)
         self._keep_visiting()
-        for image in (project.DATABASE, projects.BROKER, projects.INDEX):
+        for image in (project.DATABASE, projects.BROKER, projects.INDEX, projects.TOOL, projects.NOTES):
             site.publish(image)
         site.ask("secret.set", {"name": "restic-password", "value": REPOSITORY_PASSWORD.encode()})
         if pool.has_sites and len(self.model.members) == 4:
@@ -73,7 +88,7 @@ class Admin(Person):
                 self.model.spread_members = set(members)
             self.model.has_storage = True
         for application in pool.applications:
-            if application in projects.URLS:
+            if application in projects.URLS and application != OFFICE:
                 self.set_secret(application)
             self.insist(*self.prepare_release(application))
             self._deployed.append(application)
@@ -82,6 +97,39 @@ class Admin(Person):
         self.settle()
         if pool.is_labelled_late:
             self._label_sites()
+        site.containers.has_default_checks = pool.has_default_checks  # Waiting for them so far would test nothing.
+
+    def _before_request(self, verb: str) -> None:
+        if "unnamed volume" in self.pool.traits and OFFICE not in self._deployed:
+            # A deployment that cannot examine the image leaves its volume without a name.
+            self.site.registry.refusal = RATE_LIMITED if verb == "image.volumes" else ""
+        self._lose_patience()
+        super()._before_request(verb)
+
+    def _lose_patience(self) -> None:
+        """Repair the lasting faults if they may have held up this step for long."""
+        if self.model.faults and self.site.world.now > self.step_began + _HELD_UP_S:
+            elections = self._term() - self._first_term
+            require(elections < _ELECTIONS_MAX, Rule.REST, f"the leader has changed {elections} times")
+            self.end_faults(*self.model.faults)
+
+    def _term(self) -> int:
+        leader = self.site.fleet.leader()
+        return leader.host.raft.view.raft.term if leader else self._first_term
+
+    def end_faults(self, *faults: Fault) -> None:
+        for fault in faults:
+            self.note(f"the {fault} is repaired")
+            del self.model.faults[fault]
+            self.site.end_fault(fault)
+
+    def watch_over(self, concerned: set[str], work: str = "") -> None:
+        """From now on, let nothing restart but what belongs to these machines and applications."""
+        self.watch = Watch(self.site, self.model, self.judge, work, concerned)
+
+    def concern_all(self) -> None:
+        """Note that any container may restart in the rest of this step."""
+        self.watch.concerned.update(self.pool.applications)
 
     def _label_sites(self) -> None:
         before = self.site.containers.running()
@@ -91,20 +139,34 @@ class Admin(Person):
         self.site.world.run(_REST_S)
         require(self.site.containers.running() == before, Rule.REST, "the labels have moved a unit")
 
-    def take(self, step: Step) -> None:
-        """Take a step, end its faults, and check the rules."""
+    def take(self, step: PoolStep) -> None:
+        """Take a step, end the faults whose time is over, and check the rules."""
+        faults = self.model.faults
         self.fault = step.fault
         self.step_began = self.site.world.now
-        self.has_problem = False
+        self.has_problem = bool(faults)
+        self._first_term = self._term()
+        for fault in faults:
+            faults[fault] -= 1
+        self.watch_over(step.concerns(self), step.WORK)
         step.take(self)
         self.fault = None
         self.settle()
+        self.watch.look()
+        self.watch = None
+        if over := [fault for fault, steps in faults.items() if not steps]:
+            self.end_faults(*over)
+            self.settle()
         if self.has_problem:
             self.note_problem()
         check_alarms(self.pager)
         self.counts["steps"] += 1
 
     def finish(self) -> None:
+        if self.model.faults:
+            self.end_faults(*self.model.faults)
+            self.settle()
+            self.note_problem()
         self.await_rest()
         self.wait(lambda: "; ".join(problem.summary for problem in self.critical_problems()), Rule.STATUS, every_s=10)
         check_alarms(self.pager)
@@ -126,12 +188,14 @@ class Admin(Person):
         self.wait(movement, Rule.REST, seconds=2 * _REST_S)
 
     def settle(self) -> None:
-        """End all faults, and wait until everything works and the cluster says so."""
+        """End the faults that do not last, and wait until everything works and the cluster says so."""
+        rule = Rule.AVAILABILITY if self.watch and self.watch.work else Rule.PLACEMENT
         self.site.repair()
         self.wait(self.lack_of_leader, Rule.QUORUM)
-        self.wait(self._outage_after_relief, Rule.PLACEMENT)
-        self.wait(self._unfinished, Rule.STATUS, every_s=2)
-        self.wait(self._outage_after_relief, Rule.PLACEMENT)  # The first wait may have seen a copy that was cut off.
+        self.wait(self._outage_after_relief, rule, RECOVERY_S + self.checks_s)
+        if not self.model.faults:
+            self.wait(self._unfinished, Rule.STATUS, RECOVERY_S + self.checks_s, every_s=2)
+        self.wait(self._outage_after_relief, rule)  # The first wait may have seen a copy that was cut off.
         for machine in self.site.fleet.machines:
             require(machine.failure is None, Rule.CRASH, f"{machine.name} has ended with {machine.failure!r}")
 
@@ -141,8 +205,12 @@ class Admin(Person):
             self.pager.note_visit(application, not self.judge.outage(application) or application in self.model.resting)
         # A service without data keeps running on a machine that is cut off, beside its replacement.
         site.fleet.books.kept |= {
-            found.unit for found in site.containers.running() if found.service in ("web", "index")
+            found.unit
+            for found in site.containers.running()
+            if project.ROWS not in found.mounts and found.service not in ("migrate", "mailer", projects.JOB)
         }
+        if self.watch:
+            self.watch.look()
         site.world.call_later(1.0, self._keep_visiting)
 
     def _fill_index(self) -> None:
@@ -163,7 +231,8 @@ class Admin(Person):
         if memory.is_exceeded and not memory.is_relieved and self.has_problem:
             self.note(f"{SEARCH} is emptied, to fit its machine")
             memory.is_relieved = True
-        return self.judge.outages(self.pool.applications)
+        applications = self.pool.applications
+        return self.judge.outages(filter(self.judge.could_run, applications) if self.model.faults else applications)
 
     def lack_of_leader(self) -> str:
         return "" if self.site.fleet.leader() else "the cluster has no leader"
@@ -183,13 +252,19 @@ class Admin(Person):
     # -- commands -------------------------------------------------------------------------------------------
 
     def run(self, *words: str, stdin: str = "") -> Outcome:
-        """Type a command. If a fault gets in its way, repeat it when the machines are back."""
+        """Type a command. If a fault gets in its way, repeat it when that is over."""
         outcome = self.enter(*words, stdin=stdin)
         if outcome.was_struck:
             self.wait(lambda: ", ".join(machine.name for machine in self.site.fleet.machines if not machine.alive))
             self.site.world.run(10)
         if outcome.was_struck and outcome.status:
             self.counts["interrupted"] += 1
+            outcome = self.enter(*words, stdin=stdin)
+        if outcome.status and self.model.faults:
+            self.counts["interrupted"] += 1
+            self.settle()
+            self.end_faults(*self.model.faults)
+            self.settle()
             outcome = self.enter(*words, stdin=stdin)
         self.counts["refused"] += bool(outcome.status)
         return outcome
@@ -201,12 +276,13 @@ class Admin(Person):
 
     def follow(self, advice: str, stdin: str = "") -> None:
         """Run the commands that Argosy has printed."""
+        self.concern_all()
         for command in advice.split(" && "):
             self.run(*shlex.split(command)[1:], stdin=stdin).require_success(Rule.ADVICE)
 
-    def prepare_release(self, application: str) -> list[str]:
+    def prepare_release(self, application: str, flaw: str = "") -> list[str]:
         """Publish the newest image, and return the command that deploys an application."""
-        image = project.image_of(self.model.version)
+        image = project.image_of(self.model.version, flaw)
         self.site.publish(image)
         return projects.write(self.folder, self.pool, application, image)
 
@@ -216,11 +292,33 @@ class Admin(Person):
     def cut_power(self, machine: int, seconds: float) -> None:
         self.note(f"{self.site.cut_power(machine, seconds)} loses power for {seconds} s")
         self.has_problem = True
+        self.concern_all()
+
+    def settle_round(self) -> None:
+        """End a round that may have halted, and the quarantines that it has left."""
+        self.insist("machine", "reboot", "--cancel")
+        for row in self.ask("machine.list"):
+            if row["state"] == "quarantined":
+                self.insist("machine", "undrain", row["name"])
 
     def outlast_volume_work(self) -> None:
         """Let the two minutes pass for which finished work on a volume still excuses the start of its services."""
         self.settle()
         self.skip(minutes=2)
+
+    def skip_to_job(self, early_s: float = 1) -> None:
+        """Let the time pass until just before the nightly job is due."""
+        self.note("the night comes")
+        self.site.skip((projects.JOB_DUE_S - early_s - self.site.clock.time()) % DAY_S)
+
+    def start_job(self, seconds: float) -> Container:
+        """Return the nightly job once it has begun a run of this length."""
+        containers = self.site.containers
+        containers.job_s = seconds
+        self.skip_to_job()
+        self.wait(lambda: "" if containers.of(OFFICE, projects.JOB) else "the job has not begun")
+        containers.job_s = 1
+        return containers.of(OFFICE, projects.JOB)[0]
 
     def skip(self, minutes: int) -> None:
         self.note(f"{minutes} minutes pass")
@@ -270,6 +368,8 @@ class Admin(Person):
         while found := objection():
             require(world.now < deadline, rule, f"after {seconds:g} s: {found}")
             world.run(every_s)
+            if rule is Rule.COMMAND:
+                self._lose_patience()
 
     def await_working(self, applications: Sequence[str], rule: Rule, seconds: float = RECOVERY_S) -> None:
         self.wait(lambda: self.judge.outages(applications), rule, seconds)

@@ -2,19 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import pytest
 
 from fleet.container.arguments import ContainerRun
-from fleet.workloads import HealthChanged
+from fleet.files.layout import Found
+from fleet.files.written import Written
+from fleet.workloads import Empty, Event, Failed, HealthChanged, Inside, Process, Started
+from runners.sim.processes import SimContainers, SimHandle
 
+from ...apps.shop import exit_with
 from ...fleet import Fleet
+from ...folders import SimFolders
 from ..containers import REPLICATED, Container, Containers
 from ..project import ROWS
 from ..rules import Rule, require
-from .model import QUEUE, SEARCH
+from .model import OFFICE, QUEUE
+from .projects import AILS, JOB, PRIVATE_ADDRESS, SETTINGS
 
 #: Virtual seconds from a container's start to its first health check.
 _CHECK_S = 0.5
+#: Docker's defaults: the seconds between two checks, and the failures after which a container is unhealthy.
+INTERVAL_S = 30
+_RETRIES = 3
+#: The services that have health checks.
+_CHECKED = ("db", "web", "broker", "finder")
 
 
 class PoolContainers(Containers):
@@ -35,13 +48,78 @@ class PoolContainers(Containers):
         self.restoring: dict[str, bytes] = {}
         #: the machine of each application whose volume is local
         self.homes: dict[str, str] = {}
-        #: the image with which each service, with its application, has last started
+        #: the last sound image with which each service, with its application, has started
         self.images: dict[tuple[str, str], str] = {}
+        #: whether checks follow Docker's defaults; otherwise the first one decides at once
+        self.has_default_checks = False
+        #: by service, the machine with the only copy of what it has written outside named volumes
+        self.loose_data: dict[str, str] = {}
+        #: what has run without such data since somebody last looked
+        self.parted: list[str] = []
+        #: the machine with the private address, which is the first one that binds it
+        self.address_owner = ""
+        #: the virtual seconds that the nightly job takes, and how many of its runs have begun and succeeded
+        self.job_s = 1.0
+        self.job_starts = 0
+        self.finished_jobs = 0
+        self._teach_ports(patch)
         has_traffic = fleet.books.has_traffic
         # Healing stops a container while its endpoint is being withdrawn, which harms nobody, as it serves nobody.
         fleet.books.has_traffic = lambda unit, machine, pid: (
             self._is_healthy(unit, machine) and has_traffic(unit, machine, pid)
         )
+
+    def _teach_ports(self, patch: pytest.MonkeyPatch) -> None:
+        """Let the machines know health checks, the image's volume, the written file and the private address."""
+        run = SimHandle.run
+        report = SimHandle.report
+
+        def run_if_bound(handle: SimHandle, step: str, command: Process | Inside | ContainerRun) -> None:
+            machine = handle._owner.machine.name
+            if isinstance(command, ContainerRun) and PRIVATE_ADDRESS in str(command.create.get("HostConfig")):
+                self.address_owner = self.address_owner or machine
+                if machine != self.address_owner:
+                    handle.report(Failed(step, True, f"bind {PRIVATE_ADDRESS}: cannot assign requested address"))
+                    handle.report(Empty())
+                    return
+            run(handle, step, command)
+
+        def report_checked(handle: SimHandle, event: Event) -> bool:
+            container = self._latest.get((handle._unit, handle._owner.machine.name))
+            is_start = container is not None and isinstance(event, Started) and event.main
+            if is_start and self.has_default_checks and container.service in _CHECKED:
+                report(handle, HealthChanged("starting"))
+            return report(handle, event)
+
+        def written(folders: SimFolders, owner: str, digests: Mapping[str, bytes], done: Found) -> None:
+            has_copy = owner == OFFICE and self.loose_data.get("wiki") == folders._machine.name
+            found = [Written(source, f"/written/{SETTINGS}", False) for source in digests if has_copy]
+            folders._machine.later(0.001, lambda: done(found, None))
+
+        patch.setattr(SimHandle, "run", run_if_bound)
+        patch.setattr(SimHandle, "report", report_checked)
+        patch.setattr(SimFolders, "written", written)
+        patch.setattr(SimContainers, "image_volumes", lambda _, unit: (ROWS,) if "-notes" in unit else ())
+
+    def home_of(self, application: str, service: str, moves_data: bool) -> str:
+        """Return the only machine on which a service works with its data, or an empty string if there are more."""
+        if service == "panel":
+            return self.address_owner
+        if service in self.loose_data:
+            return self.loose_data[service]
+        has_volume = service in ("db", "broker", "notes")
+        return self.homes.get(application, "") if has_volume and not moves_data else ""
+
+    def use(self, container: Container) -> bool:
+        """Let a container write whatever it keeps, and return whether that has worked."""
+        if ROWS in container.mounts:
+            return self.commit(container)
+        if container.service in ("wiki", "notes"):
+            home = self.loose_data.get(container.service, container.machine)
+            if home != container.machine:
+                self.parted.append(f"{container.unit} runs on {container.machine}, but its data is on {home}")
+            self.loose_data[container.service] = container.machine
+        return True
 
     def of(self, application: str, service: str) -> list[Container]:
         return [container for container in self.running(application) if container.service == service]
@@ -91,11 +169,36 @@ class PoolContainers(Containers):
         service = (container.application, container.service)
         if container.service == "migrate":
             return None if self.jobs_hang else 0
-        self.images[service] = container.image
-        if container.application != SEARCH:
-            self._fleet.world.call_later(_CHECK_S, lambda: self.report_health(container, self._passes(container)))
+        if AILS not in container.image:
+            self.images[service] = container.image
+        world = self._fleet.world
+        if container.service == JOB:
+            self.job_starts += 1
+            world.call_later(self.job_s, lambda: self.finish_job(container))
+        elif container.service in _CHECKED:
+            if not self.has_default_checks:
+                world.call_later(_CHECK_S, lambda: self.report_health(container, self._passes(container)))
+                return None
+            if not self._passes(container):
+                self.unhealthy.add(container.number)
+            world.call_later(INTERVAL_S, lambda: self._check(container, _RETRIES))
         return None
+
+    def finish_job(self, container: Container) -> None:
+        """Let a run of the nightly job succeed, unless it has ended."""
+        if container in self.running():
+            shim = self.shim_of(container)
+            exit_with(0, shim, shim.main)
+            self.finished_jobs += 1
+
+    def _check(self, container: Container, retries: int) -> None:
+        if self._passes(container) or retries == 1:
+            self.report_health(container, self._passes(container))
+        else:
+            self._fleet.world.call_later(INTERVAL_S, lambda: self._check(container, retries - 1))
 
     def _passes(self, container: Container) -> bool:
         service = (container.application, container.service)
+        if container.service == "web" and AILS in container.image:
+            return False
         return service not in self.sick and container.machine not in self.sick_machines

@@ -8,9 +8,8 @@ from fleet.ingress.records import UNIT as INGRESS
 
 from .. import visitors
 from ..containers import Container
-from ..project import ROWS
 from .model import QUEUE, PoolModel
-from .projects import SERVICES, URLS, reservation
+from .projects import URLS, reservation, services_of
 from .site import PoolSite
 
 #: A machine certainly has room while less than this share of its memory is taken. Above it, opinions may differ.
@@ -26,18 +25,25 @@ class Judge:
 
     def outage(self, application: str) -> str:
         """Use an application as its clients do, and return what does not work, or an empty string."""
+        failures = [self.failure(application, service) for service in self.services(application)]
+        return next(filter(None, failures), "")
+
+    def services(self, application: str) -> list[str]:
+        """Return the services that should work, which a dependency does not while its fault lasts."""
+        services = services_of(self._model.pool, application)
+        return [service for service in services if service != "finder" or "dependency" not in self._model.faults]
+
+    def failure(self, application: str, service: str) -> str:
+        """Use one service, and return why it does not work, or an empty string."""
         site = self._site
-        working = {service: self._working(application, service) for service in SERVICES[application]}
-        for service, containers in working.items():
-            if not containers:
-                return f"{service} of {application} does not work"
-        if application not in URLS:
+        working = self._working(application, service)
+        if not working:
+            return f"{service} of {application} does not work"
+        if service != "web":
             return ""
-        entrances = sorted(site.fleet.books.running.get(INGRESS, {}).keys() - site.isolated)
+        entrances = sorted(site.fleet.books.running.get(INGRESS, {}).keys() - site.isolated - site.impaired)
         for machine in entrances:
-            response = visitors.visit(
-                site.proxies[machine].wanted, working["web"], URLS[application], visitors.Visitor()
-            )
+            response = visitors.visit(site.proxies[machine].wanted, working, URLS[application], visitors.Visitor())
             if response.application != application:
                 return f"{URLS[application]} answers {response.status} on {machine}"
         return "" if entrances else "no machine runs the ingress"
@@ -49,7 +55,7 @@ class Judge:
         """Return whether each service of an application works, or has a machine on which it would."""
         return all(
             self._working(application, service) or self.places(application, service)
-            for service in SERVICES[application]
+            for service in self.services(application)
         )
 
     def can_spare(self, machine: str, application: str, moves_data: bool = False) -> bool:
@@ -61,7 +67,7 @@ class Judge:
         return all(
             self.places(application, container.service, leaving=machines, moves_data=moves_data)
             for container in self._site.containers.running(application)
-            if container.machine in machines
+            if container.machine in machines and container.service in self.services(application)
         )
 
     def places(
@@ -70,11 +76,11 @@ class Judge:
         """Return the machines that could certainly run a service, even beside all others from ``leaving`` machines."""
         site = self._site
         model = self._model
-        names = {machine.name for machine in site.reachable()} - model.drained - set(leaving)
+        names = {machine.name for machine in site.reachable()} - model.drained - site.impaired - set(leaving)
         if application == QUEUE and model.pool.is_constrained:
             names -= model.unlabelled
-        if service != "web" and application in site.containers.homes and not moves_data:
-            names &= {site.containers.homes[application]}
+        if home := site.containers.home_of(application, service, moves_data):
+            names &= {home}
         if site.registry.refusal:
             image = site.containers.images[application, service]
             names = {name for name in names if site.machines[name].place.images.has(image)}
@@ -101,5 +107,5 @@ class Judge:
             if container.machine not in site.isolated
             and container.number not in site.containers.unhealthy
             and container != site.memory.victim(container.machine)
-            and (ROWS not in container.mounts or site.containers.commit(container))
+            and site.containers.use(container)
         ]

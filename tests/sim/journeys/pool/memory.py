@@ -23,6 +23,7 @@ _KILLER_S = 2.0
 #: The figures of the ingress and of each storage daemon, which are part of what a machine uses for itself.
 _DAEMON = UnitFigures(cpu=0.1, memory_bytes=20 * MIB)
 _DISK = Disk("/", ("data",), size_bytes=200 * GIB, free_bytes=180 * GIB, used=0.1)
+_FULL_DISK = Disk("/", ("data",), size_bytes=200 * GIB, free_bytes=0, used=1.0)
 
 
 def oom_kill(shim, unit: str, machine: str) -> None:
@@ -99,7 +100,7 @@ class SimMeter:
             cpus=4,
             memory_bytes=min(memory.used(name), size),
             memory_total_bytes=size,
-            disks=(_DISK,),
+            disks=(_FULL_DISK if self._machine.disk.full else _DISK,),
         )
         done(Measurement(machine, units, {}), None)
 

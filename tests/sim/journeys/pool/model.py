@@ -18,10 +18,26 @@ STAGING = "staging"
 QUEUE = "queue"
 #: A service without data, which uses much memory.
 SEARCH = "search"
+#: A web server with a route, which waits for a healthy ``finder``, and one further service for each of its traits.
+OFFICE = "office"
+
+#: What is special about a service of the office.
+Trait = Literal["image volume", "unnamed volume", "written file", "exclusive", "nightly job", "bound port"]
+#: What may stay broken for several steps.
+Fault = Literal["disk", "link", "registry", "dependency"]
 
 SIZES_GIB = (2, 2, 4, 8, 8, 16, 64)
 #: The numbers of voters and agents, with their weights. Voters cost the most CPU time.
 _SHAPES = {(1, 0): 2, (1, 2): 2, (2, 0): 1, (3, 0): 9, (3, 1): 7, (3, 2): 3, (4, 0): 1, (3, 4): 0.5, (5, 2): 0.5}
+_ORDINARY_SHAPES = ((1, 0), (1, 0), (1, 1), (1, 1), (1, 2), (3, 0), (3, 0), (3, 0), (3, 1))
+_TRAIT_SHARES: dict[Trait, float] = {
+    "image volume": 0.25,
+    "unnamed volume": 0.12,
+    "written file": 0.15,
+    "nightly job": 0.5,
+    "bound port": 0.15,
+}
+_REAL_TIMING_SHARE = 0.06
 
 
 class Server(NamedTuple):
@@ -53,6 +69,9 @@ class Pool(Struct, frozen=True, repr_omit_defaults=True):
     providers: str = ""  # of the sites a, b and c, one letter each
     round_trip_ms: int = 0  # between two sites
     is_labelled_late: bool = False  # the machines get the labels of their sites when everything runs
+    has_default_checks: bool = False  # health checks run every 30 s
+    traits: tuple[Trait, ...] = ()  # of the office
+    has_real_timing: bool = False  # of Raft; a new leader's first turns are slow
 
     @property
     def has_sites(self) -> bool:
@@ -66,7 +85,7 @@ class Pool(Struct, frozen=True, repr_omit_defaults=True):
 
 def draw_pool(seed: int, random: Random) -> Pool:
     ((voters, agents),) = random.choices(list(_SHAPES), list(_SHAPES.values()))
-    names = [f"m{number + 1}" for number in range(voters)] + [f"a{number + 1}" for number in range(agents)]
+    names = _names(voters, agents)
     certain = random.choice(names)
     servers = tuple(Server(name, random.choice(SIZES_GIB), name == certain or random.random() < 0.88) for name in names)
     others = random.choice([(SEARCH,), (SEARCH,), (QUEUE,), (STAGING,), (QUEUE, SEARCH), (STAGING, SEARCH)])
@@ -83,6 +102,32 @@ def draw_pool(seed: int, random: Random) -> Pool:
         search_gib=random.choice(sizes[-2:]) * 5 // 8,
         search_states=random.choice(["", "limit", "generous limit", "reservation"]),
     )
+
+
+def draw_ordinary(seed: int, random: Random) -> Pool:
+    """Return a few equal machines with the office. They are few because its steps take minutes."""
+    has_real_timing = random.random() < _REAL_TIMING_SHARE
+    voters, agents = (3, 2) if has_real_timing else random.choice(_ORDINARY_SHAPES)
+    traits = [trait for trait, share in _TRAIT_SHARES.items() if random.random() < share]
+    if "unnamed volume" in traits and "image volume" in traits:
+        traits.remove("image volume")
+    if has_real_timing:
+        traits.append("exclusive")  # Slow elections would stop it.
+    has_shop = random.random() < 0.2 and not has_real_timing
+    return Pool(
+        seed=seed,
+        servers=tuple(Server(name, 8) for name in _names(voters, agents)),
+        applications=(OFFICE, SHOP) if has_shop else (OFFICE,),
+        has_storage=has_shop and voters >= 3,
+        replicas=random.choice([1, 1, 2]),
+        has_default_checks=True,
+        traits=tuple(traits),
+        has_real_timing=has_real_timing,
+    )
+
+
+def _names(voters: int, agents: int) -> list[str]:
+    return [f"m{number + 1}" for number in range(voters)] + [f"a{number + 1}" for number in range(agents)]
 
 
 @dataclass
@@ -102,6 +147,13 @@ class PoolModel:
     #: the numbers of the shop's newest image, and of the newest value of its secret
     version: int = 1
     secret: int = 1
+    #: the faults that last, each with the number of further steps for which it does
+    faults: dict[Fault, int] = field(default_factory=dict)
+
+    @property
+    def is_quorum_at_risk(self) -> bool:
+        """Return whether a lasting fault may leave the others without a quorum when a voter goes."""
+        return "disk" in self.faults or "link" in self.faults
 
     @property
     def members(self) -> list[str]:

@@ -11,18 +11,20 @@ import pytest
 
 from actors.replica.messages import ReplicaError
 from brain.raft import Settings
+from fleet.images.port import LocalImage
 from fleet.notify.port import Outcome
 from kernel.sim import World
-from runners.sim.images import SimRegistry
+from runners.sim.images import RATE_LIMITED, SimRegistry
 
 from ...fleet import FleetMachine
 from ...notify import senders
 from ...updates.test_reboots import SimDistribution
+from ..project import ROWS
 from ..site import Setting, Site
 from .containers import PoolContainers
 from .memory import Memory, SimMeter
-from .model import GIB, Pool, Server
-from .projects import LABEL
+from .model import GIB, OFFICE, Fault, Pool, Server
+from .projects import LABEL, NOTES
 
 #: Virtual seconds that a download usually takes.
 PULL_S = 2.0
@@ -31,6 +33,8 @@ _TICK_S = 0.24
 _RAFT = Settings(heartbeat_ticks=1, election_ticks=5, lost_link_ticks=3)
 #: Virtual seconds for which a request waits for a leader.
 _ELECTION_S = 15
+#: With real timing, each turn of a new leader takes so many seconds, for its first two.
+_SLOW_TURN_S = 0.15
 
 
 class PoolSite(Site):
@@ -43,6 +47,8 @@ class PoolSite(Site):
         self.servers = {server.name: server for server in pool.servers}
         #: the machines that only reach each other
         self.isolated: set[str] = set()
+        #: the faults that outlast a repair, each with the machines that it impairs
+        self._lasting: dict[Fault, tuple[str, ...]] = {}
         self._pool = pool
         #: the machine that gets commands only if no other one can
         self.avoided = ""
@@ -55,9 +61,10 @@ class PoolSite(Site):
     def prepare(self) -> None:
         super().prepare()
         fleet = self.fleet
-        fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=_RAFT)
-        # Otherwise an idle leader would take its slow ticks for overload, and hand over.
-        self._patch.setattr("actors.replica.handover.LATE_S", 5 * _TICK_S)
+        if not self._pool.has_real_timing:
+            fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=_RAFT)
+            # Otherwise an idle leader would take its slow ticks for overload, and hand over.
+            self._patch.setattr("actors.replica.handover.LATE_S", 5 * _TICK_S)
         self._block_isolated_senders()
         self.registry = SimRegistry(pull_s=PULL_S)
         self.memory = Memory(self.world, self.servers, self.containers)
@@ -94,7 +101,20 @@ class PoolSite(Site):
 
     def reachable(self) -> list[FleetMachine]:
         machines = [machine for machine in super().reachable() if machine.name not in self.isolated]
-        return sorted(machines, key=lambda machine: (machine.name in self.fleet.agents, machine.name == self.avoided))
+        last = (self.fleet.agents, self.impaired, {self.avoided})
+        return sorted(machines, key=lambda machine: [machine.name in names for names in last])
+
+    @property
+    def impaired(self) -> set[str]:
+        """Return the machines that have a full disk, or an end of a broken link."""
+        return {name for names in self._lasting.values() for name in names}
+
+    def publish(self, tag: str, build: str = "") -> None:
+        super().publish(tag, build)
+        for engine in self.engines.values() if tag == NOTES else ():
+            digest = engine.registry[tag]
+            for name in (tag, f"{tag}@{digest}", f"{tag.partition(':')[0]}@{digest}"):
+                engine.images[name] = LocalImage(digest, volumes=(ROWS,))
 
     def send(self, message: Any) -> Any:
         """Repeat a request during an election, as the real client does."""
@@ -134,10 +154,51 @@ class PoolSite(Site):
         else:
             del fleet.members[name]
 
+    def switch_off(self, name: str) -> None:
+        """Cut a machine's power, which it cannot announce."""
+        was_leader = self.fleet.leader() is self.machines[name]
+        self.machines[name].crash(is_silent=True)
+        if was_leader and self._pool.has_real_timing:
+            self._slow_next_leader()
+
+    def _slow_next_leader(self) -> None:
+        if leader := self.fleet.leader():
+            leader.keep_busy(_SLOW_TURN_S, 2.0)
+        else:
+            self.world.call_later(0.05, self._slow_next_leader)
+
+    def begin_fault(self, fault: Fault, *machines: str) -> None:
+        """Break something until :meth:`end_fault` is called."""
+        self._lasting[fault] = machines
+        if fault == "disk":
+            self.machines[machines[0]].disk.fill()
+        elif fault == "dependency":
+            self._set_finder_health(False)
+        self.repair()
+
+    def end_fault(self, fault: Fault) -> None:
+        machines = self._lasting.pop(fault)
+        if fault == "disk":
+            self.machines[machines[0]].disk.free()
+        elif fault == "dependency":
+            self._set_finder_health(True)
+        elif fault == "link":
+            self.world.heal()
+        else:
+            self.registry.refusal = ""
+
+    def _set_finder_health(self, is_healthy: bool) -> None:
+        containers = self.containers
+        containers.sick = set() if is_healthy else {(OFFICE, "finder")}
+        for container in containers.of(OFFICE, "finder"):
+            containers.report_health(container, is_healthy)
+
     def isolate(self, *names: str) -> None:
         """Cut machines off from the others, the storage and the internet."""
         self.isolated = set(names)
+        broken = self.world.cut
         self.world.partition(self.isolated)
+        self.world.cut |= broken
         self.fleet.storage.cut_off.update(names)
 
     def cut_path(self, one: str, other: str) -> None:
@@ -152,12 +213,14 @@ class PoolSite(Site):
             networks[name].overlay.hears = partial(hears, name, peer)
 
     def repair(self) -> None:
-        """End all faults of machines, links and the registry."""
+        """End all faults of machines, links and the registry, except those that last."""
         self.isolated = set()
         self.world.heal()
         self.fleet.storage.cut_off.clear()
         self.registry.pull_s = PULL_S
-        self.registry.refusal = ""
+        self.registry.refusal = RATE_LIMITED if "registry" in self._lasting else ""
+        if "link" in self._lasting:
+            self.cut_path(*self._lasting["link"])
         for machine in self.fleet.machines:
             if not machine.alive:
                 machine.start()

@@ -7,8 +7,8 @@ from ... import project
 from ...rules import Rule, require
 from ...steps.base import flags
 from ..admin import Admin
-from ..model import QUEUE, SHOP, STAGING
-from ..projects import SERVICES, URLS
+from ..model import OFFICE, QUEUE, SHOP, STAGING, PoolModel
+from ..projects import AILS, SERVICES, URLS
 from .base import ApplicationStep, PoolStep
 from .machines import require_brief_outages
 
@@ -17,13 +17,19 @@ _ALARMED_S = 55
 
 
 class Release(ApplicationStep, frozen=True):
-    """Deploys a new image to one copy of the shop, which notifies nobody, and restarts nothing else."""
+    """Deploys a new image to a web server, which notifies nobody, and restarts nothing else."""
 
-    APPLICATIONS = (SHOP, STAGING)
+    APPLICATIONS = (SHOP, STAGING, OFFICE)
+    WORK = "release"
+    MEETS_FAULTS = True
     WEIGHT = 2
     CHOICES = {"maintenance": (False, True)}
 
     maintenance: bool = False
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return "unnamed volume" not in model.pool.traits  # The simulator does not carry its data into a named one.
 
     def take(self, user: Admin) -> None:
         containers = user.site.containers
@@ -34,8 +40,28 @@ class Release(ApplicationStep, frozen=True):
         images = {container.image.partition("@")[0] for container in containers.of(self.application, "web")}
         require(images == {project.image_of(user.model.version)}, Rule.SERVICES, f"{images} run")
         restarted = set(containers.starts - starts)
-        require(restarted == {self.application}, Rule.NEIGHBOUR, f"{restarted} were restarted")
+        require(restarted == {self.application} or user.has_problem, Rule.NEIGHBOUR, f"{restarted} were restarted")
         require_brief_outages(user)
+
+
+class FailRelease(ApplicationStep, frozen=True):
+    """Deploys a web server whose health check never passes. The release fails, and the previous one serves."""
+
+    APPLICATIONS = (OFFICE,)
+    WORK = "failed release"
+    MEETS_FAULTS = True
+    WEIGHT = 0.6
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return Release.applies(model)
+
+    def take(self, user: Admin) -> None:
+        user.has_problem = True
+        user.model.version += 1
+        outcome = user.enter(*user.prepare_release(self.application, AILS))
+        require(outcome.status, Rule.STATUS, "a release that never became healthy has succeeded")
+        user.counts["failed"] += 1
 
 
 class HangJob(ApplicationStep, frozen=True):

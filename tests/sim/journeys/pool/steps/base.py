@@ -8,7 +8,7 @@ from typing import ClassVar, Self
 from ...steps import Step
 from ..admin import Admin
 from ..model import SHOP, PoolModel
-from ..projects import SERVICES
+from ..projects import SERVICES, services_of
 
 
 class PoolStep(Step[PoolModel, Admin], frozen=True):
@@ -18,6 +18,10 @@ class PoolStep(Step[PoolModel, Admin], frozen=True):
     WEIGHT: ClassVar[float] = 1
     #: the values of each option, of which one is drawn
     CHOICES: ClassVar[dict[str, tuple[object, ...]]] = {}
+    #: what it is called, if it is planned work that must keep services up and with their data
+    WORK: ClassVar[str] = ""
+    #: whether it is also taken while a fault lasts
+    MEETS_FAULTS: ClassVar[bool] = False
 
     @classmethod
     def applies(cls, model: PoolModel) -> bool:
@@ -29,11 +33,15 @@ class PoolStep(Step[PoolModel, Admin], frozen=True):
 
     @classmethod
     def weight(cls, model: PoolModel) -> float:
-        return cls.WEIGHT * cls.applies(model)
+        return cls.WEIGHT * (cls.applies(model) and (cls.MEETS_FAULTS or not model.faults))
 
     @classmethod
     def draw(cls, random: Random, model: PoolModel) -> Self:
         return cls(**{option: random.choice(values) for option, values in cls.choices(model).items()})
+
+    def concerns(self, user: Admin) -> set[str]:
+        """Return the machines and applications whose containers the step may restart."""
+        return set()
 
 
 class MachineStep(PoolStep, frozen=True):
@@ -43,9 +51,14 @@ class MachineStep(PoolStep, frozen=True):
 
     @classmethod
     def choices(cls, model: PoolModel) -> dict[str, tuple[object, ...]]:
-        services = [service for application in model.pool.applications for service in SERVICES[application]]
+        services = [
+            service for application in model.pool.applications for service in services_of(model.pool, application)
+        ]
         hungry = ["index"] * 4 * services.count("index")  # Its machine is the hardest to replace.
         return {"target": (*services, *services, *hungry, "leader", "last"), **cls.CHOICES}
+
+    def concerns(self, user: Admin) -> set[str]:
+        return {user.machine_of(self.target)}
 
 
 class ApplicationStep(PoolStep, frozen=True):
@@ -60,3 +73,13 @@ class ApplicationStep(PoolStep, frozen=True):
     def choices(cls, model: PoolModel) -> dict[str, tuple[object, ...]]:
         names = tuple(name for name in model.pool.applications if name in cls.APPLICATIONS)
         return {"application": names, **cls.CHOICES}
+
+    def concerns(self, user: Admin) -> set[str]:
+        return {self.application}
+
+
+class FleetStep(PoolStep, frozen=True):
+    """Concerns all machines."""
+
+    def concerns(self, user: Admin) -> set[str]:
+        return set(user.model.servers)

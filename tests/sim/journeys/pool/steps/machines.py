@@ -9,12 +9,14 @@ from fleet.troubles.survival import ObstacleKind
 from ...rules import Rule, require
 from ..admin import Admin
 from ..model import QUEUE, SEARCH, PoolModel
-from ..projects import LABEL
-from .base import MachineStep, PoolStep
-from .losses import FAILOVER_S, SLOW_PULL_S
+from ..projects import JOB, LABEL
+from .base import FleetStep, MachineStep, PoolStep
+from .losses import FAILOVER_S, SLOW_PULL_S, spares_quorum
 
 #: Virtual seconds within which a machine has rebooted. Units that cannot move hold it up for two minutes.
 _REBOOT_S = 300
+#: Virtual seconds of a run of the nightly job that a retirement meets.
+_JOB_S = 50
 
 
 class Add(PoolStep, frozen=True):
@@ -42,6 +44,8 @@ class Drain(MachineStep, frozen=True):
     """Drains a machine. If a service cannot leave, the deadline stops it, and somebody must be told."""
 
     COMMANDS = ("machine drain",)
+    WORK = "drain"
+    MEETS_FAULTS = True
     REQUESTS = 3
     WEIGHT = 2.5
     CHOICES = {"is_slow": (False, False, True)}
@@ -71,8 +75,9 @@ class Drain(MachineStep, frozen=True):
         user.has_problem = True
         user.insist("machine", "drain", machine, "--no-block")
         user.site.world.run(10)
+        user.site.world.run(user.checks_s)
         user.skip(minutes=61)
-        user.site.world.run(15)
+        user.site.world.run(15 + user.checks_s)
         for application in filter(user.judge.outage, needing):
             user.await_alarm(application)
         Undrain().take(user)
@@ -82,13 +87,15 @@ def require_brief_outages(user: Admin) -> None:
     """Check that this step's planned work has kept nothing down for longer than a failover may."""
     for outage in user.pager.outages:
         if outage.began >= user.step_began and not user.has_problem:
-            require(outage.last_seen - outage.began < FAILOVER_S, Rule.ANSWERS, f"planned work has caused {outage}")
+            is_brief = outage.last_seen - outage.began < FAILOVER_S + user.checks_s
+            require(is_brief, Rule.ANSWERS, f"planned work has caused {outage}")
 
 
 class Undrain(PoolStep, frozen=True):
     """Lets the drained machine take units again."""
 
     COMMANDS = ("machine undrain",)
+    MEETS_FAULTS = True
     WEIGHT = 8
 
     @classmethod
@@ -103,6 +110,8 @@ class Reboot(MachineStep, frozen=True):
     """Reboots a machine in an orderly way. If it does not come back, it must be reported as lost."""
 
     COMMANDS = ("machine reboot", "lock release")
+    WORK = "reboot"
+    MEETS_FAULTS = True
     WEIGHT = 1.5
     CHOICES = {"returns": (True, True, False)}
 
@@ -118,10 +127,22 @@ class Reboot(MachineStep, frozen=True):
         returns = self.returns or user.voters() == [name]
         site.systems[name].returns = returns
         needing = user.needing(name)
-        user.has_problem = SEARCH in needing  # It may have to start on too small a machine.
+        user.has_problem |= SEARCH in needing  # It may have to start on too small a machine.
+        if not spares_quorum(user, {name}):
+            user.concern_all()
+
+        def is_pending() -> bool:
+            return site.machines[name].alive and user.ask("machine.updates")["round"]["state"] != "halted"
+
         user.ask("release.policy", policy={"commit_after": 2.0, "drain_limit": 20.0, "soak": 0.0})
         user.insist("machine", "reboot", name, "--no-block")
-        user.wait(lambda: f"{name} has not rebooted" * site.machines[name].alive, seconds=_REBOOT_S)
+        user.wait(lambda: f"{name} has not rebooted" * is_pending(), seconds=_REBOOT_S + user.checks_s)
+        if site.machines[name].alive:
+            require(needing or user.has_problem, Rule.COMMAND, f"the reboot of {name} has halted without a reason")
+            user.note("the round has halted, because a service does not work on another machine")
+            user.has_problem = True
+            user.settle_round()
+            return
         site.world.run(10)
         if not returns:
             self._give_up(user, name)
@@ -147,6 +168,8 @@ class Retire(MachineStep, frozen=True):
     """Retires a working machine, and switches it off. If the storage needs it, the printed advice is followed."""
 
     COMMANDS = ("machine retire",)
+    WORK = "retirement"
+    MEETS_FAULTS = True
     REQUESTS = 5
     WEIGHT = 2
 
@@ -178,6 +201,26 @@ class Retire(MachineStep, frozen=True):
         user.outlast_volume_work()
 
 
+class RetireDuringJob(FleetStep, frozen=True):
+    """Retires the machine on which the nightly job has just begun. The run is not cut short."""
+
+    WORK = "retirement"
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return "nightly job" in model.pool.traits and Retire.applies(model)
+
+    def take(self, user: Admin) -> None:
+        containers = user.site.containers
+        job = user.start_job(_JOB_S)
+        finished = containers.finished_jobs
+        starts = containers.job_starts
+        Retire(target=JOB).take(user)
+        user.wait(lambda: f"{job.unit} still runs" * (job in containers.running()))
+        is_whole = containers.finished_jobs > finished and containers.job_starts == starts
+        require(is_whole, Rule.SERVICES, f"the retirement has cut the run of {job.unit} short")
+
+
 class Label(PoolStep, frozen=True):
     """Takes the label that the queue needs from its machine. If it has no other, the label is put back."""
 
@@ -187,6 +230,9 @@ class Label(PoolStep, frozen=True):
     @classmethod
     def applies(cls, model: PoolModel) -> bool:
         return QUEUE in model.pool.applications and model.pool.is_constrained
+
+    def concerns(self, user: Admin) -> set[str]:
+        return {QUEUE}
 
     def take(self, user: Admin) -> None:
         machine = user.machine_of("broker")
@@ -203,10 +249,12 @@ class Label(PoolStep, frozen=True):
         user.insist("machine", "metadata", machine, f"{LABEL}=yes")
 
 
-class Rebalance(PoolStep, frozen=True):
+class Rebalance(FleetStep, frozen=True):
     """Spreads the units evenly."""
 
     COMMANDS = ("cluster rebalance",)
+    WORK = "rebalancing"
+    MEETS_FAULTS = True
 
     @classmethod
     def applies(cls, model: PoolModel) -> bool:
@@ -235,7 +283,7 @@ class SetVoters(PoolStep, frozen=True):
         user.wait(lambda: "" if len(user.voters()) == self.size else f"{user.voters()} vote")
 
 
-class DisableStorage(PoolStep, frozen=True):
+class DisableStorage(FleetStep, frozen=True):
     """Disables the storage, which is refused until its volumes have been made local."""
 
     COMMANDS = ("storage disable",)
@@ -254,7 +302,7 @@ class DisableStorage(PoolStep, frozen=True):
         user.outlast_volume_work()
 
 
-class Harden(PoolStep, frozen=True):
+class Harden(FleetStep, frozen=True):
     """Follows the advice of ``app status`` about local volumes, which begins with enabling the storage."""
 
     COMMANDS = ("storage enable",)

@@ -8,12 +8,12 @@ from ..admin import Admin
 from ..model import SHOP
 from ..projects import secret_of
 from .applications import Release
-from .base import PoolStep
+from .base import FleetStep, PoolStep
 
 _SECRET = secret_of(SHOP)
 
 
-class DeleteSecret(PoolStep, frozen=True):
+class DeleteSecret(FleetStep, frozen=True):
     """Deletes the secret by a slip. Its users are named and spared, somebody is told, and setting it repairs that."""
 
     COMMANDS = ("secret delete",)
@@ -46,6 +46,9 @@ class RotateSecret(PoolStep, frozen=True):
 
     rotates_key: bool = False  # with which all secrets are encrypted
     restores: bool = False
+
+    def concerns(self, user: Admin) -> set[str]:
+        return {SHOP}
 
     def take(self, user: Admin) -> None:
         model = user.model

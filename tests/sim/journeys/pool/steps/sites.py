@@ -155,6 +155,7 @@ class BreakPath(MachineStep, frozen=True):
         other = distant[self.voter % len(distant)]
         user.note(f"{machine} and {other} cannot reach each other")
         user.has_problem = True
+        user.concern_all()  # An application that the link splits moves together.
         user.site.cut_path(machine, other)
         user.site.world.run(2 * NOTICED_S)
         user.await_rest()

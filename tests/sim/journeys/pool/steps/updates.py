@@ -11,19 +11,24 @@ from fleet.updates.rounds import RETURN_S
 from ...rules import Rule, require
 from ..admin import Admin
 from ..model import SEARCH, PoolModel
-from ..projects import SERVICES
-from .base import PoolStep
+from .base import FleetStep
 from .machines import require_brief_outages
 
 #: Virtual seconds within which a machine has had its turn.
 _TURN_S = 200
+#: Virtual seconds that a slow Docker needs to start.
+_SLOW_ENGINE_S = 160
+#: The default of `trial-limit`, which the other rounds shorten.
+_TRIAL_S = 120.0
 _POLICY = {"commit_after": 2.0, "drain_limit": 20.0, "trial_limit": 30.0}
 
 
-class Update(PoolStep, frozen=True):
+class Update(FleetStep, frozen=True):
     """Lets all machines install an update of Docker. A good one notifies nobody, and a bad one halts the round."""
 
     COMMANDS = ("machine updates",)
+    WORK = "round"
+    MEETS_FAULTS = True
     WEIGHT = 1.5
     CHOICES = {"breaks": ("", "", "containers", "health checks")}
 
@@ -37,31 +42,40 @@ class Update(PoolStep, frozen=True):
     def take(self, user: Admin) -> None:
         site = user.site
         needing = {application for name in user.model.servers for application in user.needing(name)}
-        user.has_problem = bool(self.breaks) or SEARCH in needing
+        is_prevented = bool(user.model.faults) or SEARCH in needing  # It may fail on too small a machine.
+        user.has_problem |= bool(self.breaks) or is_prevented
         number = user.ask("machine.updates")["round"]["number"]
         if number:
             user.skip(minutes=61)  # The cluster rests after a round.
-        user.ask("release.policy", policy=_POLICY)
+        self._prepare(user)
         updated: set[str] = set()
         with pytest.MonkeyPatch.context() as patch:
             for name in user.model.servers:
                 self._offer(user, name, updated, patch)
             user.insist("machine", "updates", "enable", "--soak", "1s")
-            seconds = _TURN_S * len(user.model.servers)
+            self._accompany(user)
+            seconds = (_TURN_S + user.checks_s) * len(user.model.servers)
             if self.breaks == "health checks":
                 seconds += RETURN_S  # A service that cannot move has until the turn's deadline to become healthy.
             user.wait(lambda: _progress(user, number), seconds=seconds, every_s=3)
         status = user.ask("machine.updates")["round"]
         user.note(f"{sorted(updated)} are updated, and the round is {status['state']} {status['reason']}")
-        if self.breaks:
+        if self.breaks and updated:
             require(status["state"] == "halted", Rule.STATUS, "a bad update has not halted the round")
             self._check_harm(user, {name for name in updated if site.servers[name].has_docker})
-        elif SEARCH not in needing:  # It may fail on too small a machine, and is then taken back.
-            require(updated == set(site.servers), Rule.COMMAND, f"a good update has stopped: {status['reason']}")
+        elif not is_prevented:
+            is_done = updated == set(site.servers) and status["state"] != "halted"
+            require(is_done, Rule.PATCHING, f"the round has halted, so no further update comes: {status['reason']}")
         _clean_up(user, updated)
         if not needing:
             user.settle()
             require_brief_outages(user)
+
+    def _prepare(self, user: Admin) -> None:
+        user.ask("release.policy", policy=_POLICY)
+
+    def _accompany(self, user: Admin) -> None:
+        """Do whatever else happens once the round has been enabled."""
 
     def _offer(self, user: Admin, name: str, updated: set[str], patch: pytest.MonkeyPatch) -> None:
         site = user.site
@@ -88,9 +102,54 @@ class Update(PoolStep, frozen=True):
         spared = [
             application
             for application in user.pool.applications
-            if all(set(user.judge.places(application, service)) - harmed for service in SERVICES[application])
+            if all(
+                set(user.judge.places(application, service)) - harmed for service in user.judge.services(application)
+            )
         ]
         user.await_working(spared, Rule.PLACEMENT)
+
+
+class UpdateAwkwardly(Update, frozen=True):
+    """Updates a single server, which meets something harmless after its reboot."""
+
+    MEETS_FAULTS = False
+    WEIGHT = 3
+    CHOICES = {"meets": ("slow engine", "nightly job")}
+
+    meets: Literal["slow engine", "nightly job"] = "slow engine"
+
+    @classmethod
+    def applies(cls, model: PoolModel) -> bool:
+        return len(model.servers) == 1 and not model.drained
+
+    @classmethod
+    def choices(cls, model: PoolModel) -> dict[str, tuple[object, ...]]:
+        return cls.CHOICES if "nightly job" in model.pool.traits else {}
+
+    def _prepare(self, user: Admin) -> None:
+        user.has_problem = True
+        user.ask("release.policy", policy=_POLICY | {"trial_limit": _TRIAL_S})
+        if self.meets == "nightly job":
+            user.start_job(seconds=1)
+            user.site.world.run(5)
+            user.skip_to_job(early_s=_TURN_S)
+
+    def _accompany(self, user: Admin) -> None:
+        site = user.site
+        (machine,) = site.fleet.machines
+        user.wait(lambda: f"{machine.name} has not rebooted" * machine.alive, seconds=_TURN_S)
+        if self.meets == "slow engine":
+            user.note(f"Docker answers only after {_SLOW_ENGINE_S} s")
+            machine.place.has_engine = False
+            site.world.run(_SLOW_ENGINE_S)
+            machine.place.has_engine = True
+            return
+        job = user.start_job(seconds=3600)
+        user.await_working(user.pool.applications, Rule.AVAILABILITY)
+        site.world.run(10)
+        user.skip(minutes=20)
+        site.world.run(10)
+        site.containers.finish_job(job)
 
 
 def _progress(user: Admin, last_number: int) -> str:
@@ -107,13 +166,11 @@ def _clean_up(user: Admin, updated: set[str]) -> None:
     """End the round, and repair what its packages have broken."""
     site = user.site
     user.insist("machine", "updates", "disable")
-    user.insist("machine", "reboot", "--cancel")
     site.containers.sick_machines.clear()
     for name in updated:
         site.machines[name].place.runtime_failure = ""
     for container in site.containers.running():
-        if container.number in site.containers.unhealthy:
+        is_sick = (container.application, container.service) in site.containers.sick
+        if container.number in site.containers.unhealthy and not is_sick:
             site.containers.report_health(container, True)
-    for row in user.ask("machine.list"):
-        if row["state"] == "quarantined":
-            user.insist("machine", "undrain", row["name"])
+    user.settle_round()
