@@ -19,7 +19,7 @@ from .model import Model
 from .pool import layouts
 from .pool import steps as pool_steps
 from .pool.admin import Admin
-from .pool.model import Pool, PoolModel, draw_ordinary, draw_pool
+from .pool.model import Pool, PoolModel, draw_pool
 from .project import APP, NEIGHBOUR
 from .rules import Rule, Violation, require
 from .site import Setting
@@ -88,7 +88,7 @@ def travel_in_pool(seed: int) -> Journey:
 def travel_with_faults(seed: int) -> Journey:
     """Run the random journey of a seed with ordinary applications, and with faults that last."""
     random = Random(seed)
-    pool = draw_ordinary(seed, random)
+    pool = layouts.draw_ordinary(seed, random)
     return _run(pool, lambda model: _draw_steps(random, model, pool_steps.ORDINARY_STEPS, ORDINARY_LENGTH))
 
 

@@ -178,7 +178,7 @@ class Site(Yard):
 
     def cut_power(self, number: int, seconds: float) -> str:
         """Switch a machine off for a while, and return its name."""
-        machine = self.fleet.machines[number % len(self.machines)]
+        machine = self.fleet.machines[number % len(self.fleet.machines)]
         machine.crash(is_silent=True)
         self.world.call_later(seconds, machine.start)
         return machine.name

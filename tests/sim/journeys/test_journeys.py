@@ -23,7 +23,6 @@ def test_a_random_journey_keeps_every_rule(seed):
     assert journey.counts["steps"] == LENGTH
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_random_journey_catches_a_planted_defect(name):
     """The test above shows that the same journey passes without the defect."""
@@ -35,7 +34,6 @@ def test_a_random_journey_catches_a_planted_defect(name):
     assert journey.violation.rule is mutant.rule, journey.report()
 
 
-@pytest.mark.thorough
 def test_the_same_steps_give_the_same_output():
     steps = [Deploy(adopts=True), BackUp(), Restore(fault=PowerCut(request=8, machine=0, seconds=2))]
     first, second = (replay(Setting(1, machines=3, has_storage=True), steps) for _ in range(2))
@@ -43,7 +41,6 @@ def test_the_same_steps_give_the_same_output():
     assert first.transcript == second.transcript
 
 
-@pytest.mark.thorough
 def test_a_failing_journey_is_shortened_and_printed_as_commands():
     steps = [Deploy(adopts=True), Restart(), Deploy(route="shop.test", allow=OFFICES[0]), BackUp(), RollBack()]
     with planted("rollback_drops_protections"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +13,7 @@ import pytest
 
 from fleet.troubles.report import Problem, Report
 from fleet.troubles.survival import Survival
+from kernel.errors import Exit
 from kernel.sim import Faults, World
 from runners.sim.images import RATE_LIMITED
 
@@ -39,6 +41,8 @@ _MEASURED_S = 12
 _REST_S = 15
 #: Virtual seconds for which lasting faults may hold up a command, before they are repaired.
 _HELD_UP_S = 150
+#: Virtual seconds within which a drain must end.
+_DRAIN_S = 300
 #: So many elections while a command waits mean that the leadership goes back and forth.
 _ELECTIONS_MAX = 3
 
@@ -111,17 +115,23 @@ class Admin(Person):
         if self.model.faults and self.site.world.now > self.step_began + _HELD_UP_S:
             elections = self._term() - self._first_term
             require(elections < _ELECTIONS_MAX, Rule.REST, f"the leader has changed {elections} times")
-            self.end_faults(*self.model.faults)
+            self._end_faults(*self.model.faults)
 
     def _term(self) -> int:
         leader = self.site.fleet.leader()
         return leader.host.raft.view.raft.term if leader else self._first_term
 
-    def end_faults(self, *faults: Fault) -> None:
+    def _end_faults(self, *faults: Fault) -> None:
         for fault in faults:
             self.note(f"the {fault} is repaired")
             del self.model.faults[fault]
             self.site.end_fault(fault)
+
+    def _recover_from(self, *faults: Fault) -> None:
+        """End faults, and wait until the cluster has noticed that, and has finished what it did about them."""
+        self._end_faults(*faults)
+        self.site.world.run(_REST_S)
+        self.settle()
 
     def watch_over(self, concerned: set[str], work: str = "") -> None:
         """From now on, let nothing restart but what belongs to these machines and applications."""
@@ -155,8 +165,7 @@ class Admin(Person):
         self.watch.look()
         self.watch = None
         if over := [fault for fault, steps in faults.items() if not steps]:
-            self.end_faults(*over)
-            self.settle()
+            self._recover_from(*over)
         if self.has_problem:
             self.note_problem()
         check_alarms(self.pager)
@@ -164,8 +173,7 @@ class Admin(Person):
 
     def finish(self) -> None:
         if self.model.faults:
-            self.end_faults(*self.model.faults)
-            self.settle()
+            self._recover_from(*self.model.faults)
             self.note_problem()
         self.await_rest()
         self.wait(lambda: "; ".join(problem.summary for problem in self.critical_problems()), Rule.STATUS, every_s=10)
@@ -251,6 +259,15 @@ class Admin(Person):
 
     # -- commands -------------------------------------------------------------------------------------------
 
+    def enter(self, *words: str, stdin: str = "") -> Outcome:
+        """Type a command. A drain exits after a minute even if it advances, so it is repeated."""
+        deadline = self.site.world.now + _DRAIN_S
+        outcome = super().enter(*words, stdin=stdin)
+        while words[:2] == ("machine", "drain") and outcome.status == Exit.TIMED_OUT and self.site.world.now < deadline:
+            again = super().enter(*words, stdin=stdin)
+            outcome = replace(again, was_struck=outcome.was_struck or again.was_struck)
+        return outcome
+
     def run(self, *words: str, stdin: str = "") -> Outcome:
         """Type a command. If a fault gets in its way, repeat it when that is over."""
         outcome = self.enter(*words, stdin=stdin)
@@ -263,8 +280,7 @@ class Admin(Person):
         if outcome.status and self.model.faults:
             self.counts["interrupted"] += 1
             self.settle()
-            self.end_faults(*self.model.faults)
-            self.settle()
+            self._recover_from(*self.model.faults)
             outcome = self.enter(*words, stdin=stdin)
         self.counts["refused"] += bool(outcome.status)
         return outcome
@@ -292,6 +308,7 @@ class Admin(Person):
     def cut_power(self, machine: int, seconds: float) -> None:
         self.note(f"{self.site.cut_power(machine, seconds)} loses power for {seconds} s")
         self.has_problem = True
+        self.watch.has_loss = True
         self.concern_all()
 
     def settle_round(self) -> None:
@@ -305,6 +322,14 @@ class Admin(Person):
         """Let the two minutes pass for which finished work on a volume still excuses the start of its services."""
         self.settle()
         self.skip(minutes=2)
+
+    def allow_for_skips(self) -> None:
+        """Accept alarms about a reboot if the clock has jumped, and services need long enough to raise one.
+
+        The reboot lock is dated in the log's time, which does not jump, so its excuse would seem to have ended.
+        """
+        has_jumped = any(machine.offset for machine in self.site.fleet.machines)
+        self.has_problem |= has_jumped and self.pool.has_default_checks
 
     def skip_to_job(self, early_s: float = 1) -> None:
         """Let the time pass until just before the nightly job is due."""

@@ -54,7 +54,7 @@ class PoolContainers(Containers):
         self.has_default_checks = False
         #: by service, the machine with the only copy of what it has written outside named volumes
         self.loose_data: dict[str, str] = {}
-        #: what has run without such data since somebody last looked
+        #: what has run without such data, or without that of its image's volume, since somebody last looked
         self.parted: list[str] = []
         #: the machine with the private address, which is the first one that binds it
         self.address_owner = ""
@@ -112,6 +112,9 @@ class PoolContainers(Containers):
 
     def use(self, container: Container) -> bool:
         """Let a container write whatever it keeps, and return whether that has worked."""
+        is_replaced = any(other.number > container.number for other in self.of(OFFICE, container.service))
+        if container.service in ("wiki", "notes") and is_replaced:
+            return True  # Its machine has been cut off, and is about to stop it.
         if ROWS in container.mounts:
             return self.commit(container)
         if container.service in ("wiki", "notes"):
@@ -149,7 +152,10 @@ class PoolContainers(Containers):
         if stored == self.restoring.get(application) and stored != self.acknowledged[application]:
             self.acknowledged[application] = self.restoring.pop(application)
         expected = folder + self.acknowledged[application] if application in self.acknowledged else b""
-        require(stored == expected, Rule.DATA, f"{container.unit} on {container.machine} has {stored}, not {expected}")
+        if stored != expected:
+            detail = f"{container.unit} on {container.machine} has {stored}, not {expected}"
+            require(container.service == "notes", Rule.DATA, detail)
+            self.parted.append(detail)  # After a loss, the volume of an image may start empty.
         self.acknowledged[application] = row
         if REPLICATED.match(source):
             self.homes.pop(application, None)

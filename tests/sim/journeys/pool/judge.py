@@ -41,8 +41,8 @@ class Judge:
             return f"{service} of {application} does not work"
         if service != "web":
             return ""
-        entrances = sorted(site.fleet.books.running.get(INGRESS, {}).keys() - site.isolated - site.impaired)
-        for machine in entrances:
+        entrances = site.fleet.books.running.get(INGRESS, {}).keys() - site.isolated
+        for machine in sorted(entrances - site.impaired):
             response = visitors.visit(site.proxies[machine].wanted, working, URLS[application], visitors.Visitor())
             if response.application != application:
                 return f"{URLS[application]} answers {response.status} on {machine}"

@@ -29,15 +29,6 @@ Fault = Literal["disk", "link", "registry", "dependency"]
 SIZES_GIB = (2, 2, 4, 8, 8, 16, 64)
 #: The numbers of voters and agents, with their weights. Voters cost the most CPU time.
 _SHAPES = {(1, 0): 2, (1, 2): 2, (2, 0): 1, (3, 0): 9, (3, 1): 7, (3, 2): 3, (4, 0): 1, (3, 4): 0.5, (5, 2): 0.5}
-_ORDINARY_SHAPES = ((1, 0), (1, 0), (1, 1), (1, 1), (1, 2), (3, 0), (3, 0), (3, 0), (3, 1))
-_TRAIT_SHARES: dict[Trait, float] = {
-    "image volume": 0.25,
-    "unnamed volume": 0.12,
-    "written file": 0.15,
-    "nightly job": 0.5,
-    "bound port": 0.15,
-}
-_REAL_TIMING_SHARE = 0.06
 
 
 class Server(NamedTuple):
@@ -85,7 +76,7 @@ class Pool(Struct, frozen=True, repr_omit_defaults=True):
 
 def draw_pool(seed: int, random: Random) -> Pool:
     ((voters, agents),) = random.choices(list(_SHAPES), list(_SHAPES.values()))
-    names = _names(voters, agents)
+    names = names_of(voters, agents)
     certain = random.choice(names)
     servers = tuple(Server(name, random.choice(SIZES_GIB), name == certain or random.random() < 0.88) for name in names)
     others = random.choice([(SEARCH,), (SEARCH,), (QUEUE,), (STAGING,), (QUEUE, SEARCH), (STAGING, SEARCH)])
@@ -104,29 +95,8 @@ def draw_pool(seed: int, random: Random) -> Pool:
     )
 
 
-def draw_ordinary(seed: int, random: Random) -> Pool:
-    """Return a few equal machines with the office. They are few because its steps take minutes."""
-    has_real_timing = random.random() < _REAL_TIMING_SHARE
-    voters, agents = (3, 2) if has_real_timing else random.choice(_ORDINARY_SHAPES)
-    traits = [trait for trait, share in _TRAIT_SHARES.items() if random.random() < share]
-    if "unnamed volume" in traits and "image volume" in traits:
-        traits.remove("image volume")
-    if has_real_timing:
-        traits.append("exclusive")  # Slow elections would stop it.
-    has_shop = random.random() < 0.2 and not has_real_timing
-    return Pool(
-        seed=seed,
-        servers=tuple(Server(name, 8) for name in _names(voters, agents)),
-        applications=(OFFICE, SHOP) if has_shop else (OFFICE,),
-        has_storage=has_shop and voters >= 3,
-        replicas=random.choice([1, 1, 2]),
-        has_default_checks=True,
-        traits=tuple(traits),
-        has_real_timing=has_real_timing,
-    )
-
-
-def _names(voters: int, agents: int) -> list[str]:
+def names_of(voters: int, agents: int) -> list[str]:
+    """Return the names of the machines."""
     return [f"m{number + 1}" for number in range(voters)] + [f"a{number + 1}" for number in range(agents)]
 
 

@@ -79,7 +79,7 @@ class PoolSite(Site):
             ports, identity, fatal = ports_of(machine)
             server = self.servers[machine.name]
             ports = replace(ports, meter=SimMeter(machine, self.memory), distribution=self.systems[machine.name])
-            machine.place.has_engine = server.has_docker
+            machine.place.has_engine &= server.has_docker
             is_late = self._pool.is_labelled_late and server in self._pool.servers
             labels = {LABEL: "yes"} | ({} if is_late else self._pool.labels_of(server))
             return ports, replace(identity, memory=server.gib * GIB, cpus=4.0, metadata=labels), fatal

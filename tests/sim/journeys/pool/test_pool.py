@@ -7,8 +7,9 @@ import pytest
 from ...seeds import few_of
 from ..journey import POOL_LENGTH, replay, shorten, travel_in_pool
 from ..mutants import POOL_MUTANTS, planted
+from .layouts import ordinary
 from .model import SEARCH, SHOP, Pool, Server
-from .steps import Drain, Retire
+from .steps import Drain, FillDisk, Reboot, RefusePulls, Release, Retire
 
 LARGE_AGENT = (Server("m1", 8), Server("a1", 16))
 THREE_SITES = (
@@ -30,6 +31,14 @@ FOUND = {
         Pool(1, LARGE_AGENT, (SHOP, SEARCH), search_gib=10, search_states="limit"),
         [Retire(target="index")],
     ),
+    "a reboot takes back a service that is too large for the other machine": (
+        Pool(90001, LARGE_AGENT, (SHOP, SEARCH), search_gib=10, search_states="limit"),
+        [Reboot(target="index")],
+    ),
+    "ordinary services are released and drained while a disk is full and the registry refuses": (
+        ordinary(1, "image volume", "nightly job"),
+        [FillDisk(steps=3, voter=1), Release(application="office"), RefusePulls(), Drain(target="notes")],
+    ),
 }
 
 
@@ -40,7 +49,6 @@ def test_a_random_journey_keeps_every_rule(seed):
     assert journey.counts["steps"] == POOL_LENGTH
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", POOL_MUTANTS)
 def test_a_random_journey_catches_a_planted_defect(name):
     """The test above shows that the same journey passes without the defect."""

@@ -25,6 +25,8 @@ class Watch:
         self.work = work
         #: the machines and applications whose containers may restart
         self.concerned = concerned | site.impaired
+        #: whether a machine has lost power, so that a failover may leave data behind
+        self.has_loss = False
         self._containers = [found for found in site.containers.running() if found.service not in (JOB, "migrate")]
         services = ((name, service) for name in model.pool.applications for service in judge.services(name))
         self._working = [service for service in services if not judge.failure(*service)]
@@ -36,7 +38,7 @@ class Watch:
         self._check_bystanders()
         if self.work:
             parted = self._site.containers.parted
-            require(not parted, Rule.CUSTODY, f"after the {self.work}, {'; '.join(parted)}")
+            require(self.has_loss or not parted, Rule.CUSTODY, f"after the {self.work}, {'; '.join(parted)}")
             self._check_availability()
 
     def _check_bystanders(self) -> None:

@@ -128,6 +128,7 @@ class Reboot(MachineStep, frozen=True):
         site.systems[name].returns = returns
         needing = user.needing(name)
         user.has_problem |= SEARCH in needing  # It may have to start on too small a machine.
+        user.allow_for_skips()
         if not spares_quorum(user, {name}):
             user.concern_all()
 

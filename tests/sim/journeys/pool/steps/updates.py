@@ -47,6 +47,7 @@ class Update(FleetStep, frozen=True):
         number = user.ask("machine.updates")["round"]["number"]
         if number:
             user.skip(minutes=61)  # The cluster rests after a round.
+        user.allow_for_skips()
         self._prepare(user)
         updated: set[str] = set()
         with pytest.MonkeyPatch.context() as patch:
