@@ -180,9 +180,7 @@ def _without_lease(real, healer):
 #: Their seeds are those of journeys of the fleet.
 POOL_MUTANTS = {
     "ranking_counts_units": Mutant("fleet.scheduling.ranking.Ranking.best_first", _by_load, Rule.TIMIDITY, 1112),
-    "verdict_ignores_memory": Mutant(
-        f"{_TROUBLES}.capacity.CapacityCheck._overloads", lambda *_: (), Rule.SURVIVAL, 1004
-    ),
+    "verdict_ignores_memory": Mutant("fleet.troubles._room.Room._overloads", lambda *_: (), Rule.SURVIVAL, 1004),
     "verdict_ignores_images": Mutant(f"{_TROUBLES}.spare_images.missing", _empty, Rule.SURVIVAL, 1107),
     "brake_holds_a_site": Mutant("actors.leader.losses.Losses._find_lost_site", _nothing, Rule.SURVIVAL, 2049),
     "cold_start_piles_up": Mutant("actors.leader.losses.Losses.is_awaited", lambda *_: False, Rule.REST, 1180),
