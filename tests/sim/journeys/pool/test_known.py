@@ -43,7 +43,12 @@ class Known(NamedTuple):
 
 KNOWN = {
     "a release stops the old web server before the new one has passed its check": Known(
-        "releases", ordinary(200043, voters=1), [FailRelease(application="office")], Rule.AVAILABILITY, "office.test"
+        "releases",
+        ordinary(200043, voters=1),
+        [FailRelease(application="office")],
+        Rule.AVAILABILITY,
+        "office.test",
+        is_fixed=True,
     ),
     "a release stops a web server whose successor waits for an unhealthy dependency": Known(
         "releases",
@@ -51,6 +56,7 @@ KNOWN = {
         [SpoilDependency(), Release(application="office")],
         Rule.AVAILABILITY,
         "web of office",
+        is_fixed=True,
     ),
     "a drain stops a web server that then waits for an unhealthy dependency": Known(
         "moves and verdicts",

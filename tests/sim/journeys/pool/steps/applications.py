@@ -14,6 +14,8 @@ from .machines import require_brief_outages
 
 #: Virtual seconds after which an outage has raised its alarm.
 _ALARMED_S = 55
+#: Virtual seconds for which a container that a release has replaced may still run.
+_STOPPING_S = 15
 
 
 class Release(ApplicationStep, frozen=True):
@@ -37,8 +39,12 @@ class Release(ApplicationStep, frozen=True):
         user.model.version += 1
         user.insist(*user.prepare_release(self.application), *flags(maintenance=self.maintenance))
         user.settle()
-        images = {container.image.partition("@")[0] for container in containers.of(self.application, "web")}
-        require(images == {project.image_of(user.model.version)}, Rule.SERVICES, f"{images} run")
+
+        def wrong_images() -> str:
+            images = {container.image.partition("@")[0] for container in containers.of(self.application, "web")}
+            return "" if images == {project.image_of(user.model.version)} else f"{images} run"
+
+        user.wait(wrong_images, Rule.SERVICES, _STOPPING_S)
         restarted = set(containers.starts - starts)
         require(restarted == {self.application} or user.has_problem, Rule.NEIGHBOUR, f"{restarted} were restarted")
         require_brief_outages(user)
