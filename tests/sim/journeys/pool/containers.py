@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 import pytest
 
@@ -96,6 +97,8 @@ class PoolContainers(Containers):
             found = [Written(source, f"/written/{SETTINGS}", False) for source in digests if has_copy]
             folders._machine.later(0.001, lambda: done(found, None))
 
+        for machine in self._fleet.machines:
+            machine.place.passes_check = partial(self._passes_now, machine.name)
         patch.setattr(SimHandle, "run", run_if_bound)
         patch.setattr(SimHandle, "report", report_checked)
         patch.setattr(SimFolders, "written", written)
@@ -202,6 +205,11 @@ class PoolContainers(Containers):
             self.report_health(container, self._passes(container))
         else:
             self._fleet.world.call_later(INTERVAL_S, lambda: self._check(container, retries - 1))
+
+    def _passes_now(self, machine: str, unit: str) -> bool:
+        """Return the result of a check that the host runs between those of the engine."""
+        container = self._latest.get((unit, machine))
+        return self.has_default_checks and container is not None and self._passes(container)
 
     def _passes(self, container: Container) -> bool:
         service = (container.application, container.service)
