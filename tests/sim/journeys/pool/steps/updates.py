@@ -147,7 +147,7 @@ class UpdateAwkwardly(Update, frozen=True):
             return
         job = user.start_job(seconds=3600)
         user.await_working(user.pool.applications, Rule.AVAILABILITY)
-        site.world.run(10)
+        site.world.run(user.checks_s)
         user.skip(minutes=20)
         site.world.run(10)
         site.containers.finish_job(job)
