@@ -19,7 +19,9 @@ from msgspec.structs import replace
 
 from brain import commands, locks
 from brain.store import Item
-from fleet.records import LOCKS, MACHINES, MachineRecord, key_of, name_in
+from fleet.problem_codes import ProblemCode
+from fleet.records import LOCKS, ORDERS, Orders, key_of, name_in
+from fleet.troubles.trouble import argosy
 from kernel.actor import Timer, handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
@@ -29,7 +31,7 @@ from .ports import Ports
 from .replica.messages import NO_LEADER, TIMED_OUT, LeaderChanged, Query, Range, ReplicaError, ReplicaStatus, Status
 from .replica.state import Replica
 from .store_client import StoreClient
-from .stored_verdicts import verdict_on
+from .stored_verdicts import votes_of
 
 logger = logging.getLogger("argosy.locks")
 
@@ -44,6 +46,11 @@ LEADER_S = 2.0
 LOOK_S = 0.5
 #: Seconds between attempts to remove a machine from a queue.
 LEAVE_AGAIN_S = 2.0
+#: The source of the problem that a reboot is held back.
+_PROBLEM = "reboot"
+#: Seconds within which whoever still wants that reboot asks again. FleetLock's clients do so every five minutes.
+_ASKS_S = 20.0
+_FLEET_LOCK_ASKS_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +59,9 @@ class Acquire:
 
     The reply is a dictionary with ``granted`` and, if that is true, the ``token``. A wait that times out raises
     :class:`ReplicaError`. ``by`` names the requester in the group's history.
+
+    A machine that the quorum needs because of a full disk or a broken link does not queue, where it would delay others.
+    The reply then has ``is_held_back``, and a caller that is willing to wait asks again.
     """
 
     group: str
@@ -145,6 +155,9 @@ class LockManager(StoreClient):
         #: The timer that runs :meth:`_reconcile` while this host leads.
         self._reconcile_timer: Timer | None = None
         self._is_reconciling = False
+        #: The machine whose reboot was last held back, and when that is no longer reported.
+        self._held_back = ""
+        self._end_report_at = 0.0
         #: The number of requests through this host that were granted.
         self.grants = 0
         #: The number of requests through this host that were refused, by reason.
@@ -166,6 +179,7 @@ class LockManager(StoreClient):
 
     def on_start(self) -> None:
         """Mirror the groups and locksmith's records from the store, and subscribe to changes of leadership."""
+        self._end_report()
         self._semaphores = self.mirror(locks.SEMAPHORES)
         self._groups = self.mirror(LOCKS, self._on_groups, lambda key, *_: self._answer_waiters(name_in(LOCKS, key)))
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
@@ -186,6 +200,10 @@ class LockManager(StoreClient):
         If no slot is granted at once and the caller is willing to wait, the reply follows when the wait ends.
         """
         wait_s = min(message.wait, WAIT_S_MAX)
+        voters = await self._voters_for(message.group)
+        is_holder = message.machine in self._current(message.group).holders
+        if not is_holder and (objection := await self._objection(message.machine, message.by)):
+            return self._refuse(objection)
         command = commands.lock_acquire(
             message.group,
             message.machine,
@@ -194,25 +212,32 @@ class LockManager(StoreClient):
             wait=wait_s > 0,
             by=message.by,
             via=self._name,
-            voters=await self._voters_for(message.group, message.machine),
+            voters=voters,
         )
         answer = dict(await self.change(command))
         if answer["granted"]:
             self.grants += 1
         elif wait_s:
-            return await self._wait(message.group, message.machine, wait_s, answer["revision"])
+            answer = await self._wait(message.group, message.machine, wait_s, answer["revision"])
+            if objection := await self._objection(message.machine, message.by):
+                await self._on_release(Release(message.group, message.machine, answer["token"], by=message.by))
+                return self._refuse(objection)
         elif "quorum" in answer:
             self.refusals["quorum"] += 1
         else:
             self.refusals["held"] += 1
         return answer
 
+    def _refuse(self, objection: str) -> dict[str, Any]:
+        self.refusals["quorum"] += 1
+        return {"granted": False, "position": 0, "holders": [], "quorum": objection, "is_held_back": True}
+
     @handles(Release)
     async def _on_release(self, message: Release) -> dict[str, Any]:
         """Propose to release a machine's slot or to remove it from the queue, and reply with the store's decision."""
         group = message.group
         machine = message.machine
-        voters = await self._voters_for(group, machine)
+        voters = await self._voters_for(group)
         command = commands.lock_release(
             group, machine, token=message.token, force=message.force, by=message.by, voters=voters
         )
@@ -223,7 +248,9 @@ class LockManager(StoreClient):
         """Propose a holder's new phase and deadline, and reply with the store's decision."""
         group = message.group
         machine = message.machine
-        voters = await self._voters_for(group, machine)
+        voters = await self._voters_for(group)
+        if message.phase == locks.REBOOTING and (objection := await self._objection(machine, "")):
+            return {"quorum": objection}
         command = commands.lock_set_phase(
             group, machine, token=message.token, phase=message.phase, deadline_s=message.deadline_s, voters=voters
         )
@@ -236,45 +263,57 @@ class LockManager(StoreClient):
         command = commands.lock_set_max(message.group, message.max_holders, by="operator", voters=voters)
         return dict(await self.change(command))
 
-    async def _voters_for(self, group: str, subject: str = "") -> list[str]:
+    async def _voters_for(self, group: str) -> list[str]:
         """Validate a group's name, and return the result of :meth:`_voters` for a command on that group.
 
         Validating here refuses an invalid name at once, even while the cluster has no quorum.
         """
         locks.check_group(group)
-        return await self._voters(subject)
+        return await self._voters()
 
-    async def _voters(self, subject: str = "") -> list[str]:
+    async def _voters(self) -> list[str]:
         """Return the voters' names for a lock command, so that the store grants no reboot that would cost the quorum.
 
-        A voter that cannot write must count as down. It is listed under a name that no live machine has, which makes
-        the store of every version treat it so. ``subject``, the machine that the command is about, always keeps its
-        name, since the store must recognize it as a voter. The list is empty if an external etcd provides the quorum.
+        The list is empty if an external etcd provides the quorum.
         """
         status: ReplicaStatus = await self.ask(self.raft_ref, Status(), timeout=6.0)
-        if status.external:
-            return []
-        names = []
-        for voter in status.voters:
-            name = status.name_of(voter)
-            if name != subject and self._cannot_write(voter):
-                name = f"{name} (cannot write)"
-            names.append(name)
-        return sorted(names)
+        return [] if status.external else sorted(map(status.name_of, status.voters))
 
-    def _cannot_write(self, machine: str) -> bool:
-        """Return whether the machine with this ID is stalled, or has reported that it cannot write.
+    async def _objection(self, name: str, by: str) -> str:
+        """Say why a full disk or a broken link forbids a machine's reboot, and report that as a problem of this host.
 
-        The answer comes from this host's replica of the store. An agent has no replica, and always returns False.
+        The store's own rule cannot learn such facts, since every version must apply the log alike. They come from this
+        host's replica. An agent has none, and never objects.
         """
         replica = self.raft_ref.view
         if not isinstance(replica, Replica):
-            return False
-        item = replica.store.live.get(key_of(MACHINES, machine))
-        if item is None:
-            return False
-        verdict = verdict_on(machine, MachineRecord.load(item.value), lambda _, key: replica.store.live.get(key))
-        return verdict.is_stalled or verdict.cannot_write
+            return ""
+        status: ReplicaStatus = await self.ask(self.raft_ref, Status(), timeout=6.0)
+        ids = {status.name_of(voter): voter for voter in status.voters}
+        if name not in ids or status.external:
+            return ""
+        holders = [ids[one] for group in self._group_names() for one in self._current(group).holders if one in ids]
+        objection = votes_of(status, lambda _, key: replica.store.live.get(key)).reboot_objection(ids[name], holders)
+        orders = replica.store.live.get(key_of(ORDERS, ids[name]))
+        allowed_until = Orders.load(orders.value).may_reboot_until if orders is not None else None
+        if not objection or self._ports.clock.wall() < (allowed_until or 0.0):
+            if name == self._held_back:
+                self._end_report()
+            return ""
+        objection += f"; '{argosy('lock', 'allow', name)}' lets it reboot anyway"
+        self._end_report_at = self.now() + (_FLEET_LOCK_ASKS_S if by == locks.FLEET_LOCK else _ASKS_S)
+        self.after(self._end_report_at - self.now() + LOOK_S, self._expire_report)
+        self._held_back = name
+        self.system.problems.report(_PROBLEM, f"{ProblemCode.REBOOT_WAITS}: {objection}")
+        return objection
+
+    def _expire_report(self) -> None:
+        if self.now() >= self._end_report_at:
+            self._end_report()
+
+    def _end_report(self) -> None:
+        if self.system.problems.text_of(_PROBLEM):
+            self.system.problems.clear(_PROBLEM)
 
     # -- waiting ---------------------------------------------------------------------------------
 

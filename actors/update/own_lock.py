@@ -26,6 +26,8 @@ LOCAL_S = 2.0
 LOCK_S = 10.0
 #: Seconds after which the quorum is asked again whether it can spare this machine.
 NO_QUORUM_S = 15.0
+#: Seconds before the lock is requested again after an objection.
+_AGAIN_S = 5.0
 #: The name under which the updater holds the reboot lock.
 BY = "updater"
 
@@ -39,6 +41,7 @@ class OwnLock:
         self._identity = identity
         self._stored = stored
         self._group = ""
+        self._objection = ""  # why the lock manager keeps this machine out of the queue
 
     async def claims(self) -> list[Claim]:
         """This machine's claims in all groups."""
@@ -52,14 +55,20 @@ class OwnLock:
             self._group = held[0]
         elif not is_busy:
             self._group = self._stored.subscription().group
-        return next((claim for claim in claims if claim.group == self._group), Claim(self._group, "", ""))
+        return next(
+            (claim for claim in claims if claim.group == self._group), Claim(self._group, "", "", place=self._objection)
+        )
 
     async def acquire(self, purpose: str) -> None:
-        """Wait for the lock."""
-        await self._ask(Acquire(self._group, self._identity.name, purpose, WAIT_S, BY), WAIT_S + LOCK_S)
+        """Wait for the lock, or for a short while if the quorum needs this machine."""
+        answer = await self._ask(Acquire(self._group, self._identity.name, purpose, WAIT_S, BY), WAIT_S + LOCK_S)
+        self._objection = answer.get("quorum", "")
+        if self._objection:
+            await self._actor.sleep(_AGAIN_S)
 
     async def leave_queue(self, facts: Facts) -> None:
         """Stop waiting for the lock."""
+        self._objection = ""
         if facts.lock:
             await self._ask(Release(self._group, self._identity.name, 0, False, BY))
 

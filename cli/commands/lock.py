@@ -123,6 +123,20 @@ def lock_release(session: ClientSession, machine: str, group: str, token: int, f
     return Answer(answer, "released" if answer["released"] else "was not held")
 
 
+@lock.command("allow")
+@click.argument("machine", shell_complete=complete.machines)
+@answers
+@pass_session
+def lock_allow(session: ClientSession, machine: str) -> Answer:
+    """Let a voter reboot although the cluster will have no quorum meanwhile.
+
+    For one hour, the lock ignores that other voters cannot write or cannot reach each other. It still waits for voters
+    that are down.
+    """
+    session.call(lock_verbs.ALLOW(machine=machine))
+    return Answer({"allowed": True}, f"{machine} may reboot within the next hour")
+
+
 @lock.command("set-max")
 @click.argument("count", type=int)
 @group_option

@@ -123,6 +123,7 @@ kv ls /
 kv watch /key --revision 1 --count 1
 kv del /key
 lock set-max 1
+lock allow m1
 lock acquire m1 --reason test
 ! lock acquire m2
 lock status

@@ -37,7 +37,7 @@ EXEMPTIONS = {
         "start, up"
     ),
     "It steers system releases or the reboot lock, and these machines update by packages; see updates/.": (
-        "lock acquire, lock set-max, release forget, release halt, release pause, release policy, "
+        "lock acquire, lock allow, lock set-max, release forget, release halt, release pause, release policy, "
         "release publish, release resume, release rollback, release rollout, release trust"
     ),
     "It concerns TLS, DNS or the floating address, which these visitors do not use; see ingress/ and steering/.": (

@@ -13,6 +13,7 @@ from kernel.sim import Faults, World
 
 from ..retiring import operating, retire, voters
 from ..stage import Stage
+from ..updates.test_reboots import HOOK, Site
 
 #: Seconds within which a broken link between two followers is stored.
 FOUND_S = 35
@@ -50,6 +51,50 @@ def term(stage: Stage) -> int:
 
 def retirement(stage: Stage) -> Retirement:
     return Retirement.load(stage.machine("m1").host.raft.view.store.live[RETIREMENT].value)
+
+
+FAULTS = {
+    "m2 cannot write": lambda stage: fill_disk(stage, "m2"),
+    "m2 cannot reach m3": lambda stage: cut(stage, "m2", "m3"),
+}
+
+
+@pytest.mark.parametrize("cause", FAULTS)
+def test_a_reboot_that_would_cost_the_quorum_waits_and_is_notified_until_a_person_allows_it(world, cause) -> None:
+    site = Site(world)
+    site.ask("notify.add", url=HOOK, name="hook")
+    led_by_m1(site)
+    FAULTS[cause](site)
+    world.run(FOUND_S)
+    objection = f"the quorum needs m1, because {cause}"
+    with operating(site.fleet) as shell:
+        assert "tolerates 0 more" in shell.ok("cluster", "status")
+        assert objection in shell.run("machine", "reboot", "m1", "--no-block").stderr
+        site.wait(lambda: any(objection in message.body for message in site.notified), 90)
+        assert "argosy lock allow m1" in site.ask("machine.updates")["round"]["reason"]
+        assert not site.events and site.state("m1") == "ready"
+
+        shell.ok("lock", "allow", "m1")
+        site.wait(lambda: ("m1", "reboot") in [event[:2] for event in site.events], 60)
+
+
+def test_a_broken_link_delays_only_the_voter_that_connects_the_others_and_only_while_it_lasts(world) -> None:
+    stage = Stage(world, 1)
+    led_by_m1(stage)
+    token = on_m1(stage, "lock.acquire", machine="a-server")["token"]
+    waiting = stage.machine("m1").host.control.ask(Command("lock.acquire", {"machine": "m1", "wait": 300}), block=False)
+    cut(stage, "m2", "m3")
+    world.run(FOUND_S)
+    problems = {problem["id"]: problem for problem in on_m1(stage, "doctor")["problems"]}
+    assert "m2 cannot reach m3" in problems["quorum-margin"]["reason"]
+    on_m1(stage, "lock.release", machine="a-server", token=token)
+    world.run(2)
+    on_m1(stage, "lock.release", machine="m2", token=on_m1(stage, "lock.acquire", machine="m2")["token"])
+    assert not waiting.done
+
+    world.heal()
+    stage.wait(lambda: waiting.done, FOUND_S)
+    assert waiting.get()["granted"] and not stage.machine("m1").host.system.problems.texts
 
 
 def test_a_standby_replaces_a_voter_that_cannot_write(world) -> None:

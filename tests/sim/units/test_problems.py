@@ -182,7 +182,7 @@ def test_no_voter_reboots_while_the_others_could_not_write(stage: Stage) -> None
     full.host.system.problems.report("disk", FULL, cannot_write=True)
     stage.wait(lambda: _listed(stage) == {full.name: [FULL]})
     stage.world.run(1)
-    assert f"{full.name} (cannot write)" in stage.fleet.do("lock.acquire", machine=other)["quorum"]
+    assert f"{full.name} cannot write" in stage.fleet.do("lock.acquire", machine=other)["quorum"]
     token = stage.fleet.do("lock.acquire", machine=full.name)["token"]
     stage.fleet.do("lock.release", machine=full.name, token=token)
     full.host.system.problems.clear("disk")

@@ -23,6 +23,7 @@ from ...verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
 from ..admission import Admission, admit
 from ..traffic.site_outages import list_outages
 from .drains import stranded
+from .quorum import votes_in
 
 #: The most machines that are searched for units which cannot leave them.
 EXAMINED_MAX = 20
@@ -62,7 +63,10 @@ async def outages(call: Call, args: RebootArguments) -> list[str]:
     found = []
     if len(status.voters) < GUARDED_VOTERS_MIN and set(chosen) & set(status.voters):
         found.append("with fewer than three voters, the cluster has no quorum while one reboots")
+    votes = votes_in(call.fleet, status)
     for machine in chosen[:EXAMINED_MAX]:
+        if objection := votes.reboot_objection(machine, holders=()):
+            found.append(f"{objection}; its reboot waits for the repair")
         if not args.is_automatic:
             found += await _interruptions(call, machine)
         if units := await stranded(call, machine):
