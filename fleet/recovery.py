@@ -66,7 +66,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     has_served: bool = False  # of a unit that fails open: it has passed its check, perhaps before an automatic restart
     host_name: str = ""  # as in its placement
     awaited: str = ""  # by the extra checks of a starting container; see ``fleet/container/_start_checks.py``
-    is_on_trial: bool = False  # it was started beside a previous run
+    is_on_trial: bool = False  # it was started beside a previous run, on this machine or another
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -7,15 +7,10 @@ from __future__ import annotations
 
 from fleet.records import MOVES, Desired, Move, PlaceRecord
 from fleet.records.units import Sequel
-from fleet.updates.second_test import Arrival, Condition, arrival_of
+from fleet.updates.second_test import BROKEN_S, STEADY_S, Arrival, Condition, arrival_of
 
 from .decisions import Pass
 from .view import View
-
-#: Seconds for which a service must have been up to count as arrived.
-_STEADY_S = 3.0
-#: Seconds from a move in which a service may fail, for example because its database is moving too.
-_BROKEN_S = 20.0
 
 
 def follow_moves(turn: Pass) -> None:
@@ -36,7 +31,7 @@ def _next_sequel(view: View, unit: str, move: Move) -> Sequel:
     if wanted.desired is Desired.INACTIVE or not view.is_known(move.home):
         return Sequel.NONE
     found = describe_arrival(view, unit)
-    is_steady = all(abs(view.now - state.since) >= _STEADY_S for state in view.states(unit).values())
+    is_steady = all(abs(view.now - state.since) >= STEADY_S for state in view.states(unit).values())
     if found.condition is Condition.HEALTHY and is_steady:
         return Sequel.NONE
     if move.sequel is Sequel.DATA:
@@ -44,15 +39,15 @@ def _next_sequel(view: View, unit: str, move: Move) -> Sequel:
         return Sequel.NONE if is_reported else Sequel.DATA
     if wanted.desired is not Desired.LAUNCHED or move.run != wanted.run_id or found.machine == move.home:
         return Sequel.NONE
-    if found.condition is Condition.BROKEN and view.now >= move.time + _BROKEN_S:
+    if found.condition is Condition.BROKEN and view.now >= move.time + BROKEN_S:
         return Sequel.RETURN
     return move.sequel
 
 
 def describe_arrival(view: View, unit: str) -> Arrival:
-    """Describe how a service is doing that has left its machine."""
+    """Describe how a service is doing that has left its machine, or its relief."""
     limit_s = view.specs[unit].update.deadline
-    machine = min(view.placed.get(unit, ()), default="")
+    machine = view.machine_of_relief(unit) or min(view.placed.get(unit, ()), default="")
     item = view.places.get((machine, unit)) if machine in view.alive else None
     if item is None:
         return Arrival(unit, "", Condition.WAITING, "no live machine has taken it", limit_s)

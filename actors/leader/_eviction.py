@@ -18,6 +18,7 @@ from typing import NamedTuple
 from fleet.files.layout import writable_owners
 from fleet.images.usage import images_in
 from fleet.records import SECRETS, Desired, Drain, PlannedMove
+from fleet.records.units import Relief
 from fleet.scheduling import impairments, placement
 from fleet.scheduling._ties import WRITES_REPORTED_S
 from fleet.scheduling.criteria import FAILOVER, FIRST_START
@@ -30,6 +31,7 @@ from fleet.unitfile.draft import MachineSpecifiers
 from fleet.unitfile.spec import UnitSpec
 
 from . import pauses, sidecars
+from ._reliefs import describe_relief, recent_failure, starts_first
 from .decisions import Pass, Reason
 from .movable import move_along
 from .relations import awaited_job
@@ -93,10 +95,15 @@ def evict(turn: Pass, request: Eviction) -> Stay | None:
     unit = request.spec.name.full
     if (request.machine, unit) not in turn.view.places:
         return None  # It has left with another user of its volumes.
-    if request.urgency is Urgency.FORCED:
+    relief = turn.view.machine_of_relief(unit)
+    if relief == request.machine:
+        turn.remove(unit, relief)  # The old instance still serves.
+        return None
+    is_relieved = bool(relief) or unit in turn.relieved
+    if request.urgency is Urgency.FORCED or (is_relieved and request.urgency is Urgency.RESCUE):
         _begin(turn, request, "")
         return None
-    stay = _move(turn, request)
+    stay = Stay(describe_relief(turn.view, unit), is_brief=True) if is_relieved else _move(turn, request)
     if stay is not None:
         turn.staying[unit] = stay.why
     return stay
@@ -132,7 +139,23 @@ def _move(turn: Pass, request: Eviction) -> Stay | None:
     if request.urgency is Urgency.OPTIONAL and request.drain is None:
         if stay := _await_images(turn, request, target):
             return stay
+    if request.urgency is Urgency.OPTIONAL and starts_first(view, spec, request.machine):
+        return _relieve(turn, request, target)
     _begin(turn, request, target)
+    return None
+
+
+def _relieve(turn: Pass, request: Eviction, target: str) -> Stay | None:
+    """Begin a move by starting the unit on its next machine. ``follow_reliefs`` stops it here when that works."""
+    view = turn.view
+    unit = request.spec.name.full
+    if view.states(unit).keys() - {request.machine}:
+        return Stay("an instance on another machine is still stopping", is_brief=True)
+    if request.drain is None and (why := recent_failure(view, unit)):
+        return Stay(why)
+    turn.place(unit, target, relief=Relief(request.machine, round(view.now, 3), request.why, request.reason))
+    turn.relieved.add(unit)
+    turn.waiting.add(unit)
     return None
 
 
@@ -175,6 +198,8 @@ def _awaited_turn(turn: Pass, request: Eviction, spec: UnitSpec) -> str:
             return "the floating address leaves its machine first"
         if writable_owners(spec) and abs(view.now - drain.since) < WRITES_REPORTED_S:
             return "its machine is checking whether it has written to a file"
+    if request.urgency is Urgency.OPTIONAL and view.units[spec.name.full].previous is not None:
+        return "its new version is on trial"
     if request.urgency is Urgency.OPTIONAL and pauses.awaits_chain(view, spec.name.full, turn.paused):
         return "another service on its chain of dependencies is moving"
     return too_many_down(view, spec.name.full)

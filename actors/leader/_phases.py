@@ -6,6 +6,7 @@ from fleet.records import MACHINES, REBALANCE, MachineRecord
 from fleet.version import KEEPS_VOLUMES, lacking
 
 from ._arrivals import follow_moves
+from ._reliefs import follow_reliefs
 from ._trials import end_trials
 from .clearances import Clearances, divert_jobs
 from .decisions import Pass
@@ -49,7 +50,10 @@ class Phases:
         create_volumes(turn)
         keep_data(turn)
         record_host_names(turn)
+
+        # Stop the old instances of services whose new ones work.
         end_trials(turn)
+        follow_reliefs(turn)
 
         # Tell updaters whether their machines can be drained, and whether the services that have left work.
         self._clearances.review(turn, now)

@@ -25,6 +25,8 @@ def end_trials(turn: Pass) -> None:
     """
     view = turn.view
     for machine, unit, _ in view.places_of(unit for unit in turn.units if is_on_trial(view, unit)):
+        if machine == view.machine_of_relief(unit):
+            continue  # That is about to be removed.
         record = view.units[unit]
         state = view.states(unit).get(machine)
         if is_older(view.version(machine), STARTS_FIRST):

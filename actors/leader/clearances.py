@@ -84,7 +84,8 @@ class Clearances:
 
         test = self._tests.setdefault(machine, SecondTest())
         services = [unit for unit, file_hash in clearance.services.items() if _is_wanted(view, unit, file_hash)]
-        arrivals = [describe_arrival(view, unit) for unit in services if _has_left(view, unit, machine)]
+        tested = [unit for unit in services if _has_left(view, unit, machine) or view.machine_of_relief(unit)]
+        arrivals = [describe_arrival(view, unit) for unit in tested]
         passed = test.observe(arrivals, now)
         if _is_companion_leaving(view, machine, services, arrivals):
             test.await_departure(now)

@@ -17,7 +17,7 @@ from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.ingress.pauses import PAUSES
 from fleet.records import ALIVE, PLACES, STATES, Move, PlaceRecord, PlannedMove, key_of
-from fleet.records.units import Sequel
+from fleet.records.units import Relief, Sequel
 
 from . import pauses
 from .inventory import LOST
@@ -111,6 +111,8 @@ class Pass:
         self.rehomed: set[str] = set()
         #: units that were asked to leave their machines and stay, and why
         self.staying: dict[str, str] = {}
+        #: the units that it has started on their next machines, while they still run
+        self.relieved: set[str] = set()
         #: the moves of those that wait for an image outside a drain
         self.awaiting_images: dict[str, PlannedMove] = {}
         #: the running jobs, once a guard has needed them
@@ -189,7 +191,14 @@ class Pass:
         is_unchanged = commands.modified_at(key, self.view.places[machine, unit].mod)
         self.steps.add([is_unchanged, *conditions], [commands.delete(key), *more])
 
-    def place(self, unit: str, machine: str, instead_of: list[str] | None = None, chosen_by: str = "") -> None:
+    def place(
+        self,
+        unit: str,
+        machine: str,
+        instead_of: list[str] | None = None,
+        chosen_by: str = "",
+        relief: Relief | None = None,
+    ) -> None:
         """Place a unit; ``instead_of``: lost machines, on which it must have no state any more."""
         view = self.view
         key = key_of(PLACES, machine, unit)
@@ -200,7 +209,9 @@ class Pass:
             *view.data_guards(unit, machine),
             *view.kind_guards(unit),
         ]
-        changes: list[Operation] = [commands.put(key, place_value(view, unit, machine, chosen_by=chosen_by))]
+        changes: list[Operation] = [
+            commands.put(key, place_value(view, unit, machine, chosen_by=chosen_by, relief=relief))
+        ]
         for lost in instead_of or ():
             old = key_of(PLACES, lost, unit)
             conditions.append(commands.modified_at(old, view.places[lost, unit].mod))

@@ -115,7 +115,8 @@ def drain(turn: Pass) -> None:
         specs = [view.specs[unit] for unit in movable]
         for spec in sorted(specs, key=lambda spec: bool(homes.block_volumes(spec, here))):  # As ``Trial`` forecasts it.
             # An updater before 0.8.0 drops ``images`` when it writes.
-            is_due = is_late and not (order.by is not None and awaits_image(spec, order))
+            is_awaited = awaits_image(spec, order) or bool(view.machine_of_relief(spec.name.full))
+            is_due = is_late and not (order.by is not None and is_awaited)
             # A finished job must not begin its next run on a machine from which its volumes are about to be copied.
             is_finished = order.retires is True and spec.is_job and view.job_end(spec.name.full) is not None
             urgency = Urgency.FORCED if is_due or is_finished else Urgency.OPTIONAL

@@ -40,6 +40,9 @@ def begin(view: View, unit: str, machine: str) -> list[Operation]:
         return []
     if view.placements.volumes.fixed(spec) and not _is_being_copied(view, spec):
         return []  # It only stops.
+    relief = view.states(unit).get(view.machine_of_relief(unit))
+    if relief is not None and relief.is_well(state.run_id):
+        return []
     if _is_served(view, (other for other in _instances(view, spec) if other != unit)):
         return []
     clients = _routed_clients(view, unit)

@@ -85,7 +85,7 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             continue
         places = sorted(view.placed.get(unit, ()))
         alive = [machine for machine in places if machine in view.alive]
-        for machine in alive[1:]:  # it was a global unit
+        for machine in alive[1:] if not view.machine_of_relief(unit) else ():  # it was a global unit
             evict(turn, Eviction(spec, machine, Urgency.FORCED, "it runs once from now on", "constraint"))
         if alive:
             continue

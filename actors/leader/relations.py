@@ -7,10 +7,12 @@ from msgspec.structs import replace
 from brain.store import Item
 from fleet.apps.backups.tasks import is_backup
 from fleet.records import MOVES, Desired, PlaceRecord
+from fleet.records.units import Relief
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
 from fleet.scheduling.start_order import Instance
 from fleet.unitfile.spec import UnitSpec
+from fleet.updates.second_test import STEADY_S
 from fleet.volumes import partitions
 from fleet.volumes.writes import beyond, written, written_by
 
@@ -33,13 +35,22 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
         machines = {near}
         states = {machine: state for machine, state in states.items() if machine == near}
         wanted = wanted.on(near)
+    elif len(states) > 1 and spec is not None and not spec.is_global:  # One instance may be relieving the other.
+        working = {machine: state for machine, state in states.items() if state.is_well(wanted.run_id)}
+        states = {machine: state for machine, state in working.items() if machine in machines} or states
     places = [PlaceRecord.load(view.places[machine, unit].value) for machine in machines]
     is_released = any(place.launched and place.run_id == wanted.run_id for place in places)
     return dependencies.phase(wanted, is_released, states.values())
 
 
-def place_value(view: View, unit: str, machine: str, item: Item | None = None, chosen_by: str = "") -> bytes:
-    """The value of a unit's placement on a machine; ``item`` is the stored one, whose ``chosen_by`` is kept."""
+def place_value(
+    view: View, unit: str, machine: str, item: Item | None = None, chosen_by: str = "", relief: Relief | None = None
+) -> bytes:
+    """The value of a unit's placement on a machine; ``item`` is the stored one, which has the last two arguments."""
+    if item is not None:
+        stored = PlaceRecord.load(item.value)
+        chosen_by = stored.chosen_by
+        relief = stored.relief if stored.relief and stored.relief.source in view.placed.get(unit, ()) else None
     wanted = view.units[unit].on(machine)
     spec = view.specs.get(unit)
     hold = None
@@ -94,12 +105,13 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None, c
         mounts=mounts,
         follows_storage=follows_storage,
         awaits_stop=hold is not None and hold.awaits_stop,
-        chosen_by=chosen_by if item is None else PlaceRecord.load(item.value).chosen_by,
+        chosen_by=chosen_by,
         host_name=wanted.host_name,
         held_since=held_since,
         side=wanted.side,
-        trial=wanted.trial,
+        trial=wanted.trial if relief is None else STEADY_S,
         previous=wanted.previous if handover is None else None,
+        relief=relief,
     )
     return dumped(record)
 
@@ -152,12 +164,13 @@ def _restarts_forever(spec: UnitSpec) -> bool:
 
 
 def _has_run_elsewhere(view: View, unit: str, machine: str) -> bool:
-    """Whether the current run of a service had been allowed to start on a machine that it has lost or left."""
+    """Whether the current run of a service had been allowed to start on a machine that it has lost, or leaves."""
     run_id = view.units[unit].run_id
     if not view.specs[unit].is_service:
         return False
-    lost = (other for other in view.placed.get(unit, ()) if other != machine and other not in view.alive)
-    places = (PlaceRecord.load(view.places[other, unit].value) for other in lost)
+    others = (other for other in view.placed.get(unit, ()) if other != machine)
+    left = (other for other in others if other not in view.alive or unit not in view.globals)
+    places = (PlaceRecord.load(view.places[other, unit].value) for other in left)
     if any(place.launched and place.run_id == run_id for place in places):
         return True
     moves = moves_of(view.kept(MOVES, unit))

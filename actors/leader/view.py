@@ -27,6 +27,7 @@ from fleet.records import (
     JobEnd,
     Move,
     Orders,
+    PlaceRecord,
     StateRecord,
     UnitRecord,
     VolumeCopy,
@@ -35,6 +36,7 @@ from fleet.records import (
     name_in,
 )
 from fleet.records.units import Sequel
+from fleet.scheduling._relief import machine_of_relief
 from fleet.scheduling.availability import Availability
 from fleet.scheduling.members import keep
 from fleet.storage.cluster import CLUSTER
@@ -195,6 +197,13 @@ class View(ViewIndex):
         """(machine, unit, item) of each placement of these units, in order."""
         pairs = sorted((machine, unit) for unit in units for machine in self.placed.get(unit, ()))
         return [(machine, unit, self.places[machine, unit]) for machine, unit in pairs]
+
+    def machine_of_relief(self, unit: str) -> str:
+        """The machine on which a unit starts while it still runs on another; see ``_reliefs.py``."""
+        machines = self.placed.get(unit, ())
+        if len(machines) < 2 or unit in self.globals:
+            return ""
+        return machine_of_relief({machine: PlaceRecord.load(self.places[machine, unit].value) for machine in machines})
 
     def has_place(self, machine: str) -> bool:
         """Whether any unit is placed on a machine, apart from those that stay when it is lost."""

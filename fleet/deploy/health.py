@@ -140,7 +140,10 @@ def _judge_wanted_run(
             cause=Cause.PLACEMENT,
         )
         return Run(target, is_launched, is_placed=bool(places), is_troubled=is_refused and not places)
-    runs = [_on_machine(unit, wanted.on(machine), place, states.get(machine)) for machine, place in places.items()]
+    serving = {
+        machine: place for machine, place in places.items() if not (place.relief and place.relief.source in places)
+    }
+    runs = [_on_machine(unit, wanted.on(machine), place, states.get(machine)) for machine, place in serving.items()]
     # While a global unit is rolled out, only the machines that already have the new version count.
     updated = [run for run in runs if run.state.version != wanted.hash]
     return min(updated or runs, key=_worst_first)

@@ -46,6 +46,15 @@ class PreviousRun(Record, frozen=True):
     run: int
 
 
+class Relief(Record, frozen=True):
+    """Says that a placement is to replace the unit's placement on another machine, as soon as its run works."""
+
+    source: str  # the id of that machine
+    since: float  # in seconds since 1970
+    why: str  # as in the move that is recorded in the end, like the next field
+    cause: str
+
+
 class Trial(StrEnum):
     """How far a run has got that must stay ready for a while before the previous one is stopped."""
 
@@ -135,6 +144,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     side: int = 0  # as in the unit's record, like the next two fields
     trial: float | None = None
     previous: PreviousRun | None = None
+    relief: Relief | None = None
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""

@@ -13,9 +13,9 @@ from ..deploy import health
 from ..records import StateRecord, UnitRecord
 
 #: Seconds for which a service must stay healthy.
-_STEADY_S = 3.0
+STEADY_S = 3.0
 #: Seconds for which services may be broken after the last one has left.
-_BROKEN_S = 20.0
+BROKEN_S = 20.0
 #: Seconds for which they may be broken after one has become healthy. Its clients may notice only at their next start.
 _RECOVERY_S = 75.0
 #: Seconds that a service gets while it pulls its image, or is within the start period of its health check.
@@ -75,11 +75,11 @@ class SecondTest:
         for arrival in arrivals:
             if arrival.unit not in self._left:
                 self._left.add(arrival.unit)
-                self._note_progress(now, _BROKEN_S)
+                self._note_progress(now, BROKEN_S)
             if arrival.condition is Condition.HEALTHY:
                 run = (arrival.unit, arrival.machine, arrival.restarts)
                 healthy_since[run] = self._healthy_since.get(run, now)
-                if now - healthy_since[run] >= _STEADY_S:
+                if now - healthy_since[run] >= STEADY_S:
                     passed.append(arrival.unit)
                     self._note_progress(now, _RECOVERY_S)
         self._healthy_since = healthy_since
@@ -88,7 +88,7 @@ class SecondTest:
     def await_departure(self, now: float) -> None:
         """Delay the verdict for a service that is still stopping or being copied, since the others may need it."""
         if now - self._progress_at < _SLOW_START_S:
-            self._patient_until = max(self._patient_until, now + _BROKEN_S)
+            self._patient_until = max(self._patient_until, now + BROKEN_S)
 
     def failures(self, arrivals: Sequence[Arrival], now: float) -> list[Arrival]:
         """Return the services to blame, once waiting has no prospect. A broken one may need one that is starting."""

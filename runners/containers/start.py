@@ -31,6 +31,7 @@ from .networking import Connector
 from .one_off import Rendezvous
 from .preparation import Preparer
 from .record import (
+    CLUSTER,
     FENCED,
     GENERATION,
     MACHINE,
@@ -93,6 +94,7 @@ class ContainerStart:
         self._unit_labels = {**context.labels, UNIT: unit_of(unit)}
         self._invocation = record.invocation
         self._generation = str(record.notes.get("fence", ""))
+        self._is_on_trial = bool(record.notes.get("is_on_trial"))
         self._fenced = fenced
         self._rendezvous = rendezvous
         # Whether a request to create the container has gone unanswered, so that the engine may still be at it.
@@ -296,6 +298,8 @@ class ContainerStart:
         labels = container.labels
         if self._unit_labels.items() <= labels.items():
             return owner_of(container) != self._unit
+        if self._is_on_trial and all(labels.get(key) == self._unit_labels[key] for key in (CLUSTER, UNIT)):
+            return True  # The unit moves between machines that share an engine.
         owner = f"of unit {labels[UNIT]} of machine {labels.get(MACHINE, '?')}" if UNIT in labels else _UNMANAGED
         raise Refused(f"the name {name} is taken by a container {owner}", 0)
 

@@ -21,6 +21,8 @@ class ProcessLedger:
         self.kept: set[str] = set()  # units that may have a second copy now (OnPartition=keep)
         #: copies, by unit and machine, that a replacement may overlap: the storage keeps out a second writer
         self.following: set[tuple[str, str]] = set()
+        #: copies, likewise, that were started on trial, and so may run beside the one that they relieve
+        self.on_trial: set[tuple[str, str]] = set()
         #: whether the store lists a main process, by unit, machine and process id, as ready for traffic
         self.has_traffic: Callable[[str, str, int], bool] = lambda unit, machine, pid: False
         #: is told the unit and the machine of each main process that ends
@@ -30,8 +32,9 @@ class ProcessLedger:
         """A main process begins; a second one elsewhere is a violation."""
         self.starts += 1
         where = self.running.setdefault(unit, {})
-        is_exclusive = unit_of(unit) not in self.everywhere | self.kept
         copies = {(name, other) for name in local_names(unit_of(unit)) for other in self.running.get(name, ())}
+        may_overlap = not self.on_trial.isdisjoint({*copies, (unit, machine)})
+        is_exclusive = unit_of(unit) not in self.everywhere | self.kept and not may_overlap
         others = sorted(other for _, other in copies - self.following if other != machine) if is_exclusive else []
         self.world.note(f"{unit} starts on {machine} (fence {fence})")
         if others:
@@ -53,5 +56,6 @@ class ProcessLedger:
         self.world.note(f"{unit} ends on {machine}")
         self.running.get(unit, {}).pop(machine, None)
         self.following.discard((unit, machine))
+        self.on_trial.discard((unit, machine))
         if self.on_end is not None:
             self.on_end(unit, machine)

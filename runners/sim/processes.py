@@ -115,6 +115,8 @@ class _Shim:
         self.pid = self.workloads.next_pid
         self.main = KnownProcess(step, True, str(self.pid))
         self.was_fenced = False
+        if self.notes.get("is_on_trial") and not self.fenced:
+            self.workloads.ledger.on_trial.add((self.unit, self.workloads.machine.name))
         self.workloads.ledger.started(self.unit, self.workloads.machine.name, fence)
         self.emit(Started(step, True, self.pid, address=self.address))
         self.watch_lease()

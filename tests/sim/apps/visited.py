@@ -95,7 +95,7 @@ class Visited(Cluster):
         self._visit()
 
     def _note_start(self, shim: object, version: str) -> None:
-        fate = self.fate or self.fates.get(version, version)
+        fate = self.fate or self.fates.get(version) or version
         for other in self.runs if fate == "vandal" else ():
             other.is_broken = True
         run = Run(version, shim.workloads.machine.name, shim, shim.main, self.world.now, fate in ("sick", "vandal"))

@@ -53,6 +53,19 @@ def test_a_database_that_fails_on_the_canary_is_taken_back(estate: Estate, monke
     assert not estate.holders()
 
 
+def test_a_service_that_starts_first_is_never_stopped_for_a_bad_update(world: World, monkeypatch) -> None:
+    estate = Estate(world, agents=1)
+    text = f"{WEB}[X-Argosy]\nApplication=shop\nOnPartition=keep\nUpdate=order start-first\n"
+    estate.ask("app.deploy", name="shop", files=[{"name": "shop-web.container", "content": text}])
+    estate.wait(lambda: estate.ask("app.releases", name="shop")[-1]["ended"], 60)
+    estate.break_on_updated_machines(monkeypatch, "shop-web")
+    assert estate.where("shop-web") == "a1"
+    estate.update()
+    estate.wait(lambda: any("shop-web.service does not work on" in message.body for message in estate.notified), 240)
+    estate.world.run(30)
+    assert estate.where("shop-web") == "a1" and "-shop-web" not in estate.log() and "a1" not in estate.updated()
+
+
 @pytest.mark.parametrize("meanwhile", ["nothing", "election", "cancel", "blocker"])
 def test_a_fault_that_no_probe_sees_stops_at_one_machine(
     world: World, monkeypatch: pytest.MonkeyPatch, meanwhile: str

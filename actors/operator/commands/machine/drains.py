@@ -11,12 +11,13 @@ from fleet.conflicts import Kind, Request
 from fleet.records import ORDERS, VOLUMES, Drain, Orders, key_of
 from fleet.records.machines import DrainImages
 from fleet.scheduling import placement
+from fleet.scheduling._relief import has_failed, machine_of_relief
 from fleet.scheduling.placement import Placements
 from fleet.storage import homes
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles.report import some
 from fleet.unitfile.spec import UnitSpec
-from fleet.updates.second_test import Arrival, Condition, SecondTest
+from fleet.updates.second_test import Arrival, Condition, SecondTest, arrival_of
 from fleet.volumes import movable
 from kernel.errors import BadRequest, Failed
 
@@ -186,11 +187,27 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
             spec = view.state.units.get(unit)
             if spec is not None and spec.is_global:
                 last[unit] = _LEAVES_LAST
+            elif spec is not None and (target := machine_of_relief(call.fleet.placements_of(unit))):
+                if target != machine and (reason := _why_not_relieved(call.fleet, spec, unit, target)):
+                    stuck[unit] = reason
             elif missing := missing_secrets(call.fleet, unit, machine):
                 stuck[unit] = f"could not start again without the secret {some(missing)}"
             elif spec is not None and (reason := await _why_stuck(spec, unit, machine, view.state, pace)):
                 stuck[unit] = reason
     return stuck | last if stuck else {}
+
+
+def _why_not_relieved(fleet: FleetMirror, spec: UnitSpec, unit: str, target: str) -> str:
+    """Why the new instance of a unit is not expected to work on its next machine; empty if it is."""
+    place = fleet.placements_of(unit)[target]
+    wanted = fleet.unit(unit)
+    if wanted is None or place.relief is None:
+        return ""
+    arrival = arrival_of(unit, target, wanted, fleet.states_of(unit).get(target), spec.update.deadline)
+    if not has_failed(arrival, fleet.wall() - place.relief.since):
+        return ""
+    name = fleet.machine_name(target)
+    return f"keeps running, because its new instance on {name} does not work ({place.hold or arrival.reason})"
 
 
 async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements, pace: Pace) -> str:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from fleet.records import UNITS, key_of
+from fleet.scheduling._relief import machine_of_relief
 from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing, code_of
 
@@ -34,6 +35,10 @@ async def enter(call: Call, args: EnterArguments) -> dict[str, str]:
     if args.machine:
         only = fleet.find_machine(args.machine) if running else ""
         running = [machine for machine in running if machine == only]
+    elif len(running) > 1:  # It may be moving, and then the instance that serves is meant.
+        places = fleet.placements_of(unit)
+        serving = places.keys() - {machine_of_relief(places)}
+        running = [machine for machine in running if machine in serving] or running
     if not running:
         if not fleet.states_of(unit) and fleet.unit(unit) is None:
             raise Missing(f"unknown unit {unit}")
