@@ -101,6 +101,7 @@ WORKS: dict[str, Work] = {
     "traffic-floating": one_address.floating,
     "traffic-provider": open_tab.power_cuts,
     "traffic-reboots": one_address.reboots,
+    "traffic-drains": one_address.drains,
     "traffic-change": names.change,
     "traffic-dns": names.answers,
     "traffic-fleet": fleet.reach,

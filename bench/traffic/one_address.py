@@ -11,9 +11,11 @@ from functools import partial
 
 from cli.demo.lab.machine import Machine
 from fleet.ingress.listeners import READY_PATH
-from tests.real.network import clients
+from tests.real.network import clients, images
 from tests.real.network.site import Site
 
+from ..deploy.daily.rows import EXTRA_WAIT_S_MAX
+from ..deploy.daily.visitors import Visitors
 from ..lab import Lab, median
 from ..table import Row
 from ..waiting import until
@@ -34,6 +36,17 @@ listen site
   timeout server 1m
   option httpchk GET {READY_PATH}
   default-server check port 80 inter 1s fall 3 rise 2
+"""
+_SINGLE = f"""\
+[Container]
+Image={images.MUSL}
+Exec=sh -c "sleep 2; exec probe serve 80 web"
+HealthCmd=probe get 127.0.0.1 80
+[Service]
+Restart=always
+[X-Argosy]
+OnPartition=keep
+Route={HOST}
 """
 _FILES = {"web.container": web_file("%H", "[X-Fleet]\nGlobal=true\n")}
 
@@ -103,6 +116,49 @@ def reboots(lab: Lab) -> list[Row]:
     failed = len(load.failures)
     work, ours = f"{MACHINES} machines rebooted behind a balancer", f"{failed} of {len(load.answers) + failed:,} failed"
     return [Row(work, ours, goal="none", met=bool(load.answers) and not failed, note="; ".join(load.failures[:3]))]
+
+
+def drains(lab: Lab) -> list[Row]:
+    """The machine of a service's only instance is drained, three times in turn, in either order of start and stop."""
+    site = lab.shared(with_ingress)
+    site.ok("ingress", "enable", "--stop-notice", str(NOTICE_S))
+    config = site.client.disk / "balancer.cfg"
+    config.write_text(balancer_config(site.machines.values()))
+    folder = site.folder / "drained"
+    folder.mkdir()
+    (folder / "web.container").write_text(_SINGLE)
+    site.ok("--timeout", "120", "app", "deploy", str(folder))
+    tls = await_route(site)
+    seen = {}
+    with serving(site.client, "haproxy", "-db", "-f", str(config)):
+        for order in ("start-first", "stop-first"):
+            site.ok("app", "releases", folder.name, "--order", order)
+            until("the balancer", partial(_post, site, site.client.address, tls))
+            with Visitors(partial(_post, site, site.client.address, tls)) as visitors:
+                for _ in site.machines:
+                    _drain_host_of(site, folder.name, tls)
+            seen[order] = visitors.experience()
+    site.ok("app", "remove", folder.name)
+    ours = seen["start-first"]
+    return [
+        Row(
+            f"the machine of a web service is drained {MACHINES} times, behind a balancer",
+            str(ours),
+            f"stopping first: {seen['stop-first']}",
+            goal=f"none fails, or waits {EXTRA_WAIT_S_MAX:g} s longer than usual",
+            met=not ours.failures and ours.longest_wait_s < ours.usual_wait_s + EXTRA_WAIT_S_MAX,
+            note="; ".join([f"a request usually takes {ours.usual_wait_s:.3f} s", *ours.failures[:3]]),
+        )
+    ]
+
+
+def _drain_host_of(site: Site, application: str, tls: ssl.SSLContext) -> None:
+    (instance,) = site.json("app", "status", application)["instances"]
+    name = instance["machine"]
+    site.ok("--timeout", "120", "machine", "drain", name)
+    site.ok("machine", "undrain", name)
+    until("its ingress", partial(_post, site, site[int(name[1:])].address, tls))
+    time.sleep(NOTICE_S)  # the balancer uses it again
 
 
 def _reboot(site: Site, number: int, tls: ssl.SSLContext) -> None:

@@ -52,6 +52,9 @@ GUARANTEES = {
     "no visitor notices a release, even if it fails": (
         "real/apps/test_starting_first.py::test_no_visitor_notices_a_good_or_a_failed_release"
     ),
+    "no visitor notices a drain": (
+        "real/apps/test_starting_first.py::test_a_drain_keeps_the_old_container_until_the_new_one_works"
+    ),
     "a site is as available as under Compose": (
         "real/apps/availability/test_events.py::test_argosy_is_as_available_as_compose[crash]"
     ),
