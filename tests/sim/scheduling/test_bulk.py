@@ -155,7 +155,7 @@ def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: py
         stage.do("unit.start", "web@{1..12}")
         assert world.now - began < scheduler.UNCONFIRMED_S
 
-        monkeypatch.setattr(Machine, "_supervise", lambda machine, unit: None)
+        monkeypatch.setattr(Machine, "_assign", lambda machine, name, placement: None)
         stage.do("unit.start", "web@{13..24}", no_block=True)
         world.run(scheduler.UNCONFIRMED_S / 2)
         assert len(store.range(PLACES, prefix_end(PLACES))) == 12 + 4
@@ -171,7 +171,7 @@ def test_a_large_fleet_waits_longer_for_claims_until_a_machine_is_lost(monkeypat
         stage = Stage(world, 1, agents=2)
         stage.put(slow="[X-Fleet]\nMachineID=a1", web="[X-Fleet]\nMachineID=m1")
         agent = stage.fleet.machines[3]
-        monkeypatch.setattr(agent.host.machine.actor_inbox.actor, "_supervise", lambda unit: None)
+        monkeypatch.setattr(agent.host.machine.actor_inbox.actor, "_assign", lambda name, placement: None)
         stage.do("unit.start", "slow", no_block=True)
         world.run(0.5)
         stage.do("unit.start", "web", no_block=True)
@@ -189,7 +189,7 @@ def test_lost_units_overtake_a_large_deployment(monkeypatch) -> None:
         stage = Stage(world, 1, agents=2, a1=about, a2=about)
         stage.put(slow_="[X-Fleet]\nMachineID=m1", web="[X-Fleet]\nMachineMetadata=role=web")
         stage.do("unit.start", "web")
-        monkeypatch.setattr(stage.machine("m1").host.machine.actor_inbox.actor, "_supervise", lambda unit: None)
+        monkeypatch.setattr(stage.machine("m1").host.machine.actor_inbox.actor, "_assign", lambda name, placement: None)
         stage.do("unit.start", "slow@{1..20}", no_block=True)
         stage.machine(stage.where("web")).crash()
         stage.wait(lambda: stage.log().count("+web") == 2, 10)
@@ -200,7 +200,7 @@ def test_the_scheduler_does_not_wait_for_the_claim_of_a_destroyed_unit(monkeypat
     with World(1, Faults()) as world:
         stage = Stage(world, 1)
         stage.put(slow_="[X-Fleet]\nMachineID=m1", web="[X-Fleet]\nMachineID=m2")
-        monkeypatch.setattr(stage.machine("m1").host.machine.actor_inbox.actor, "_supervise", lambda unit: None)
+        monkeypatch.setattr(stage.machine("m1").host.machine.actor_inbox.actor, "_assign", lambda name, placement: None)
         for verb, unit in (("start", "slow@1"), ("destroy", "slow@1"), ("start", "slow@2"), ("start", "web")):
             stage.do(f"unit.{verb}", unit, no_block=True)
             world.run(0.3)
@@ -219,7 +219,7 @@ def test_few_machines_get_placements_at_a_time(monkeypatch: pytest.MonkeyPatch) 
         stage.do("unit.start", "web@{1..6}")
         assert world.now - began < scheduler.UNCONFIRMED_S
 
-        monkeypatch.setattr(Machine, "_supervise", lambda machine, unit: None)
+        monkeypatch.setattr(Machine, "_assign", lambda machine, name, placement: None)
         stage.do("unit.start", "web@{7..12}", no_block=True)
         world.run(scheduler.UNCONFIRMED_S / 2)
         assert len(store.range(PLACES, prefix_end(PLACES))) == 6 + 2
