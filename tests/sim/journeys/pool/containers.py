@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 
 import pytest
 
 from fleet.container.arguments import ContainerRun
-from fleet.files.layout import Found
+from fleet.files.layout import Done, Found
 from fleet.files.written import Written
+from fleet.records.machines import Devices
 from fleet.workloads import Empty, Event, Failed, HealthChanged, Inside, Process, Started
 from runners.sim.processes import SimContainers, SimHandle
 
@@ -57,7 +58,7 @@ class PoolContainers(Containers):
         self.loose_data: dict[str, str] = {}
         #: what has run without such data, or without that of its image's volume, since somebody last looked
         self.parted: list[str] = []
-        #: the machine with the private address, which is the first one that binds it
+        #: the machine with the private address, if a service needs that
         self.address_owner = ""
         #: the virtual seconds that the nightly job takes, and how many of its runs have begun and succeeded
         self.job_s = 1.0
@@ -78,7 +79,6 @@ class PoolContainers(Containers):
         def run_if_bound(handle: SimHandle, step: str, command: Process | Inside | ContainerRun) -> None:
             machine = handle._owner.machine.name
             if isinstance(command, ContainerRun) and PRIVATE_ADDRESS in str(command.create.get("HostConfig")):
-                self.address_owner = self.address_owner or machine
                 if machine != self.address_owner:
                     handle.report(Failed(step, True, f"bind {PRIVATE_ADDRESS}: cannot assign requested address"))
                     handle.report(Empty())
@@ -92,16 +92,28 @@ class PoolContainers(Containers):
                 report(handle, HealthChanged("starting"))
             return report(handle, event)
 
+        def has_copy(folders: SimFolders, owner: str) -> bool:
+            return owner == OFFICE and self.loose_data.get("wiki") == folders._machine.name
+
         def written(folders: SimFolders, owner: str, digests: Mapping[str, bytes], done: Found) -> None:
-            has_copy = owner == OFFICE and self.loose_data.get("wiki") == folders._machine.name
-            found = [Written(source, f"/written/{SETTINGS}", False) for source in digests if has_copy]
+            found = [Written(source, f"/written/{SETTINGS}", False) for source in digests if has_copy(folders, owner)]
             folders._machine.later(0.001, lambda: done(found, None))
+
+        def has_written(folders: SimFolders, owners: Mapping[str, str], done: Done) -> None:
+            is_found = any(has_copy(folders, owner) for owner in owners.values())
+            folders._machine.later(0.001, lambda: done(is_found, None))
+
+        def find_devices(port: SimContainers, done: Callable[[Devices | None], None]) -> None:
+            addresses = (PRIVATE_ADDRESS,) if port.workloads.machine.name == self.address_owner else ()
+            done(Devices(addresses=addresses) if self.address_owner else None)
 
         for machine in self._fleet.machines:
             machine.place.passes_check = partial(self._passes_now, machine.name)
         patch.setattr(SimHandle, "run", run_if_bound)
         patch.setattr(SimHandle, "report", report_checked)
         patch.setattr(SimFolders, "written", written)
+        patch.setattr(SimFolders, "has_written", has_written)
+        patch.setattr(SimContainers, "find_devices", find_devices)
         patch.setattr(SimContainers, "image_volumes", lambda _, unit: (ROWS,) if "-notes" in unit else ())
 
     def home_of(self, application: str, service: str, moves_data: bool) -> str:

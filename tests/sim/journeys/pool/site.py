@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
@@ -65,6 +66,8 @@ class PoolSite(Site):
             fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=_RAFT)
             # Otherwise an idle leader would take its slow ticks for overload, and hand over.
             self._patch.setattr("actors.replica.handover.LATE_S", 5 * _TICK_S)
+        if "bound port" in self._pool.traits:
+            self.containers.address_owner = Random(self._pool.seed).choice(self._pool.servers).name
         self._block_isolated_senders()
         self.registry = SimRegistry(pull_s=PULL_S)
         self.memory = Memory(self.world, self.servers, self.containers)

@@ -80,6 +80,7 @@ KNOWN = {
         [Drain(target="wiki")],
         Rule.CUSTODY,
         "office-wiki",
+        is_fixed=True,
     ),
     "a retirement leaves an unnamed volume behind": Known(
         "moves and verdicts",
@@ -119,6 +120,7 @@ KNOWN = {
         [Update()],
         Rule.PATCHING,
         "office-panel",
+        is_fixed=True,
     ),
     "a job that runs after the reboot counts as harm of the update": Known(
         "updates",
