@@ -178,10 +178,11 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         )
         return Run(target, is_launched)
     is_troubled = state.health == "failing" and not state.starting
-    has_failed = state.active == "failed"
-    is_healthy = state.is_well(wanted.run_id) and (
-        state.health == "passing" or state.is_over or not _has_check(unit, wanted)
-    )
+    is_on_trial = state.trial is Trial.RUNNING
+    # A run on trial has to stay up, so even a clean exit is a failure.
+    has_failed = state.active == "failed" or (is_on_trial and state.is_over)
+    passes_check = state.health == "passing" or state.is_over or not _has_check(unit, wanted)
+    is_healthy = state.is_well(wanted.run_id) and passes_check and not has_failed
     is_pending = not (is_healthy or has_failed or is_troubled or state.restarts)
     target = Target(
         version=wanted.hash,
@@ -193,7 +194,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         is_young=state.is_young,
         is_looping=not is_healthy and state.restarts >= LOOP_RESTARTS,
         cause=Cause.MACHINE if is_starved(unit, wanted, state) else state.blame,
-        is_on_trial=state.trial is Trial.RUNNING,
+        is_on_trial=is_on_trial,
     )
     return Run(
         state=target if is_launched else Target(wanted.hash, True),

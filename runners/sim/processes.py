@@ -146,13 +146,13 @@ class _Shim:
         if self.main is not None and workloads.world.now < workloads.stop_at:
             workloads.ledger.signalled(self.unit, workloads.machine.name, self.pid)
 
-    def end(self, number: int) -> None:
-        """The main process ends by a signal (0: it exits with status 1)."""
+    def end(self, number: int, status: int = 1) -> None:
+        """The main process ends by a signal. If its number is 0, the process exits with ``status``."""
         main = self.main
         self.main = None
         if main is not None:
             self.workloads.ledger.ended(self.unit, self.workloads.machine.name)
-            event = Ended(main.step, True, 0 if number else 1, number, fenced=self.was_fenced)
+            event = Ended(main.step, True, 0 if number else status, number, fenced=self.was_fenced)
             self.ends["main"] = event
             self.emit(event)
         self.emit(Empty())

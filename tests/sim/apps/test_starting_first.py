@@ -67,6 +67,32 @@ def test_a_failed_release_checks_the_container_that_it_returns_to(site: Visited)
     site.begin()
     output = site.release("vandal", 1)
     assert "the old release 1 fails too" in output
+    site.world.run(10)
+    assert site.yard.ask("unit.overlaps", {})["on_trial"] == [], "a downgrade would wait forever"
+
+
+@alone
+@pytest.mark.parametrize("verb", ["deploy", "restart"])
+def test_a_new_container_that_exits_without_an_error_has_failed(site: Visited, verb: str) -> None:
+    first = site.begin()
+    site.fate = "quits"
+    site.set_version("2")
+    site.run(1, verb)
+    assert site.settles_on("1") == [first]
+    site.fate = ""
+    site.release("3")
+    assert site.visits() == ["1", "3"]
+
+
+@alone
+def test_the_list_of_services_has_the_container_that_serves(site: Visited) -> None:
+    site.begin()
+    before = site.yard.ok("service", "list")
+    site.set_version("sick")
+    site.run(0, "deploy", "--no-block")
+    site.world.run(10)
+    assert len(site.alive()) == 2
+    assert "1/1" in before and site.yard.ok("service", "list") == before
 
 
 @alone

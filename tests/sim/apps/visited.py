@@ -56,8 +56,9 @@ class Run:
 class Visited(Cluster):
     """The variable VERSION decides what the program of ``web`` does.
 
-    ``exits`` ends at once, ``sick`` never works, ``brief`` ends two seconds after it has begun to work, and ``vandal``
-    never works and breaks the containers that run. Any other version works after :data:`START_S`.
+    ``exits`` fails at once, ``quits`` ends at once with the status 0, ``sick`` never works, ``brief`` ends two seconds
+    after it has begun to work, and ``vandal`` never works and breaks the containers that run. Any other version works
+    after :data:`START_S`.
     """
 
     def __init__(self, yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -100,10 +101,10 @@ class Visited(Cluster):
             other.is_broken = True
         run = Run(version, shim.workloads.machine.name, shim, shim.main, self.world.now, fate in ("sick", "vandal"))
         self.runs.append(run)
-        lifetime = {"exits": 0.3, "brief": START_S + 2}.get(fate)
+        lifetime = {"exits": 0.3, "quits": 0.3, "brief": START_S + 2}.get(fate)
         self.most_alive = max(self.most_alive, len(self.alive()))
         if lifetime is not None:
-            self.world.call_later(lifetime, lambda: run.is_alive and shim.end(0))
+            self.world.call_later(lifetime, lambda: run.is_alive and shim.end(0, status=int(fate != "quits")))
 
     def _works(self, run: Run) -> bool:
         return run.is_alive and not run.is_broken and self.world.now >= run.began + START_S
