@@ -190,7 +190,7 @@ def _page() -> type[UnitPage]:
 
 
 class Overlaps(Struct):
-    """The first units that are on trial, and the first that run on side 1. Hosts before 0.9.0 know neither."""
+    """The first units that have two runs, and the first that run on side 1. Hosts before 0.9.0 know neither."""
 
     on_trial: list[str]
     on_other_side: list[str]

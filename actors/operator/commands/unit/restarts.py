@@ -67,7 +67,7 @@ async def list_overlaps(call: Call, _: Arguments) -> Overlaps:
     for key, item in list(call.fleet.items(UNITS).items()):
         await pace.count()
         record = UnitRecord.load(item.value)
-        if record.trial is not None and len(found.on_trial) < PAGE_MAX:
+        if record.previous is not None and len(found.on_trial) < PAGE_MAX:
             found.on_trial.append(name_in(UNITS, key))
         if record.side and record.desired is Desired.LAUNCHED and len(found.on_other_side) < PAGE_MAX:
             found.on_other_side.append(name_in(UNITS, key))
