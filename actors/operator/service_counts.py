@@ -8,6 +8,7 @@ from enum import Enum, auto
 
 from brain.store import Item
 from fleet.cluster.stalls import STALLS
+from fleet.deploy import _overlap
 from fleet.network.services import is_service
 from fleet.records import STATES, UNITS, StateRecord, key_of, name_in
 from fleet.scheduling.edges import Edges
@@ -24,6 +25,11 @@ class Counted(Enum):
     UNITS = auto()
     INSTANCES = auto()
     HEALTHY = auto()
+
+
+def serving_states(fleet: FleetMirror, unit: str) -> dict[str, StateRecord]:
+    """Return a unit's states by machine. Of two runs that overlap, it is the one that gets the traffic."""
+    return {machine: _overlap.in_front(state) for machine, state in fleet.states_of(unit).items()}
 
 
 def instance_state(state: StateRecord) -> str:
@@ -99,7 +105,7 @@ class ServiceCounts:
         if spec is None or not is_service(spec):
             return
         yield spec.service, Counted.UNITS
-        for machine, state in self._fleet.states_of(unit).items():
+        for machine, state in serving_states(self._fleet, unit).items():
             service = state.endpoint.service if state.endpoint is not None else spec.service
             yield service, Counted.INSTANCES
             if instance_state(state) == "healthy" and not self._fleet.is_stalled(machine):

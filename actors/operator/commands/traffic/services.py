@@ -16,7 +16,7 @@ from kernel.host_port import join_host_port
 from ....pace import Pace
 from ...call import Call
 from ...fleet_mirror import CHECK_S, FleetMirror
-from ...service_counts import Counted, ServiceCounts, instance_state
+from ...service_counts import Counted, ServiceCounts, instance_state, serving_states
 from ...verbs.service import ListArguments
 
 
@@ -79,7 +79,7 @@ def _endpoints(fleet: FleetMirror, service: str, unit: str, containers: IPv4Netw
         return []
     rows = [
         _row(fleet, machine, state, containers)
-        for machine, state in fleet.states_of(unit).items()
+        for machine, state in serving_states(fleet, unit).items()
         if (state.endpoint or spec).service == service
     ]
     return sorted(rows, key=lambda row: row.machine)
