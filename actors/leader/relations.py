@@ -39,7 +39,9 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
         working = {machine: state for machine, state in states.items() if state.is_well(wanted.run_id)}
         states = {machine: state for machine, state in working.items() if machine in machines} or states
     places = [PlaceRecord.load(view.places[machine, unit].value) for machine in machines]
-    is_released = any(place.launched and place.run_id == wanted.run_id for place in places)
+    if len(places) == 1 and places[0].is_kept and wanted.desired is Desired.LAUNCHED:
+        wanted = replace(wanted, hash=places[0].hash, run=places[0].run)  # Others can rely on the run that goes on.
+    is_released = any(place.releases(wanted.run_id) for place in places)
     return dependencies.phase(wanted, is_released, states.values())
 
 
@@ -57,21 +59,18 @@ def place_value(
     end = view.job_end(unit)
     is_skipped = end is not None and not end.machine
     if view.dependencies.is_involved(unit) and not is_skipped:
-        if item is not None and must_linger(view, unit, item, machine):
-            if _may_withdraw(view, unit, machine):
-                return replace(PlaceRecord.load(item.value), withdraws=True).dump()
-            return item.value
+        place = PlaceRecord.load(item.value) if item is not None else None
+        is_released = place is not None and place.releases(wanted.run_id)
         if wanted.desired is Desired.LAUNCHED:
-            place = PlaceRecord.load(item.value) if item is not None else None
-            is_released = place is not None and place.launched and place.run_id == wanted.run_id
-            graph = view.dependencies.graph_of(unit)
-            check = graph.may_stay if is_released else graph.may_start
-            hold = check(unit, lambda other: phase_of(view, other, machine))
-            if hold is None and not is_released:
-                hold = _start_hold(view, unit, machine)
-                if hold is not None:
-                    view.dependencies.note_awaiting(unit)
-            if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
+            hold = _dependency_hold(view, unit, machine, is_released)
+        if item is not None and place is not None:
+            if hold is not None and not is_released and _outlasts(view, unit, machine, place, hold):
+                return replace(place, hold=hold.reason, blocked=hold.blocked).dump()
+            if must_linger(view, unit, item, machine):
+                withdraws = place.withdraws or _may_withdraw(view, unit, machine)
+                lingering = replace(place, hold=None, blocked=None, withdraws=withdraws)
+                return item.value if lingering == place else lingering.dump()
+            if is_released and hold is not None and sidecars.must_wait(view, unit, machine):
                 return item.value
     held_since = 0.0
     if view.departures.orders and hold is None and wanted.desired is Desired.LAUNCHED:
@@ -114,6 +113,28 @@ def place_value(
         relief=relief,
     )
     return dumped(record)
+
+
+def _dependency_hold(view: View, unit: str, machine: str, is_released: bool) -> Hold | None:
+    """Return why the wanted run of a unit may not start, or may not stay up if it has been allowed to start."""
+    graph = view.dependencies.graph_of(unit)
+    check = graph.may_stay if is_released else graph.may_start
+    hold = check(unit, lambda other: phase_of(view, other, machine))
+    if hold is None and not is_released:
+        hold = _start_hold(view, unit, machine)
+        if hold is not None:
+            view.dependencies.note_awaiting(unit)
+    return hold
+
+
+def _outlasts(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hold) -> bool:
+    """Return whether a service that stops first keeps its working run for as long as its next run is held back."""
+    if hold.needs_stop or not place.launched or place.withdraws or view.units[unit].previous is not None:
+        return False
+    state = view.states(unit).get(machine)
+    if view.specs[unit].type == "oneshot" or state is None or state.is_over or not state.is_well(place.run_id):
+        return False
+    return view.dependencies.graph_of(unit).may_stay(unit, lambda other: phase_of(view, other, machine)) is None
 
 
 def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...], item: Item | None) -> Hold | None:
@@ -250,8 +271,10 @@ def _is_stopping(view: View, unit: str) -> bool:
     for machine, state in view.states(unit).items():
         if not state.is_busy:
             continue
-        place = view.places.get((machine, unit))
-        is_held = place is None or not PlaceRecord.load(place.value).launched
-        if is_held or wanted.desired is not Desired.LAUNCHED or state.run_id != wanted.on(machine).run_id:
+        item = view.places.get((machine, unit))
+        place = PlaceRecord.load(item.value) if item is not None else None
+        if place is None or not place.launched or wanted.desired is not Desired.LAUNCHED:
+            return True
+        if state.run_id != wanted.on(machine).run_id and not place.is_kept:
             return True
     return False

@@ -97,7 +97,7 @@ def judge(
         run_id = wanted.on(machine).run_id
         is_old = place is None or state.run_id != run_id
         # The scheduler keeps the old placement while the units that depend on this one stop first.
-        lingers = place is not None and place.run_id != run_id and state.is_busy
+        lingers = place is not None and place.run_id != run_id and state.is_busy and not place.is_kept
         if is_old and (state.active == "deactivating" or lingers):
             return replace(run, state=_awaiting_stop(run.state, state))
     return run
@@ -158,7 +158,7 @@ def _on_machine(unit: str, wanted: UnitRecord, place: PlaceRecord, state: StateR
     """Judge a unit on one machine. If the scheduler has not yet let this run start there, its state is ignored."""
     if wanted.desired is not Desired.LAUNCHED or (place.launched and place.run_id == wanted.run_id):
         return of_state(unit, wanted, state)
-    if place.hold and place.run_id == wanted.run_id:
+    if place.hold and (place.is_kept or place.run_id == wanted.run_id):
         target = Target(
             wanted.hash, False, reason=place.hold, is_pending=not place.blocked, awaits_stop=place.awaits_stop
         )

@@ -130,7 +130,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     launched: bool
     run: int = field(default=0, name="restarts")
     on_partition: str | None = None  # "keep": it runs on while the machine holds no lease
-    hold: str | None = None  # why it may not start yet
+    hold: str | None = None  # why it may not start yet; with ``launched``, why its next run may not
     blocked: bool | None = None  # whether waiting does not help; stored with ``hold``
     withdraws: bool = False  # it leaves the traffic, but runs on until the units after it have stopped
     writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writes.py``
@@ -160,6 +160,17 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     def run_id(self) -> RunId:
         """The start that the machine is to carry out."""
         return RunId(self.hash, self.run)
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether this run goes on only because the next one has to wait."""
+        return self.launched and self.hold is not None
+
+    def releases(self, run_id: RunId) -> bool:
+        """Return whether a run has been allowed to start, on either side."""
+        previous = self.previous
+        is_previous = previous is not None and RunId(previous.hash, previous.run) == run_id
+        return is_previous or (self.launched and self.run_id == run_id)
 
 
 class Run(Record, frozen=True, array_like=True):

@@ -69,7 +69,7 @@ class Composed(Shop):
         if fails:
             self.stage.wait(lambda: fails in self.started)
             self.stage.end(f"shop-{fails}")
-        return str(self.ended()["reason"])
+        return str(self.ended(400)["reason"])
 
     def after(self, verb: str, *units: str) -> list[str]:
         """What a command starts."""
