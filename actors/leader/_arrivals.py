@@ -57,10 +57,13 @@ def describe_arrival(view: View, unit: str) -> Arrival:
     return arrival_of(unit, machine, view.units[unit], view.states(unit).get(machine), limit_s)
 
 
-def arrivals_from(view: View, machine: str) -> list[Arrival]:
-    """Describe the services that worked on a machine, and have yet to prove that they work after leaving it."""
-    return [
-        describe_arrival(view, unit)
-        for unit, move in sorted(view.placements.ties.open_moves.items())
-        if move.home == machine and move.sequel is not Sequel.DATA and unit in view.specs
-    ]
+def arrivals_from(view: View, machine: str, since: float) -> list[Arrival]:
+    """Describe the services that worked on a machine, and have yet to prove that they work on their next ones.
+
+    A service that was stopped before ``since``, and has found no machine, is not moving.
+    """
+    units = {unit for unit in view.by_machine.get(machine, ()) if view.machine_of_relief(unit) not in ("", machine)}
+    for unit, move in view.placements.ties.open_moves.items():
+        if move.home == machine and move.sequel is not Sequel.DATA and (move.time >= since or view.placed.get(unit)):
+            units.add(unit)
+    return [describe_arrival(view, unit) for unit in sorted(units) if unit in view.specs]

@@ -62,6 +62,8 @@ class Arrivals:
     """Ask the local scheduler how the services are doing that have left a machine, and do not work for sure yet."""
 
     machine: str
+    #: The Unix time at which its drain began.
+    since: float
 
 
 class ViewKeeper(LeaderActor):
@@ -166,4 +168,4 @@ class ViewKeeper(LeaderActor):
         """Reply with the services that are on trial, or with None while the view is being loaded."""
         if self._view is None or self._is_reading:
             return None
-        return arrivals_from(self._view, message.machine)
+        return arrivals_from(self._view, message.machine, message.since)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 import click
 
 from actors.operator.verbs import machine as machine_verbs
@@ -10,6 +12,7 @@ from fleet.figures.values import Disk
 from fleet.unitfile import syntax
 from fleet.version import UNNAMED, is_older
 
+from ..following import deadline_of
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
@@ -21,6 +24,8 @@ from .options import answers, lists, no_block_option, pass_session
 
 #: Units of a removed machine that the warning names.
 _UNITS_NAMED_MAX = 20
+#: Seconds by which starting services may prolong a drain, unless the user has given a timeout.
+_STARTS_S = 900.0
 
 
 def _more_commands() -> list[click.Command]:
@@ -219,12 +224,16 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
     except ValueError as error:
         die(f"--deadline: {error}", USAGE)
     warn_of_outages(session, f"the deadline in {deadline}", machine=name)
-    reply = session.fetch_reply(
-        machine_verbs.DRAIN.query(
-            machine=name, deadline_s=seconds, reason=reason, no_block=no_block, within=session.timeout
-        ),
-        session.timeout + 5,
+    starts_s = _STARTS_S if math.isinf(deadline_of(session)) and not no_block else 0.0
+    query = machine_verbs.DRAIN.query(
+        machine=name,
+        deadline_s=seconds,
+        reason=reason,
+        no_block=no_block,
+        within=session.timeout,
+        starts_within=starts_s,
     )
+    reply = session.fetch_reply(query, session.timeout + starts_s + 5)
     drained = reply.value
     state = f"draining; {len(drained.left)} units are about to leave" if drained.left else "drained"
     hint = f"'argosy machine undrain {name}' uses it again"

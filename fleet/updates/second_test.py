@@ -81,9 +81,13 @@ class SecondTest:
                 healthy_since[run] = self._healthy_since.get(run, now)
                 if now - healthy_since[run] >= STEADY_S:
                     passed.append(arrival.unit)
-                    self._note_progress(now, _RECOVERY_S)
+                    self.note_pass(now)
         self._healthy_since = healthy_since
         return passed
+
+    def note_pass(self, now: float) -> None:
+        """Give the broken services time to notice that another one works again."""
+        self._note_progress(now, _RECOVERY_S)
 
     def await_departure(self, now: float) -> None:
         """Delay the verdict for a service that is still stopping or being copied, since the others may need it."""

@@ -25,12 +25,14 @@ class DrainArguments(MachineArguments, frozen=True):
     """``deadline_s``: when the remaining units are stopped, even if they can run nowhere else.
 
     ``within``: seconds to wait until the machine is empty; ``no_block``: do not wait.
+    ``starts_within``: further seconds to wait, for as long as services are starting on their next machines.
     """
 
     deadline_s: float = DRAIN_DEADLINE_S
     reason: str = ""
     within: float = 60.0
     no_block: bool = False
+    starts_within: float = 0.0
 
 
 class EndGraceArguments(MachineArguments, frozen=True):

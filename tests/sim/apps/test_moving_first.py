@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from .visited import NOTHING, START_S, UNIT, Visited, site
+from fleet.container.arguments import ContainerRun
+from fleet.workloads import HealthChanged
+from runners.sim.processes import SimHandle
+
+from .visited import CHECK, NOTHING, START_S, UNIT, Visited, site
 
 __all__ = ["site"]
 
@@ -47,6 +51,32 @@ def test_the_old_instance_serves_until_the_deadline_if_the_new_one_fails(site: V
     site.world.run(25)
     assert old.is_alive
     site.yard.wait(lambda: not old.is_alive, 15)
+
+
+def test_a_new_instance_is_not_blamed_while_its_database_moves(site: Visited, monkeypatch: pytest.MonkeyPatch) -> None:
+    run = SimHandle.run
+
+    def become_healthy(shim: object) -> None:
+        site.fate = ""
+        shim.emit(HealthChanged("healthy"))
+
+    def run_database(handle: SimHandle, step: str, command: object) -> None:
+        run(handle, step, command)
+        if isinstance(command, ContainerRun) and handle._unit == "shop-xdb.service":
+            site.world.call_later(30 if site.fate else 1, lambda: become_healthy(handle._shim))
+
+    monkeypatch.setattr(SimHandle, "run", run_database)
+    for name in ("m1", "m3"):
+        site.yard.ok("machine", "drain", name)
+    needs = {"xdb": {"condition": "service_healthy"}}  # By its name, it moves after the web service.
+    web = {"environment": {"VERSION": "1"}, "expose": [80], "depends_on": needs, "restart": "always"}
+    site.write(web=web, xdb={"healthcheck": CHECK})
+    site.run(0, "deploy", "--route", "web=shop.test")
+    for name in ("m1", "m3"):
+        site.yard.ok("machine", "undrain", name)
+    site.fate = "exits"
+    site.yard.ok("machine", "drain", "m2")
+    assert len(site.runs) > 2 and [run.machine != "m2" for run in site.alive()] == [True]
 
 
 def test_a_repeated_drain_tries_again(site: Visited) -> None:

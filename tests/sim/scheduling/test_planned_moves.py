@@ -118,6 +118,70 @@ def test_a_service_that_fails_on_its_next_machine_fails_the_drain_and_returns(
     assert not shop.started
 
 
+def deploy_on_m2(estate: Estate, shop: Composed, services: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Deploy services whose later starts wait for Docker's default interval of health checks."""
+    for name in ("m1", "m3"):
+        estate.ask("machine.drain", machine=name)
+    assert not shop.up(services)
+    for name in ("m1", "m3"):
+        estate.ask("machine.undrain", machine=name)
+    shop.check_s = 30.0
+    shop.started.clear()
+    run = SimHandle.run
+
+    def run_unchecked(handle: SimHandle, step: str, command: Any) -> None:
+        if isinstance(command, ContainerRun) and "Healthcheck" in command.create:
+            handle._shim.emit(HealthChanged("starting"))
+        run(handle, step, command)
+
+    monkeypatch.setattr(SimHandle, "run", run_unchecked)
+
+
+def test_a_drain_outlasts_the_default_timeout_while_services_start(
+    estate: Estate, shop: Composed, shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    once = CHECKED | {"restart": "no"}
+    deploy_on_m2(estate, shop, {"db": once, "api": once | {"depends_on": {"db": HEALTHY}}}, monkeypatch)
+    shell.ok("machine", "drain", "m2")
+    assert shop.started == ["db", "db healthy", "api", "api healthy"]
+
+
+def test_a_caller_with_a_timeout_is_only_warned_of_a_service_that_is_starting(
+    estate: Estate, shop: Composed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    deploy_on_m2(estate, shop, {"db": CHECKED}, monkeypatch)
+    warnings = estate.ask("machine.drain", machine="m2", within=5.0)["warnings"]
+    assert any("not healthy yet: shop-db.service on m" in warning for warning in warnings)
+
+
+def test_a_drain_does_not_blame_a_service_that_exits_until_its_database_is_back(
+    estate: Estate, shop: Composed, shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    deploy_on_m2(estate, shop, {"db": CHECKED, "api": ALWAYS | {"depends_on": {"db": HEALTHY}}}, monkeypatch)
+    run = SimHandle.run
+
+    def run_or_exit(handle: SimHandle, step: str, command: Any) -> None:
+        run(handle, step, command)
+        shim = handle._shim
+        if isinstance(command, ContainerRun) and shim.unit == "shop-api.service" and "db healthy" not in shop.started:
+            main = shim.main
+            estate.world.call_later(0.5, lambda: exit_with(1, shim, main))
+
+    monkeypatch.setattr(SimHandle, "run", run_or_exit)
+    shell.ok("machine", "drain", "m2")
+    assert shop.started[-2:] == ["db healthy", "api"]
+
+
+def test_a_repeated_drain_does_not_wait_for_what_a_deadline_has_stopped(estate: Estate, shell: Shell) -> None:
+    estate.run_containers(db="[Container]\nImage=box:1\nVolume=data:/data\n")
+    estate.world.run(2)
+    home = estate.where("db")
+    shell.ok("machine", "drain", home, "--deadline", "1s")
+    began = estate.world.now
+    shell.ok("machine", "drain", home)
+    assert estate.world.now < began + 5
+
+
 @pytest.fixture
 def addresses(monkeypatch: pytest.MonkeyPatch) -> dict[str, tuple[str, ...]]:
     """The addresses of each machine."""

@@ -11,18 +11,17 @@ from fleet.conflicts import Kind, Request
 from fleet.records import ORDERS, VOLUMES, Drain, Orders, key_of
 from fleet.records.machines import DrainImages
 from fleet.scheduling import placement
-from fleet.scheduling._relief import has_failed, machine_of_relief
+from fleet.scheduling._relief import machine_of_relief
 from fleet.scheduling.placement import Placements
 from fleet.storage import homes
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles.report import some
 from fleet.unitfile.spec import UnitSpec
-from fleet.updates.second_test import Arrival, Condition, SecondTest, arrival_of
+from fleet.updates.second_test import Arrival, Condition
 from fleet.volumes import movable
 from kernel.errors import BadRequest, Failed
 
 from ....leader import inventory
-from ....leader._view_keeper import Arrivals
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ...arguments import MachineArguments
@@ -33,6 +32,7 @@ from ...secret_users import missing_secrets
 from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments, Drained
 from ..retirement import stored as stored_retirement
 from ..volume.storage_guards import await_copies, drain_warnings
+from ._drain_watch import DrainWatch
 from .machines import change_orders
 from .quorum import stop_warnings
 
@@ -65,70 +65,76 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
         return replace(orders, drain=order)
 
     revision = await change_orders(call, machine, with_drain, Request(Kind.DRAIN))
+    warnings = []
     if not args.no_block:
-        deadline = call.actor.now() + args.within
+        watch = DrainWatch(call, machine, order.since, args)
         own = key_of(VOLUMES, machine, "")
-        await _wait_until_empty(call, machine, revision, deadline)
+        await _wait_until_empty(call, machine, revision, watch)
         while any(key.startswith(own) for key in fleet.items(VOLUMES)) and await call.until(
             lambda: is_occupied(fleet, machine) or None, movable.SETTLE_S
         ):
-            await _wait_until_empty(call, machine, revision, deadline)
-        await _await_arrivals(call, machine, order, deadline)
-        if blocker := await await_copies(call, machine, deadline):
+            await _wait_until_empty(call, machine, revision, watch)
+        warnings += await _await_arrivals(call, machine, order, watch)
+        if blocker := await await_copies(call, machine, watch.deadline):
             raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
-    warnings = await drain_warnings(call, machine) + stop_warnings(fleet, await call.status(), machine)
+    warnings += await drain_warnings(call, machine) + stop_warnings(fleet, await call.status(), machine)
     staying = await stranded(call, machine) if args.no_block else []
     if staying:
         warnings.append(f"{some(staying)} cannot leave, and will be stopped at the deadline")
     return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)), warnings)
 
 
-async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: float) -> None:
+async def _wait_until_empty(call: Call, machine: str, revision: int, watch: DrainWatch) -> None:
     fleet = call.fleet
     pause = STUCK_CHECK_S
 
     def is_empty() -> bool | None:
         return (not is_occupied(fleet, machine) and fleet.revision(ORDERS) >= revision) or None
 
-    while not await call.until(is_empty, min(pause, deadline - call.actor.now())):
+    while not await call.until(is_empty, min(pause, watch.deadline - call.actor.now())):
         began = call.actor.now()
-        staying = await _staying(call, machine)
+        await watch.look()
+        staying = await _staying(call, machine, watch.failures)
         images = _images(fleet, machine)
         if is_empty():
             return
-        if began >= deadline:
+        if began >= watch.deadline:
             raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, _held(images, images.waiting) | staying))
         if staying and _left(fleet, machine) == staying.keys() and not _moving(fleet, machine):
             raise Failed(_still_draining(fleet, machine, staying))
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
 
 
-async def _await_arrivals(call: Call, machine: str, order: Drain, deadline: float) -> None:
-    """Wait until the services that have left are healthy again. The drain's deadline gives up on that."""
-    scheduler = call.actor.system.find("scheduler")
-    test = SecondTest()
-    while scheduler is not None and call.wall() < order.deadline:
+async def _await_arrivals(call: Call, machine: str, order: Drain, watch: DrainWatch) -> list[str]:
+    """Wait until the services that have left are healthy again. Return a warning if the time ends before that."""
+    fleet = call.fleet
+    while call.wall() < order.deadline:
         began = call.actor.now()
-        arrivals: list[Arrival] | None = await call.ask(scheduler, Arrivals(machine))
-        unwell = [arrival for arrival in arrivals or () if arrival.condition is not Condition.HEALTHY]
-        if arrivals is not None and not unwell:
-            return
-        test.observe(arrivals or (), began)
-        if failures := test.failures(unwell, began):
-            raise Failed(_not_working(call.fleet, machine, failures))
-        if began >= deadline:
-            raise ReplicaError(TIMED_OUT, _not_working(call.fleet, machine, unwell))
+        await watch.look()
+        if watch.failures:
+            raise Failed(_not_working(fleet, machine, watch.failures))
+        if watch.is_current and not watch.unwell:
+            break
+        if began >= watch.deadline:
+            if any(arrival.condition is Condition.BROKEN for arrival in watch.unwell):
+                raise ReplicaError(TIMED_OUT, _not_working(fleet, machine, watch.unwell))
+            break
         await call.actor.sleep(max(_ARRIVALS_POLL_S, STUCK_CHECK_REST * (call.actor.now() - began)))
+    return [f"not healthy yet: {_describe(fleet, watch.unwell)}"] if watch.unwell else []
 
 
-def _not_working(fleet: FleetMirror, machine: str, arrivals: list[Arrival]) -> str:
-    name = fleet.machine_name(machine)
+def _describe(fleet: FleetMirror, arrivals: list[Arrival]) -> str:
     services = [
         f"{arrival.unit} on {fleet.machine_name(arrival.machine) if arrival.machine else 'none'} ({arrival.reason})"
         for arrival in arrivals
     ]
+    return some(services)
+
+
+def _not_working(fleet: FleetMirror, machine: str, arrivals: list[Arrival]) -> str:
+    name = fleet.machine_name(machine)
     return (
-        f"{name} is empty, but not all of its services work on their next machines: {some(services)}; "
+        f"{name} is empty, but not all of its services work on their next machines: {_describe(fleet, arrivals)}; "
         f"after 'argosy machine undrain {name}', those that fail return to it"
     )
 
@@ -176,10 +182,11 @@ async def stranded(call: Call, machine: str) -> list[str]:
     return [unit for unit, why in (await _staying(call, machine)).items() if why != _LEAVES_LAST]
 
 
-async def _staying(call: Call, machine: str) -> dict[str, str]:
+async def _staying(call: Call, machine: str, failures: Collection[Arrival] = ()) -> dict[str, str]:
     """Why units cannot leave a machine; global units leave last, so they stay with the others."""
     images = _images(call.fleet, machine)
     stuck = _held(images, _left(call.fleet, machine).intersection(images.failed))
+    failed = {arrival.unit: arrival for arrival in failures}
     last = {}
     pace = Pace(call.actor)
     async with view_of(call) as view:
@@ -187,9 +194,9 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
             spec = view.state.units.get(unit)
             if spec is not None and spec.is_global:
                 last[unit] = _LEAVES_LAST
-            elif spec is not None and (target := machine_of_relief(call.fleet.placements_of(unit))):
-                if target != machine and (reason := _why_not_relieved(call.fleet, spec, unit, target)):
-                    stuck[unit] = reason
+            elif machine_of_relief(call.fleet.placements_of(unit)):
+                if unit in failed:
+                    stuck[unit] = _not_relieved(call.fleet, failed[unit])
             elif missing := missing_secrets(call.fleet, unit, machine):
                 stuck[unit] = f"could not start again without the secret {some(missing)}"
             elif spec is not None and (reason := await _why_stuck(spec, unit, machine, view.state, pace)):
@@ -197,17 +204,9 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
     return stuck | last if stuck else {}
 
 
-def _why_not_relieved(fleet: FleetMirror, spec: UnitSpec, unit: str, target: str) -> str:
-    """Why the new instance of a unit is not expected to work on its next machine; empty if it is."""
-    place = fleet.placements_of(unit)[target]
-    wanted = fleet.unit(unit)
-    if wanted is None or place.relief is None:
-        return ""
-    arrival = arrival_of(unit, target, wanted, fleet.states_of(unit).get(target), spec.update.deadline)
-    if not has_failed(arrival, fleet.wall() - place.relief.since):
-        return ""
-    name = fleet.machine_name(target)
-    return f"keeps running, because its new instance on {name} does not work ({place.hold or arrival.reason})"
+def _not_relieved(fleet: FleetMirror, relief: Arrival) -> str:
+    place = f" on {fleet.machine_name(relief.machine)}" if relief.machine else ""
+    return f"keeps running, because its new instance{place} does not work ({relief.reason})"
 
 
 async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements, pace: Pace) -> str:
