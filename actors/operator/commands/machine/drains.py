@@ -238,10 +238,14 @@ async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placemen
     return f"can run on no other machine ({shown or 'there is none'})"
 
 
+def _not_left(unit: str) -> str:
+    return f"has not left yet ('argosy unit why {unit}' says why)"
+
+
 def _still_draining(fleet: FleetMirror, machine: str, staying: dict[str, str]) -> str:
     """The units that a machine still has, why they stay, and what an operator may do."""
     name = fleet.machine_name(machine)
-    units = [f"{unit} {staying.get(unit, 'is about to leave')}" for unit in sorted(_left(fleet, machine))]
+    units = [f"{unit} {staying.get(unit) or _not_left(unit)}" for unit in sorted(_left(fleet, machine))]
     units += [f"the volume {volume} is being moved" for volume in _moving(fleet, machine)]
     more = [f"and {len(units) - UNITS_SHOWN} more"] if len(units) > UNITS_SHOWN else []
     return (
