@@ -82,6 +82,17 @@ def test_the_closest_mark_with_a_reason_decides(tmp_path: Path) -> None:
     assert set(re.findall(r"::test_(\S+)", listed)) == {"of_the_file", "without_a_reason", "seeds[1]"}
 
 
+def files_with(*patterns: str) -> list[str]:
+    """Return the files of tests that match all of the patterns."""
+    texts = {str(file.relative_to(ROOT)): file.read_text() for file in (ROOT / "tests").rglob("*.py")}
+    return [name for name, text in texts.items() if all(re.search(pattern, text) for pattern in patterns)]
+
+
+def test_no_mark_assigns_a_file_to_the_merge_check_that_is_skipped_there() -> None:
+    """The test that boots the machine decides when the tests in it run."""
+    assert files_with(r"pytestmark = [^=]*mark\.in_booted_machine", r"mark\.slow") == []
+
+
 def test_make_test_proves_the_store_a_failover_and_an_application() -> None:
     store = CLAIMS["a replicated key-value store"]
     failover = CLAIMS["moves it when a machine fails"]

@@ -14,10 +14,7 @@ import pytest
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, alive, argosy_command, environment, running
 
-pytestmark = [
-    pytest.mark.in_booted_machine,
-    pytest.mark.slow("It checks what the simulator replaces, and needs no cluster."),
-]
+pytestmark = pytest.mark.in_booted_machine
 
 SLEEPS = "ExecStart=/bin/sleep 1000"
 

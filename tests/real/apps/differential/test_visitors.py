@@ -26,7 +26,7 @@ from ...network.site import Site
 from ..project import Project
 from .views import compose_on
 
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 _HOST = "gated.test"
 
 
