@@ -8,7 +8,7 @@ from fleet.ingress.records import UNIT as INGRESS
 
 from .. import visitors
 from ..containers import Container
-from .model import QUEUE, PoolModel
+from .model import OFFICE, QUEUE, PoolModel
 from .projects import URLS, reservation, services_of
 from .site import PoolSite
 
@@ -42,9 +42,11 @@ class Judge:
         if service != "web":
             return ""
         entrances = site.fleet.books.running.get(INGRESS, {}).keys() - site.isolated
+        # The page that a person has asked for lasts as long as the release, which waits for the dependency.
+        is_page_due = application == self._model.behind_page == OFFICE and "dependency" in self._model.faults
         for machine in sorted(entrances - site.impaired):
             response = visitors.visit(site.proxies[machine].wanted, working, URLS[application], visitors.Visitor())
-            if response.application != application:
+            if response.application != application and not (response.is_maintenance_page and is_page_due):
                 return f"{URLS[application]} answers {response.status} on {machine}"
         return "" if entrances else "no machine runs the ingress"
 

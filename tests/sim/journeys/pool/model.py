@@ -114,6 +114,8 @@ class PoolModel:
     unlabelled: set[str] = field(default_factory=set)
     #: the applications that a person has stopped, or put into maintenance
     resting: set[str] = field(default_factory=set)
+    #: the application that is being deployed with ``--maintenance``
+    behind_page: str = ""
     #: the numbers of the shop's newest image, and of the newest value of its secret
     version: int = 1
     secret: int = 1

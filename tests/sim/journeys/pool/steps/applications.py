@@ -37,7 +37,9 @@ class Release(ApplicationStep, frozen=True):
         containers = user.site.containers
         starts = containers.starts.copy()
         user.model.version += 1
+        user.model.behind_page = self.application if self.maintenance else ""
         user.insist(*user.prepare_release(self.application), *flags(maintenance=self.maintenance))
+        user.model.behind_page = ""
         user.settle()
 
         def wrong_images() -> str:
