@@ -167,16 +167,16 @@ def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
 
 
 def awaited_job(view: View, unit: str, machine: str) -> str:
-    """The unfinished job or unhealthy service that would keep a healthy service from starting again, if any."""
+    """The job or service that would keep a healthy service from starting again now, if there is one."""
     spec = view.specs.get(unit)
     if spec is None or not spec.related or spec.type == "oneshot" or not view.is_well(unit):
         return ""
     for key in START_ORDER:
         for service in spec.related.get(key, ()):
             instance = _awaited(view, service, machine)
-            if instance is not None and (instance.is_job or instance.phase in (Phase.UNWELL, Phase.FAILED)):
-                if start_order.hold(key, instance, spec.retries, _restarts_forever(spec)) is not None:
-                    return instance.unit
+            hold = start_order.hold(key, instance, spec.retries, _restarts_forever(spec))
+            if instance is not None and hold is not None:
+                return instance.unit
     return ""
 
 

@@ -172,6 +172,16 @@ def test_a_drain_does_not_blame_a_service_that_exits_until_its_database_is_back(
     assert shop.started[-2:] == ["db healthy", "api"]
 
 
+def test_a_service_stays_while_its_unhealthy_dependency_starts_elsewhere(
+    estate: Estate, shop: Composed, shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    deploy_on_m2(estate, shop, SITE | {"web": {"depends_on": {"search": HEALTHY}}}, monkeypatch)
+    spoil(shop, "shop-search")
+    output = refusal(shell, "--timeout", "10", "machine", "drain", "m2")
+    assert estate.where("shop-search") != "m2" and estate.where("shop-web") == "m2"
+    assert "shop-web.service has not left yet ('argosy unit why shop-web.service' says why)" in output
+
+
 def test_a_repeated_drain_does_not_wait_for_what_a_deadline_has_stopped(estate: Estate, shell: Shell) -> None:
     estate.run_containers(db="[Container]\nImage=box:1\nVolume=data:/data\n")
     estate.world.run(2)
