@@ -9,8 +9,9 @@ import pytest
 
 from cli.provision import upgrade
 from cli.session import ClientSession
+from fleet.workloads import HealthChanged
 
-from .visited import NOTHING, START_S, UNIT, Visited, site
+from .visited import CHECK, NOTHING, ROUTE, START_S, UNIT, Visited, site
 
 __all__ = ["site"]
 
@@ -93,6 +94,30 @@ def test_the_list_of_services_has_the_container_that_serves(site: Visited) -> No
     site.world.run(10)
     assert len(site.alive()) == 2
     assert "1/1" in before and site.yard.ok("service", "list") == before
+
+
+@alone
+@pytest.mark.parametrize("verb", ["deploy", "restart"])
+def test_the_old_container_stays_although_its_dependency_is_unhealthy(site: Visited, verb: str) -> None:
+    def write(version: str) -> None:
+        web = {"environment": {"VERSION": version}, "expose": [80], "healthcheck": CHECK}
+        site.write(web=web | {"depends_on": {"db": {"condition": "service_healthy"}}}, db={"healthcheck": CHECK})
+
+    write("1")
+    site.run(0, "deploy", "--route", f"web={ROUTE}", "--no-block")
+    shims = site.yard.machines["m1"].place.shims
+    site.yard.wait(lambda: "shop-db.service" in shims and shims["shop-db.service"].main)
+    shims["shop-db.service"].emit(HealthChanged("healthy"))
+    site.world.run(20)
+    [first] = site.alive()
+    site.forget_visits()
+    shims["shop-db.service"].emit(HealthChanged("unhealthy"))
+    site.world.run(2)
+    write("2")
+    site.run(0, verb, *(["web"] if verb == "restart" else []), "--no-block")
+    site.world.run(320)
+    assert site.alive() == [first] and site.visits() == ["1"]
+    assert site.yard.fleet.do("app.releases", name="shop")[-1]["ended"]
 
 
 @alone
