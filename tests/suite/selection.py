@@ -105,11 +105,11 @@ def expected_s(tests: Iterable[str], measured: dict[str, Duration]) -> float:
 
 
 def _target(item: pytest.Item) -> Target:
-    """Return a test's target.  A mark counts only with a reason, and the closest one decides."""
+    """Return a test's target.  The closest mark decides."""
     marked = None
     for node in item.listchain():
         for mark in node.own_markers:  # The marks of parameters follow those of the function.
-            if mark.name in MARKS and (mark.args or mark.kwargs):
+            if mark.name in MARKS:
                 marked = MARKS[mark.name]
     return target_of(item.nodeid, marked)
 

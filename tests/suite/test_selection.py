@@ -14,7 +14,7 @@ from ..again import ROOT
 from ..sim.seeds import few_of
 from .promises import CLAIMS, GUARANTEES, PROOFS
 from .selection import ceph_lane, is_in_area
-from .targets import REAL, Target, names_of, target_of
+from .targets import MARKS, REAL, Target, names_of, target_of
 
 MARKED = """
 import pytest
@@ -23,11 +23,8 @@ pytestmark = pytest.mark.slow("It is short.")
 
 def test_of_the_file(): ...
 
-@pytest.mark.thorough
-def test_without_a_reason(): ...
-
 @pytest.mark.thorough("It is long.")
-def test_with_a_reason(): ...
+def test_of_its_own(): ...
 
 @pytest.mark.slow("It guards data.")
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.thorough("It is a further seed."))])
@@ -72,20 +69,24 @@ def test_promises_marks_and_folders_choose_the_target(test, marked, expected) ->
     assert target_of(test, marked) is expected
 
 
-def test_the_closest_mark_with_a_reason_decides(tmp_path: Path) -> None:
+def test_the_closest_mark_decides(tmp_path: Path) -> None:
     file = tmp_path / "tests/real/test_it.py"
     file.parent.mkdir(parents=True)
     file.write_text(MARKED)
     command = [sys.executable, "-P", "-m", "pytest", "-p", "tests.conftest", "--rootdir=.", "--collect-only", "-q"]
     variables = {**os.environ, "PYTHONPATH": str(ROOT)}
     listed = subprocess.check_output([*command, "--target=test-slow"], cwd=tmp_path, env=variables, text=True)
-    assert set(re.findall(r"::test_(\S+)", listed)) == {"of_the_file", "without_a_reason", "seeds[1]"}
+    assert set(re.findall(r"::test_(\S+)", listed)) == {"of_the_file", "seeds[1]"}
 
 
 def files_with(*patterns: str) -> list[str]:
     """Return the files of tests that match all of the patterns."""
     texts = {str(file.relative_to(ROOT)): file.read_text() for file in (ROOT / "tests").rglob("*.py")}
     return [name for name, text in texts.items() if all(re.search(pattern, text) for pattern in patterns)]
+
+
+def test_every_mark_of_a_target_has_a_reason() -> None:
+    assert files_with(rf"mark\.({'|'.join(MARKS)})\b(?!\([^)])") == []
 
 
 def test_no_mark_assigns_a_file_to_the_merge_check_that_is_skipped_there() -> None:

@@ -79,7 +79,7 @@ def break_except_on(home: str, unit: str, monkeypatch: pytest.MonkeyPatch) -> No
 # -- what must stop first comes back ------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("estate", [3, pytest.param(1, marks=pytest.mark.thorough)], indirect=True)
+@pytest.mark.parametrize("estate", [3, 1], indirect=True)
 def test_a_drained_service_does_not_wait_for_an_unhealthy_dependency(estate: Estate, shop: Composed) -> None:
     assert not shop.up(SITE)
     spoil(shop, "shop-search")
