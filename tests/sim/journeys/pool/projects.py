@@ -22,8 +22,8 @@ SERVICES = {
     SEARCH: ("index",),
     OFFICE: ("finder", "web"),
 }
-#: The services of which two copies may run at once.
-STATELESS = ("web", "index", "finder")
+#: The services whose replacements start before they stop, which takes a route.
+STARTS_FIRST = ("web",)
 URLS = {SHOP: "shop.test", STAGING: "staging.test", OFFICE: "office.test"}
 #: A word in a tag: the health check of the web server never passes.
 AILS = "ails"

@@ -7,7 +7,7 @@ from collections import Counter
 from ..rules import Rule, require
 from .judge import Judge
 from .model import PoolModel
-from .projects import JOB, STATELESS
+from .projects import JOB, STARTS_FIRST
 from .site import PoolSite
 
 #: Virtual seconds for which planned work may keep a service down: a failover, and the first checks of two services.
@@ -56,7 +56,7 @@ class Watch:
                 del self._down_s[application, service]
             elif self._could_work(application, service):
                 self._down_s[application, service] += 1
-                limit_s = _DOWN_S if service in STATELESS else _DOWN_ALONE_S
+                limit_s = _DOWN_S if service in STARTS_FIRST else _DOWN_ALONE_S
                 is_brief = self._down_s[application, service] <= limit_s
                 require(is_brief, Rule.AVAILABILITY, f"for {limit_s} s of the {self.work}, {failure}")
 
