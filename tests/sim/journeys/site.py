@@ -179,8 +179,13 @@ class Site(Yard):
     def cut_power(self, number: int, seconds: float) -> str:
         """Switch a machine off for a while, and return its name."""
         machine = self.fleet.machines[number % len(self.fleet.machines)]
+
+        def switch_on() -> None:
+            if not machine.alive and machine in self.fleet.machines:  # It may have been repaired or retired since.
+                machine.start()
+
         machine.crash(is_silent=True)
-        self.world.call_later(seconds, machine.start)
+        self.world.call_later(seconds, switch_on)
         return machine.name
 
     def skip(self, seconds: float) -> None:
