@@ -160,6 +160,8 @@ class Pass:
             return Move(round(view.now, 3), machine, "", why, reason)
         place = PlaceRecord.load(view.places[machine, unit].value)
         run = (place.hash, place.run) if place.launched else None
+        if place.is_kept:  # The next run takes over, and does not have to wait longer than this one would.
+            run = view.units[unit].run_id
         ties = view.placements.ties
         former = ties.home_after(Sequel.RETURN, [user.name.full for user in (spec, *view.placements.in_pod(spec))])
         sequel = Sequel.NONE

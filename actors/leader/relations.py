@@ -132,7 +132,9 @@ def _outlasts(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hol
     if hold.needs_stop or not place.launched or place.withdraws or view.units[unit].previous is not None:
         return False
     state = view.states(unit).get(machine)
-    if view.specs[unit].type == "oneshot" or state is None or state.is_over or not state.is_well(place.run_id):
+    if view.specs[unit].type == "oneshot" or state is None or state.is_over:
+        return False
+    if not place.is_kept and not state.is_well(place.run_id):  # Once it is kept, it may crash and recover as before.
         return False
     return view.dependencies.graph_of(unit).may_stay(unit, lambda other: phase_of(view, other, machine)) is None
 
@@ -167,14 +169,18 @@ def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
 
 
 def awaited_job(view: View, unit: str, machine: str) -> str:
-    """The job or service that would keep a healthy service from starting again now, if there is one."""
+    """The job or service that would keep a healthy or kept service from starting again now, if there is one."""
     spec = view.specs.get(unit)
-    if spec is None or not spec.related or spec.type == "oneshot" or not view.is_well(unit):
+    if spec is None or not spec.related or spec.type == "oneshot":
+        return ""
+    item = view.places.get((machine, unit))
+    is_kept = item is not None and PlaceRecord.load(item.value).is_kept
+    if not is_kept and not view.is_well(unit):
         return ""
     for key in START_ORDER:
         for service in spec.related.get(key, ()):
             instance = _awaited(view, service, machine)
-            hold = start_order.hold(key, instance, spec.retries, _restarts_forever(spec))
+            hold = start_order.hold(key, instance, spec.retries, _restarts_forever(spec) and not is_kept)
             if instance is not None and hold is not None:
                 return instance.unit
     return ""
@@ -185,14 +191,14 @@ def _restarts_forever(spec: UnitSpec) -> bool:
 
 
 def _has_run_elsewhere(view: View, unit: str, machine: str) -> bool:
-    """Whether the current run of a service had been allowed to start on a machine that it has lost, or leaves."""
+    """Whether the current run of a service, or one kept in its place, was on a machine that it has lost, or leaves."""
     run_id = view.units[unit].run_id
     if not view.specs[unit].is_service:
         return False
     others = (other for other in view.placed.get(unit, ()) if other != machine)
     left = (other for other in others if other not in view.alive or unit not in view.globals)
     places = (PlaceRecord.load(view.places[other, unit].value) for other in left)
-    if any(place.launched and place.run_id == run_id for place in places):
+    if any(place.is_kept or (place.launched and place.run_id == run_id) for place in places):
         return True
     moves = moves_of(view.kept(MOVES, unit))
     return bool(moves) and moves[-1].run == run_id

@@ -15,12 +15,16 @@ from .test_depends_on import CHECKED, HEALTHY, Composed
 
 WEB = "shop-web.service"
 in_both_orders = pytest.mark.parametrize("order", ["stop-first", "start-first"])
+on_three_machines = pytest.mark.parametrize("shop", [3], indirect=True)
 
 
 @pytest.fixture
-def shop(monkeypatch: pytest.MonkeyPatch) -> Iterator[Composed]:
+def shop(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[Composed]:
+    size = getattr(request, "param", 1)
     with World(1, Faults()) as world:
-        yield Composed(Stage(world, 1, size=1, before=lambda fleet: setattr(fleet, "has_engines", True)), monkeypatch)
+        yield Composed(
+            Stage(world, 1, size=size, before=lambda fleet: setattr(fleet, "has_engines", True)), monkeypatch
+        )
 
 
 def services(version: int, order: str) -> dict[str, Any]:
@@ -91,3 +95,42 @@ def test_a_waiting_service_does_not_hold_up_the_restart_of_its_dependency(shop: 
     spoil_database(shop, "stop-first")
     shop.after("restart", "web")
     assert shop.after("restart", "db") == ["db", "db healthy", "web", "web healthy"]
+
+
+@pytest.mark.parametrize("mishap", ["crash", "failed-check"])
+def test_a_waiting_service_gets_over_a_mishap(shop: Composed, mishap: str) -> None:
+    spoil_database(shop, "stop-first")
+    shop.after("restart", "web")
+    if mishap == "crash":
+        shims(shop)[WEB].end(0)
+    else:
+        shims(shop)[WEB].emit(HealthChanged("unhealthy"))
+    shop.world.run(10)
+    assert "web" in shop.running()
+
+
+def hold_restart(shop: Composed) -> str:
+    """Restart the web server while its database is unhealthy wherever it runs, and return its machine."""
+    assert not shop.up({"db": CHECKED, "web": {"restart": "always", "depends_on": {"db": HEALTHY}}})
+    shop.check_s = 1000
+    shop.stage.machine(shop.stage.where("shop-db")).place.shims["shop-db.service"].emit(HealthChanged("unhealthy"))
+    shop.world.run(2)
+    assert not shop.after("restart", "web")
+    return shop.stage.where("shop-web")
+
+
+@on_three_machines
+def test_a_drain_leaves_a_waiting_service_until_its_deadline_and_then_moves_it(shop: Composed) -> None:
+    home = hold_restart(shop)
+    shop.fleet.do("machine.drain", machine=home, deadline_s=30, no_block=True)
+    shop.world.run(25)
+    assert "web" in shop.running() and "web" not in shop.started
+    assert "it could not start again without shop-db.service" in shop.stage.why("shop-web")
+    shop.stage.wait(lambda: "web" in shop.started, 20)
+
+
+@on_three_machines
+def test_a_waiting_service_fails_over_like_any_other(shop: Composed) -> None:
+    hold_restart(shop)
+    shop.cut_power("web")
+    shop.stage.wait(lambda: "web" in shop.started, 45)
