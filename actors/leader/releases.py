@@ -394,7 +394,7 @@ class Releases(IndexedActor):
         return [
             unit
             for unit in stopped
-            if any(state.is_busy for state in self._records_by_machine(StateRecord, STATES, unit).values())
+            if any(state.is_any_run_busy for state in self._records_by_machine(StateRecord, STATES, unit).values())
         ]
 
     def _is_stopping(self, name: str) -> bool:

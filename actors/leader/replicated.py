@@ -130,7 +130,7 @@ def _may_move(turn: Pass, group: Group) -> bool:
             if view.is_known(home) and turn.losses.age(home) < patience:
                 return False
         elif home in view.shutting_down:  # it stops its units in their order
-            if patience or any(state.is_busy for unit in units for state in view.states(unit).values()):
+            if patience or any(state.is_any_run_busy for unit in units for state in view.states(unit).values()):
                 return False
         elif home not in view.draining and turn.losses.holds(home, lacks_storage, patience):
             return False

@@ -258,6 +258,11 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
         """Whether the unit is up, or on its way up or down."""
         return self.active in ("active", "activating", "reloading", "deactivating")
 
+    @property
+    def is_any_run_busy(self) -> bool:
+        """Whether the run on either side is busy. Whatever needs the unit stopped has to wait for both."""
+        return self.is_busy or (self.beside is not None and self.beside.is_busy)
+
     def is_well(self, run: RunId) -> bool:
         """Whether the unit is up and not failing in this run, or has completed in it."""
         if self.run_id != run:

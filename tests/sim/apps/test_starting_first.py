@@ -121,6 +121,33 @@ def test_the_old_container_stays_although_its_dependency_is_unhealthy(site: Visi
 
 
 @alone
+@pytest.mark.parametrize("verb", ["stop", "deploy"])
+def test_a_stop_and_a_migration_wait_for_the_previous_run(site: Visited, verb: str) -> None:
+    def write(version: str) -> None:
+        web = {"environment": {"VERSION": "1"}, "expose": [80], "healthcheck": CHECK}
+        needs = {"migrate": {"condition": "service_completed_successfully"}}
+        site.write(web=web | {"depends_on": needs}, migrate={"environment": {"VERSION": version}})
+
+    def await_migration() -> None:
+        site.yard.wait(lambda: "shop-migrate.service" in place.shims and place.shims["shop-migrate.service"].main)
+
+    place = site.yard.machines["m1"].place
+    write("1")
+    site.run(0, "deploy", "--route", f"web={ROUTE}", "--no-block")
+    await_migration()
+    place.shims["shop-migrate.service"].end(0, status=0)
+    site.world.run(20)
+    site.fate = "sick"
+    site.run(0, "restart", "web", "--no-block")
+    site.yard.wait(lambda: len(site.alive()) == 2)
+    write("2")
+    site.run(0, verb, *(["--maintenance", "--no-block"] if verb == "deploy" else []))
+    if verb == "deploy":
+        await_migration()
+    assert not site.alive()
+
+
+@alone
 def test_a_restart_that_fails_keeps_the_container(site: Visited) -> None:
     first = site.begin()
     site.fate = "exits"

@@ -154,4 +154,4 @@ def may_run(fleet: FleetMirror, unit: str) -> bool:
     """Whether a unit runs, or may start without a command."""
     record = fleet.unit(unit)
     is_launched = record is not None and record.desired is Desired.LAUNCHED
-    return is_launched or any(state.is_busy for state in fleet.states_of(unit).values())
+    return is_launched or any(state.is_any_run_busy for state in fleet.states_of(unit).values())

@@ -350,7 +350,7 @@ async def stop(call: Call, args: AppArguments) -> list[str]:
         stopped = tuple(sorted({*request.stopped, *launched}))
         await _commit(call, name, [guard], [_put(name, replace(request, stopped=stopped))])
         await _want(call, launched, Desired.LOADED)
-    return [unit for unit in active if any(state.is_busy for state in fleet.states_of(unit).values())]
+    return [unit for unit in active if any(state.is_any_run_busy for state in fleet.states_of(unit).values())]
 
 
 def _is_completed(fleet: FleetMirror, name: str, unit: str) -> bool:

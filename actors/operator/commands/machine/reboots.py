@@ -87,7 +87,7 @@ async def outage_of(call: Call, args: MachineArguments) -> str:
     running = [
         unit
         for unit in await stranded(call, machine)
-        if any(state.active not in ("inactive", "failed") for state in fleet.states_of(unit, on=machine).values())
+        if any(state.is_any_run_busy for state in fleet.states_of(unit, on=machine).values())
     ]
     if running:
         return f"a reboot would stop {some(running)}, which cannot move"

@@ -261,7 +261,7 @@ def _is_started(fleet: FleetMirror, unit: str) -> bool:
 
 
 def _is_stopped(fleet: FleetMirror, unit: str) -> bool:
-    return all(state.active in ("inactive", "failed") for state in fleet.states_of(unit).values())
+    return not any(state.is_any_run_busy for state in fleet.states_of(unit).values())
 
 
 def _is_loaded(fleet: FleetMirror, unit: str) -> bool:
