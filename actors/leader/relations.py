@@ -131,6 +131,8 @@ def _outlasts(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hol
     """Return whether a service that stops first keeps its working run for as long as its next run is held back."""
     if hold.needs_stop or not place.launched or place.withdraws or view.units[unit].previous is not None:
         return False
+    if beyond(place.writes, written_by(unit, view.units[unit].on(machine).content)):
+        return False  # The dependency may be waiting for the storage that this run has to give up.
     state = view.states(unit).get(machine)
     if view.specs[unit].type == "oneshot" or state is None or state.is_over:
         return False
