@@ -9,6 +9,7 @@ from brain.store import Item
 from fleet.ingress.pauses import PAUSES, Pause
 from fleet.ingress.proxy import HOLD_S
 from fleet.records import endpoint_key, name_in
+from fleet.records._sides import local_names
 from fleet.withdrawal import DELAY_S
 
 from ..store_client import StoreClient
@@ -49,7 +50,8 @@ class PausedRoutes:
         """Yield the orders whose units still serve on their old machines, and so may be waiting for a confirmation."""
         for order in self._stored.values():
             pause = order.pause
-            if pause.routes and endpoint_key(pause.service, pause.machine, order.unit) in endpoints:
+            keys = (endpoint_key(pause.service, pause.machine, name) for name in local_names(order.unit))
+            if pause.routes and any(key in endpoints for key in keys):
                 yield order
 
     def _on_pauses(self, items: dict[bytes, Item]) -> None:

@@ -434,7 +434,7 @@ class UnitStates:
         steps = _operations(write.changes | write.endpoints, lease)
         error: Exception | None = None
         try:
-            revision = await self._store.write(steps, [self._unmodified(self._key(unit)) for unit in write.units])
+            revision = await self._store.write(steps, self._guards_of(write))
         except Exception as failure:
             revision = 0
             error = failure
@@ -458,6 +458,18 @@ class UnitStates:
         else:
             await self._recover(write.units, error)
         self._schedule_write()
+
+    def _guards_of(self, write: _Write) -> list[Compare]:
+        """Return the guards of a write.
+
+        A unit gets an announcement only while it is placed here. After a partition, this machine may not know yet that
+        a copy on another machine has taken over that key.
+        """
+        guards = [self._unmodified(self._key(unit)) for unit in write.units]
+        for unit, announcements in write.announced.items():
+            if any(key in write.changes for key in announcements):
+                guards.append(commands.compare(self._places + unit.encode(), "create", ">", 0))
+        return guards
 
     def _schedule_retry(self) -> None:
         """Repeat a refused write after a pause.

@@ -10,7 +10,9 @@ from fleet.apps import replicas
 from fleet.apps.rehearsals import comparison
 from fleet.apps.rehearsals.comparison import Subject
 from fleet.container.weak_checks import only_connects
+from fleet.deploy._overlap import in_front
 from fleet.records import EndpointRecord
+from fleet.records._sides import name_on_side
 from fleet.records.endpoints import endpoint_key
 from fleet.sessions import Observation, Observe, PageRequest
 from fleet.troubles.overrides import front_page
@@ -92,7 +94,9 @@ async def _requests(call: Call, replica: Replica) -> tuple[PageRequest, ...]:
     spec: UnitSpec | None = call.fleet.stored_units().spec(replica.unit)
     if spec is None or not spec.routes:
         return ()
-    key = endpoint_key(spec.service, replica.machine, replica.unit)
+    state = call.fleet.states_of(replica.unit).get(replica.machine)
+    side = in_front(state).side if state is not None else 0
+    key = endpoint_key(spec.service, replica.machine, name_on_side(replica.unit, side))
     if (item := await call.read(lambda store: store.live.get(key))) is None:
         raise Failed(f"the routes of {replica.unit} cannot be compared, because it does not serve them at the moment")
     return comparison.requests_of(spec, EndpointRecord.load(item.value))
