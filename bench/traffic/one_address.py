@@ -15,7 +15,7 @@ from tests.real.network import clients, images
 from tests.real.network.site import Site
 
 from ..deploy.daily.rows import EXTRA_WAIT_S_MAX
-from ..deploy.daily.visitors import Visitors
+from ..deploy.daily.visitors import PATIENCE_S, Visitors
 from ..lab import Lab, median
 from ..table import Row
 from ..waiting import until
@@ -70,8 +70,8 @@ def floating(lab: Lab) -> list[Row]:
     return [Row(work, ours, goal=f"<= {GOAL_S:g} s", met=max(seconds) <= GOAL_S, data={"seconds": seconds})]
 
 
-def _post(site: Site, address: str, tls: ssl.SSLContext) -> str:
-    with closing(clients.connect(site.client.process, address, HOST, tls, ANSWER_S)) as connection:
+def _post(site: Site, address: str, tls: ssl.SSLContext, seconds: float = ANSWER_S) -> str:
+    with closing(clients.connect(site.client.process, address, HOST, tls, seconds)) as connection:
         return clients.post(connection)
 
 
@@ -134,7 +134,7 @@ def drains(lab: Lab) -> list[Row]:
         for order in ("start-first", "stop-first"):
             site.ok("app", "releases", folder.name, "--order", order)
             until("the balancer", partial(_post, site, site.client.address, tls))
-            with Visitors(partial(_post, site, site.client.address, tls)) as visitors:
+            with Visitors(partial(_post, site, site.client.address, tls, PATIENCE_S)) as visitors:
                 for _ in site.machines:
                     _drain_host_of(site, folder.name, tls)
             seen[order] = visitors.experience()
