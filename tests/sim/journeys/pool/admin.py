@@ -212,10 +212,12 @@ class Admin(Person):
         for application in self._deployed:
             self.pager.note_visit(application, not self.judge.outage(application) or application in self.model.resting)
         # A service without data keeps running on a machine that is cut off, beside its replacement.
+        # So does one whose only volume is its image's, because the replacement has a new one.
         site.fleet.books.kept |= {
             found.unit
             for found in site.containers.running()
-            if project.ROWS not in found.mounts and found.service not in ("migrate", "mailer", projects.JOB)
+            if project.ROWS not in found.mounts or found.service == "notes"
+            if found.service not in ("migrate", "mailer", projects.JOB)
         }
         if self.watch:
             self.watch.look()
