@@ -29,8 +29,13 @@ from .deployments import RELEASE_S_MAX, Argosy, Compose, Deployment, Swarm
 from .project import CHECK, Project, Release
 from .visitors import Experience, Visitors
 
-EXTRA_WAIT_S_MAX, STOP_FIRST_S_MAX, DISTANCE_S_MAX, CPU_RATIO_MAX = 1.0, 3.0, 5.0, 1.3
-ROUND_TRIP_S, BITS_PER_S, UPLOAD_BYTES = 0.04, 20_000_000, 25_000_000
+EXTRA_WAIT_S_MAX = 1.0
+STOP_FIRST_S_MAX = 3.0
+DISTANCE_S_MAX = 5.0
+CPU_RATIO_MAX = 1.3
+ROUND_TRIP_S = 0.04
+BITS_PER_S = 20_000_000
+UPLOAD_BYTES = 25_000_000
 #: The most good and bad releases of a peer in the first row.  Swarm needs 40 s for a good one, and 130 s for a bad one.
 PEER_GOOD_MAX, PEER_BAD_MAX = 5, 2
 _SYSTEMS = (Argosy, Compose, Swarm)

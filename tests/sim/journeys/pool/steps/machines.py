@@ -137,7 +137,7 @@ class Reboot(MachineStep, frozen=True):
 
         user.ask("release.policy", policy={"commit_after": 2.0, "drain_limit": 20.0, "soak": 0.0})
         user.insist("machine", "reboot", name, "--no-block")
-        user.wait(lambda: f"{name} has not rebooted" * is_pending(), seconds=_REBOOT_S + user.checks_s)
+        user.wait(lambda: f"{name} has not rebooted" if is_pending() else "", seconds=_REBOOT_S + user.checks_s)
         if site.machines[name].alive:
             require(needing or user.has_problem, Rule.COMMAND, f"the reboot of {name} has halted without a reason")
             user.note("the round has halted, because a service does not work on another machine")
