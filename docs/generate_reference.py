@@ -32,6 +32,7 @@ from fleet.container import keys as container_keys
 from fleet.container.private_keys import PRIVATE_KEYS_MAX
 from fleet.programs import PROGRAMS
 from fleet.storage.membership import MEMBERS_MAX
+from fleet.troubles.costs import ADVICE, FAILURES
 from fleet.troubles.kinds import KINDS
 from fleet.unitfile import keys, native, timer
 from fleet.version import FEATURES
@@ -310,6 +311,14 @@ def problems() -> Iterator[str]:
     yield table(("kind", "check", "delay", "reported when"), rows)
     yield "These kinds send no notification:"
     yield table(("kind", "why"), [(f"`{kind}`", row.exemption) for kind, row in KINDS.items() if row.exemption])
+    yield "## Other failures"
+    yield "Only `doctor`, `app status` and the console show these. Their ids begin with the name in the table."
+    yield table(("name", "reported when"), [(f"`{name}`", when) for name, when in FAILURES.items()])
+    yield "## Advice"
+    yield "Advice follows the failures, in the order of what is at stake."
+    ranked = sorted(ADVICE.items(), key=lambda item: item[1].cost)
+    advice = [(f"`{name}`", row.cost.name.lower().replace("_", " "), row.when) for name, row in ranked]
+    yield table(("name", "at stake", "given when"), advice)
 
 
 def features() -> Iterator[str]:

@@ -70,6 +70,7 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
         remedy=f"{OPEN_PORTS}, and add machines until the cluster has three voters",
         fix=equipment.add_machines(FIRST_VOTERS - count - len(voters.standby)),
         details=argosy("cluster", "status"),
+        is_failure=bool(causes),
     )
     if voters.margin < 0:
         problem = replace(

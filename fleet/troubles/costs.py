@@ -1,8 +1,15 @@
-"""Ranks the advice of ``argosy doctor`` by what it would cost to ignore it."""
+"""The tables of what ``argosy doctor`` finds besides the problems of ``kinds.py``: failures, and advice.
+
+A row is named after the beginning of its findings' ids.  It is all that they need to be ranked by what it would cost
+to ignore them, and to reach ``docs/reference/problems.md``.
+"""
 
 from __future__ import annotations
 
 from enum import IntEnum, auto
+from typing import NamedTuple
+
+from .trouble import Kind
 
 
 class Cost(IntEnum):
@@ -28,39 +35,96 @@ class Cost(IntEnum):
     UNTESTED = auto()
     #: Everything works, but more slowly than it could.
     SLOW = auto()
+    #: The finding has no row, perhaps because only a newer host knows it.
+    UNKNOWN = auto()
 
 
-#: By the first part of its id, the cost of each problem that is only a risk so far.
-_OF_RISKS = {
-    "no-backup-password": Cost.NO_BACKUP_POSSIBLE,
-    "in-memory": Cost.LOST_DATA,
-    "no-backup": Cost.LOST_DATA,
-    "unsafe-backup": Cost.LOST_DATA,
-    "open-database": Cost.INTRUSION,
-    "no-security-updates": Cost.INTRUSION,
-    "no-cluster-backup": Cost.LOST_CLUSTER,
-    "recovery-key": Cost.LOST_CLUSTER,
-    "quorum-margin": Cost.OUTAGE,
-    "no-storage": Cost.OUTAGE,
-    "not-replicated": Cost.OUTAGE,
-    "obstacle": Cost.OUTAGE,
-    "no-notifications": Cost.UNNOTICED_OUTAGE,
-    "no-heartbeat": Cost.UNNOTICED_OUTAGE,
-    "stops-first": Cost.UNGUARDED_SERVICE,
-    "no-restart": Cost.UNGUARDED_SERVICE,
-    "no-health-check": Cost.UNGUARDED_SERVICE,
-    "no-memory-limit": Cost.UNGUARDED_SERVICE,
-    "low-memory-limit": Cost.UNGUARDED_SERVICE,
-    "weak-health-check": Cost.UNGUARDED_SERVICE,
-    "unverified-backups": Cost.UNTESTED,
-    "site-labels": Cost.OUTAGE,
-    "far-from-data": Cost.SLOW,
-    "far-from-storage": Cost.SLOW,
-    "unused-sites": Cost.SLOW,
-    "many-standbys": Cost.SLOW,
+class Advice(NamedTuple):
+    """A risk that the owner of a cluster may choose to take."""
+
+    cost: Cost
+    #: When it is given, in Markdown for the manual.  Links are relative to ``docs/reference/``.
+    when: str
+
+
+ADVICE = {
+    "no-backup-password": Advice(Cost.NO_BACKUP_POSSIBLE, "Backups have no password yet."),
+    "in-memory": Advice(Cost.LOST_DATA, "A reboot would erase a host path or a repository."),
+    "no-backup": Advice(Cost.LOST_DATA, "A volume or a host path has no scheduled backup."),
+    "unsafe-backup": Advice(Cost.LOST_DATA, "A backup is set up to read files while they change."),
+    "open-database": Advice(Cost.INTRUSION, "A database's port is published on all addresses."),
+    "open-keys": Advice(Cost.INTRUSION, "Other machines can use the key-value API without credentials."),
+    "no-security-updates": Advice(Cost.INTRUSION, "Security updates are not installed automatically."),
+    "reboot-required": Advice(Cost.INTRUSION, "Installed updates wait for a reboot."),
+    "no-cluster-backup": Advice(Cost.LOST_CLUSTER, "The cluster's settings and secrets have no scheduled backup."),
+    "recovery-key": Advice(Cost.LOST_CLUSTER, "The key that opens the cluster's backups has not been saved."),
+    "quorum-margin": Advice(
+        Cost.OUTAGE, "The cluster has fewer than three voters. If a voter or a link has failed, this is a failure."
+    ),
+    "no-storage": Advice(Cost.OUTAGE, "Applications have data, and replicated storage is not enabled."),
+    "not-replicated": Advice(Cost.OUTAGE, "An application's volume is neither replicated nor explicitly local."),
+    "obstacle": Advice(Cost.OUTAGE, "An application has [an obstacle](faults.md#what-still-depends-on-one-machine)."),
+    "site-labels": Advice(Cost.OUTAGE, "Machines that are far apart do not have different site labels."),
+    "updates-uncoordinated": Advice(Cost.OUTAGE, "Several machines may install updates at the same time."),
+    "no-notifications": Advice(Cost.UNNOTICED_OUTAGE, "Nobody gets alerts."),
+    "no-heartbeat": Advice(Cost.UNNOTICED_OUTAGE, "No monitor gets the cluster's heartbeat."),
+    "stops-first": Advice(Cost.UNGUARDED_SERVICE, "A release stops the old container before it starts the new one."),
+    "no-restart": Advice(Cost.UNGUARDED_SERVICE, "A service has no restart policy."),
+    "no-health-check": Advice(Cost.UNGUARDED_SERVICE, "A service has neither a health check nor a watchdog."),
+    "weak-health-check": Advice(Cost.UNGUARDED_SERVICE, "A health check can pass while its service does not work."),
+    "no-healing": Advice(Cost.UNGUARDED_SERVICE, "Nothing replaces a service that is unhealthy."),
+    "fails-closed": Advice(Cost.UNGUARDED_SERVICE, "A route refuses visitors, although its unhealthy unit runs."),
+    "no-memory-limit": Advice(Cost.UNGUARDED_SERVICE, "Services can take the memory of the replicated storage."),
+    "low-memory-limit": Advice(Cost.UNGUARDED_SERVICE, "A memory limit is below a size in the service's settings."),
+    "unverified-backups": Advice(Cost.UNTESTED, "An application's backups are not verified regularly."),
+    "distributions": Advice(Cost.UNTESTED, "Machines of one distribution have different kernels or Docker versions."),
+    "far-from-data": Advice(Cost.SLOW, "A service runs far from its application's data."),
+    "far-from-storage": Advice(Cost.SLOW, "A replicated volume is used far from the storage."),
+    "unused-sites": Advice(Cost.SLOW, "Services do not make use of the sites."),
+    "many-standbys": Advice(Cost.SLOW, "So many machines are standbys that they slow the leader down."),
+    "ingress-everywhere": Advice(Cost.SLOW, "The ingress runs on every machine of a large cluster."),
+    "storage/default": Advice(Cost.SLOW, "New replicated volumes wait for replication at every write."),
+    "uneven": Advice(Cost.SLOW, "The units are spread very unevenly."),
 }
+
+#: What has failed, or is about to, and sends no notification.  The value says when it is reported.
+FAILURES = {
+    "unreachable": "No host answers, or a machine does not answer another.",
+    "private-network": "A step of `network check` fails.",
+    "clock": "A machine's clock differs from the others.",
+    "closed-ingress": "An ingress listens, but cannot be reached from your computer.",
+    "no-ingress": "Units have routes, and the ingress is not enabled.",
+    "coalescing": "The proxy behind a `tls:` route can receive the requests of other routes.",
+    "authority": "The cluster's CA certificate has not been renewed.",
+    "context": "Your access has expired, or expires soon.",
+    "void-grant": "A grant is older than the snapshot from which the cluster was restored.",
+    "versions": "Machines have different versions of Argosy.",
+    "systems": "Machines run different system images.",
+    "program": "A machine has an unsupported version of [a program](programs.md).",
+    "limit": "The cluster is close to [a limit](limits.md).",
+    "rebuild": "A rebuild of the cluster is not finished.",
+    "image-gone": "No machine stores an image that a unit needs.",
+    "stopped": "A service of a live release is stopped or missing.",
+    "maintenance": "A maintenance window has been open for an hour.",
+    "update": "An automatic update of an application was not applied.",
+    "update-search": "The search for an application's new images has failed.",
+    "shared-database": "Two applications run database servers on one data directory.",
+    "shared-names": "Several applications have the same name in one network.",
+    "stale-path": "A host path has changed since it was copied into a volume.",
+    "old-containers": "Old Compose containers have returned, or would return at a reboot.",
+    "notification": "Notifications do not reach a target.",
+}
+
+_COSTS = dict.fromkeys((*Kind, *FAILURES), Cost.FAILING) | {name: row.cost for name, row in ADVICE.items()}
+
+
+def row_of(problem_id: str) -> str:
+    """Return the name of a finding's row, which is the first part of its id, or the first two."""
+    parts = problem_id.split("/", 2)
+    longer = "/".join(parts[:2])
+    return longer if longer in _COSTS else parts[0]
 
 
 def cost_of(problem_id: str, is_critical: bool) -> Cost:
     """Return what a problem costs."""
-    return Cost.BROKEN if is_critical else _OF_RISKS.get(problem_id.partition("/")[0], Cost.FAILING)
+    return Cost.BROKEN if is_critical else _COSTS.get(row_of(problem_id), Cost.UNKNOWN)

@@ -55,6 +55,7 @@ class Problem(Struct, frozen=True, kw_only=True):
     edit: str = ""
     shared_by: tuple[str, ...] = ()  # all applications that it concerns, if there can be several
     is_precaution: bool = False  # it is listed in ``Report.missing``, and leaves the exit status alone
+    is_failure: bool = False  # it is no advice; a report sets this for all whose row says so
 
     @property
     def label(self) -> str:
@@ -70,7 +71,13 @@ class Problem(Struct, frozen=True, kw_only=True):
     @property
     def cost(self) -> Cost:
         """What it would cost to ignore it."""
-        return cost_of(self.id, self.severity is Severity.CRITICAL)
+        cost = cost_of(self.id, self.severity is Severity.CRITICAL)
+        return min(cost, Cost.FAILING) if self.is_failure or self.is_trouble else cost
+
+    @property
+    def is_advice(self) -> bool:
+        """Whether it is only a risk, and nothing has failed."""
+        return self.cost > Cost.FAILING
 
 
 class Gap(Struct, frozen=True):
@@ -128,7 +135,7 @@ class Findings:
     def add(self, problems: Iterable[Problem]) -> None:
         """Add problems; of two with the same id, the first counts."""
         for problem in self._kept(problems):
-            self._problems.setdefault(problem.id, problem)
+            self._problems.setdefault(problem.id, replace(problem, is_failure=not problem.is_advice))
 
     def made(self, check: Check, problems: Iterable[Problem] = ()) -> None:
         """Note that a check was made, and what it has found."""

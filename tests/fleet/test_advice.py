@@ -1,0 +1,75 @@
+"""The tables of advice and failures, and the order that they give to a report."""
+
+import ast
+import re
+from pathlib import Path
+
+import pytest
+
+from fleet.troubles import advice
+from fleet.troubles.costs import ADVICE, FAILURES, Cost, cost_of, row_of
+from fleet.troubles.report import OBSTACLE, Check, Findings, Problem
+from fleet.troubles.trouble import Kind, Severity
+
+ROOT = Path(__file__).resolve().parents[2]
+#: By the expression that a ``Problem`` is given as its id, the rows that it stands for.
+INDIRECT = {
+    "UNREACHABLE": {"unreachable"},
+    "stem if counts[stem] == 1 else f'{stem}/{counts[stem]}'": {OBSTACLE},
+    "ident": {"versions", "systems", "reboot-required", "updates-uncoordinated", "distributions"},
+}
+
+
+def finding(finding_id, **fields):
+    return Problem(check=Check.UNITS, id=finding_id, summary="", reason="", remedy="", fix=finding_id, **fields)
+
+
+def _ids_in_the_source():
+    """Yield the expression of each id that a ``Problem`` is given."""
+    for path in (path for package in ("fleet", "actors", "cli") for path in (ROOT / package).rglob("*.py")):
+        text = path.read_text()
+        if "Problem(" not in text:
+            continue
+        for call in ast.walk(ast.parse(text)):
+            if isinstance(call, ast.Call) and ast.unparse(call.func) == "Problem":
+                yield from (ast.unparse(keyword.value) for keyword in call.keywords if keyword.arg == "id")
+
+
+def test_every_finding_has_a_row_and_every_row_a_finding():
+    used = set()
+    for expression in _ids_in_the_source():
+        if literal := re.match(r"f?['\"]([a-z][a-z0-9/-]*)", expression):
+            used.add(row_of(literal[1]))
+        elif not expression.startswith("id_of(Kind."):
+            assert expression in INDIRECT, "begin the id with the name of its row, or add it to INDIRECT"
+            used |= INDIRECT[expression]
+    assert used - set(Kind) == {*ADVICE, *FAILURES}
+
+
+def test_no_name_is_in_two_tables():
+    names = [*Kind, *ADVICE, *FAILURES]
+    assert len(names) == len(set(names))
+    assert all(Cost.FAILING < row.cost < Cost.UNKNOWN for row in ADVICE.values())
+
+
+@pytest.mark.parametrize("tip", [advice.slow_default(), *advice.of_ingresses(100), finding("forgotten/x")])
+def test_a_missing_backup_ranks_between_failures_and_tips(tip):
+    findings = Findings()
+    findings.add([tip, advice.no_backup("data", "m1", has_service=False), finding("clock/m1")])
+    report = findings.report("cluster")
+    assert report.order == ["clock/m1", "no-backup/data", tip.id]
+    assert [problem.is_failure for problem in report.problems] == [True, False, False]
+
+
+def test_a_trouble_of_the_storage_is_not_taken_for_the_advice_about_it():
+    assert cost_of("storage/degraded", is_critical=False) is Cost.FAILING
+
+
+def test_what_is_critical_is_never_advice():
+    assert not finding("forgotten", severity=Severity.CRITICAL).is_advice
+
+
+@pytest.mark.parametrize(("voting", "silent"), [(["m1"], []), (["m1", "m2", "m3"], ["m3"])])
+def test_a_lack_of_voters_is_advice_unless_one_has_failed(voting, silent):
+    (problem,) = advice.of_quorum(advice.Voters(0, voting, silent, [], []))
+    assert problem.is_advice == (not silent)
