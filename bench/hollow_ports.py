@@ -170,6 +170,9 @@ class HollowMeter:
     def __init__(self, units: Callable[[], Collection[str]]) -> None:
         self._units = units
 
+    def note_requests(self, _: object) -> None:
+        """Keep no series."""
+
     def measure(self, _: Sequence[Target], done: Callable[[Measurement | None, BaseException | None], None]) -> None:
         """Take a sample."""
         done(Measurement(_MACHINE_FIGURES, dict.fromkeys(self._units(), _UNIT_FIGURES), {}), None)

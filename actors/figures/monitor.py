@@ -21,6 +21,8 @@ from transport.errors import RemoteError
 from transport.router import Router
 
 from ..agent.agent import Voters
+from ..ingress.ingress import Ingress
+from ..ingress.messages import INGRESS
 from ..operator.command import Command
 from ..unit_manager import UnitManager
 from .collector import COLLECTOR, REPORT
@@ -77,6 +79,7 @@ class Monitor(Actor):
             await self.sleep(SAMPLE_S)
 
     async def _sample(self) -> None:
+        self._note_requests()
         try:
             found: Measurement = await self.outcome(partial(self._meter.measure, self._targets()))
         except Exception as error:  # the units must keep their host
@@ -88,6 +91,12 @@ class Monitor(Actor):
         if found.machine.disks:
             self._check_space(found.machine.disks)
         self._report(found)
+
+    def _note_requests(self) -> None:
+        ref = self.system.find(INGRESS)
+        ingress = ref.actor_inbox.actor if ref is not None else None
+        if isinstance(ingress, Ingress) and (rates := ingress.request_rates()):
+            self._meter.note_requests(rates)
 
     def _targets(self) -> list[Target]:
         actors = (mailbox.actor for mailbox in self.system.mailboxes())

@@ -13,6 +13,8 @@ from dataclasses import replace
 from functools import partial
 
 from fleet.cluster.leases import FleetSize
+from fleet.figures._requests import RequestMeter
+from fleet.figures.series import Row
 from fleet.ingress._interruptions import Interruption
 from fleet.ingress.front import Front
 from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
@@ -100,6 +102,7 @@ class Ingress(StoreClient):
         self._in_maintenance: frozenset[str] = frozenset()  # the routes for which HAProxy serves the page
         self._statistics: Statistics | None = None
         self._history = AnswerHistory()
+        self._requests = RequestMeter()
 
     def on_start(self) -> None:
         """Take over a proxy that is already there."""
@@ -171,6 +174,7 @@ class Ingress(StoreClient):
             self._steered.stop()
         self._sources = self._stalled = self._steered = self._statistics = None
         self._history = AnswerHistory()
+        self._requests = RequestMeter()
         self._proxy.remove()
         self._report("")
         if self._presence is not None:
@@ -325,7 +329,16 @@ class Ingress(StoreClient):
             await self._read_statistics(sources)
             if self._statistics is not None:
                 self._history.observe(self._statistics.routes, self._in_maintenance, self.now())
+            self._requests.observe(self._statistics, self._application_of, self.now())
             await self.sleep(STATISTICS_S if self._statistics is not None else STATISTICS_S / 10)
+
+    def _application_of(self, route: str) -> str:
+        record = self._sources.table.routes.get(route) if self._sources is not None else None
+        return record.service.partition(".")[2] if record is not None else ""
+
+    def request_rates(self) -> Mapping[str, Row]:
+        """Return the current requests of each application that has any."""
+        return self._requests.rates
 
     def metrics(self) -> Iterator[Sample]:
         """HAProxy's counters, on a machine with an ingress."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from .series import Grid, Part, Subject
+from .series import Grid, Part, Row, Subject
 from .values import MachineFigures, UnitFigures
 
 
@@ -46,6 +46,9 @@ class Meter(Protocol):
         self, targets: Sequence[Target], done: Callable[[Measurement | None, BaseException | None], None]
     ) -> None:
         """Take a sample, and add it to the series."""
+
+    def note_requests(self, rates: Mapping[str, Row]) -> None:
+        """Add the requests of applications to the next sample."""
 
     def read(self, subject: Subject, grid: Grid, done: Callable[[Part | None, BaseException | None], None]) -> None:
         """This machine's part of a series."""

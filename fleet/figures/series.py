@@ -52,12 +52,16 @@ UNIT_COLUMNS: Columns = {
 }
 MACHINE_COLUMNS: Columns = dict.fromkeys(("cpu", "cpus", "memory_bytes", "memory_total_bytes", "load"), Rule.LEVEL)
 DISK_COLUMNS: Columns = {"free_bytes": Rule.LOW, "size_bytes": Rule.PEAK}
+#: The responses of an application in a second: all, the 5xx, and those in each bucket of ``response_times.py``.
+REQUEST_COLUMNS: Columns = dict.fromkeys(("all", "5xx", *(f"bucket_{number}" for number in range(10))), Rule.SHARE)
 
 
 class Subject(Struct, frozen=True):
     """Units, of which a template stands for all its instances; none: the machine itself."""
 
     units: tuple[str, ...] = ()
+    #: The application whose requests are wanted. With it, no units do not stand for the machine.
+    app: str = ""
 
 
 class Grid(NamedTuple):
@@ -99,6 +103,7 @@ class Part(Struct):
 
     series: dict[str, Column] = {}
     disks: dict[str, dict[str, Column]] = {}
+    requests: dict[str, Column] = {}  # of an application; hosts before 0.9.0 send none
 
 
 def combine(rows: Sequence[Row], columns: Columns, samples: int) -> list[float | None]:

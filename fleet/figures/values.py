@@ -28,6 +28,15 @@ class UnitFigures(Struct, frozen=True, array_like=True, gc=False):
     network_out_bytes_per_s: Amount | None = None
 
 
+class RequestFigures(Struct, frozen=True):
+    """The HTTP requests of an application in some period. The times are estimates, and None without responses."""
+
+    requests_per_s: float
+    errors_per_s: float  # answered with 5xx, by the application or by the ingress
+    median_s: float | None
+    p95_s: float | None
+
+
 class Disk(Struct, frozen=True):
     """A file system that a machine depends on."""
 

@@ -13,6 +13,7 @@ from fleet.figures.series import (
     MACHINE_COLUMNS,
     MINUTE_S,
     RECENT_S,
+    REQUEST_COLUMNS,
     STEP_S_MIN,
     UNIT_COLUMNS,
     Column,
@@ -24,14 +25,21 @@ from fleet.figures.series import (
 )
 from fleet.figures.values import DISKS_MAX, MachineFigures, UnitFigures
 
-from .rings import Rings, pack, unpack
+from .rings import WIDTH, Rings, pack, unpack
 
 #: Names of series: a unit's is its own, which has a suffix; a disk's is its mount point.
 MACHINE = "machine"
 _UNSEEN = UnitFigures()
+#: The requests of an application need two rows, and so two series. Their names end with these, as no unit's does.
+_REQUEST_SERIES: dict[str, Columns] = {
+    ".requests": dict(list(REQUEST_COLUMNS.items())[:WIDTH]),
+    ".slow-requests": dict(list(REQUEST_COLUMNS.items())[WIDTH:]),
+}
 
 
 def _columns(name: str) -> Columns:
+    if not name.startswith("/") and (suffix := name[name.rfind(".") :]) in _REQUEST_SERIES:
+        return _REQUEST_SERIES[suffix]
     return MACHINE_COLUMNS if name == MACHINE else DISK_COLUMNS if name.startswith("/") else UNIT_COLUMNS
 
 
@@ -48,8 +56,14 @@ class Archive:
         self._recent: deque[tuple[float, dict[str, bytes]]] = deque()  # the time, and the rows by series
         self._minute = 0  # that of the last sample, which is not stored yet
 
-    def add(self, machine: MachineFigures, units: Mapping[str, UnitFigures], restarts: Mapping[str, int]) -> None:
-        """Add a sample."""
+    def add(
+        self,
+        machine: MachineFigures,
+        units: Mapping[str, UnitFigures],
+        restarts: Mapping[str, int],
+        requests: Mapping[str, Row] | None = None,
+    ) -> None:
+        """Add a sample. ``requests`` has a row of ``REQUEST_COLUMNS`` for each application that has had any."""
         now = machine.time
         if int(now // MINUTE_S) != self._minute:
             self.flush()
@@ -69,6 +83,9 @@ class Archive:
                 one = units.get(unit, _UNSEEN)
                 memory = one.memory_bytes, one.memory_bytes, one.memory_limit_bytes
                 rows[unit] = one.cpu, *memory, one.network_in_bytes_per_s, one.network_out_bytes_per_s, count
+        for app, rates in (requests or {}).items():
+            halves = zip(_REQUEST_SERIES, (rates[:WIDTH], rates[WIDTH:]), strict=True)
+            rows |= {app + suffix: half for suffix, half in halves if any(half)}
         self._recent.append((now, {intern(name): pack(0, row) for name, row in rows.items()}))
 
     def flush(self) -> None:
@@ -80,6 +97,9 @@ class Archive:
     def read(self, subject: Subject, grid: Grid) -> Part:
         """A series; that of units has no columns if none of them was here."""
         counts = [len(rows) for rows in self._steps(MACHINE, grid)]
+        requests = self._requests(subject.app, grid, counts) if subject.app else {}
+        if subject.app and not subject.units:
+            return Part(requests=requests)
         names = self._rings.names().union(*(sample for _, sample in self._recent))
         if not subject.units:
             disks = {name: self._read([name], grid, counts) for name in sorted(names) if name.startswith("/")}
@@ -89,7 +109,14 @@ class Archive:
         units = [
             name for name in names if _columns(name) is UNIT_COLUMNS and not wanted.isdisjoint((name, _template(name)))
         ]
-        return Part(self._read(units, grid, counts))
+        return Part(self._read(units, grid, counts), requests=requests)
+
+    def _requests(self, app: str, grid: Grid, counts: list[int]) -> dict[str, Column]:
+        """A sample without a row has seen no requests, but nothing is known about a step without samples."""
+        total: dict[str, Column] = {name: [0.0 if count else None for count in counts] for name in REQUEST_COLUMNS}
+        for suffix, columns in _REQUEST_SERIES.items():
+            series.add(total, self._read([app + suffix], grid, counts), columns)
+        return total
 
     def _read(self, names: list[str], grid: Grid, counts: list[int]) -> dict[str, Column]:
         total: dict[str, Column] = {}

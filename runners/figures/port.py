@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from queue import SimpleQueue
 from typing import TypeVar
 
 from fleet.figures.port import Measurement, Target
-from fleet.figures.series import Grid, Part, Subject
+from fleet.figures.series import Grid, Part, Row, Subject
 from kernel.errors import Failed
 
 from ..outcomes import report
@@ -39,14 +39,21 @@ class Sampler:
         self._disks = DiskReader(base, engine)
         self._rates = Rates(time.time())
         self._last = 0.0
+        self._requests: Mapping[str, Row] = {}
 
     @cached_property
     def archive(self) -> Archive:
         """The series, which are opened by the thread that uses them."""
         return Archive(self._base / "figures")
 
+    def note_requests(self, rates: Mapping[str, Row]) -> None:
+        """Add the requests of applications to the next sample."""
+        self._requests = rates
+
     def measure(self, targets: Sequence[Target]) -> Measurement:
         """Take a sample, and add it to the series."""
+        requests = self._requests
+        self._requests = {}
         now = time.monotonic()
         restarts = self._rates.restarts(targets)
         readings = self._units.read(targets)
@@ -54,7 +61,7 @@ class Sampler:
         self._last = now
         disks = self._disks.read({volume for target in targets for volume in target.volumes})
         machine = self._machine.read(time.time(), os.cpu_count(), disks)
-        self.archive.add(machine, units, restarts)
+        self.archive.add(machine, units, restarts, requests)
         caches = {unit: reading.cache_bytes for unit, reading in readings.items()}
         return Measurement(machine, units, self._rates.totals(), caches)
 
@@ -72,6 +79,9 @@ class HostMeter:
         self, targets: Sequence[Target], done: Callable[[Measurement | None, BaseException | None], None]
     ) -> None:
         self._submit(partial(self._sampler.measure, targets), done)
+
+    def note_requests(self, rates: Mapping[str, Row]) -> None:
+        self._queue.put(partial(self._sampler.note_requests, rates))
 
     def read(self, subject: Subject, grid: Grid, done: Callable[[Part | None, BaseException | None], None]) -> None:
         if self._queue.qsize() >= READS_MAX:

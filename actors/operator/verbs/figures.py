@@ -18,6 +18,7 @@ class SeriesArguments(Arguments, frozen=True):
     """One of ``unit`` (a template stands for its instances), ``app`` and ``machine``.
 
     ``until`` is now by default, and ``since`` an hour before it.  ``points``: the most values of each column.
+    With ``only_requests``, the usage of an application's units is left out.
     """
 
     unit: str = ""
@@ -26,15 +27,17 @@ class SeriesArguments(Arguments, frozen=True):
     since: UnixTime = 0.0
     until: UnixTime = 0.0
     points: Annotated[int, Meta(ge=1, le=POINTS_MAX)] = 120
+    only_requests: bool = False
 
 
 class PartArguments(Arguments, frozen=True):
-    """The steps of a series, and its units; none for the machine's own."""
+    """The steps of a series, its units, and the application whose requests it has; neither for the machine's own."""
 
     start: Annotated[int, Meta(ge=0, le=2**34)]
     step_s: Annotated[int, Meta(ge=STEP_S_MIN, le=2 * KEPT_S)]
     points: Annotated[int, Meta(ge=0, le=POINTS_MAX)]
     units: list[str] = []
+    app: str = ""
 
 
 SERIES = Verb("figures.series", SeriesArguments)

@@ -12,11 +12,24 @@ from itertools import islice
 import msgspec
 from msgspec import Struct
 
-from fleet.figures import series
+from fleet.figures import _requests, series
 from fleet.figures.board import Board
-from fleet.figures.series import DISK_COLUMNS, MACHINE_COLUMNS, UNIT_COLUMNS, Column, Grid, Part, Subject
-from fleet.figures.values import DISKS_MAX, PATH_CHARS_MAX
+from fleet.figures.series import (
+    DISK_COLUMNS,
+    MACHINE_COLUMNS,
+    RECENT_S,
+    REQUEST_COLUMNS,
+    STEP_S_MIN,
+    UNIT_COLUMNS,
+    Column,
+    Grid,
+    Part,
+    Subject,
+)
+from fleet.figures.values import DISKS_MAX, PATH_CHARS_MAX, RequestFigures
+from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import MACHINES, MOVES, key_of, load_moves, name_in
+from fleet.troubles.report import some
 from fleet.unitfile import names
 from kernel.errors import BadRequest, Missing
 
@@ -36,6 +49,8 @@ MACHINES_MAX = 200
 INSTANCES_MAX = 2000
 #: Seconds that a machine has to answer.
 ANSWER_S = 3.0
+#: The same for a status, which must stay quick while a machine fails.
+_STATUS_ANSWER_S = 1.0
 #: Machines that a notice names.
 NAMES_MAX = 5
 
@@ -57,6 +72,8 @@ class Series(Struct):
     disks: list[DiskSeries] = []
     machines: list[str] = []  # those that had values
     notices: list[str] = []  # about what may be missing
+    requests: dict[str, Column] = {}  # of an application, by the fields of ``RequestFigures``
+    average_requests: RequestFigures | None = None  # over all steps
 
 
 def current(call: Call) -> Board:
@@ -76,21 +93,67 @@ async def show_series(call: Call, args: SeriesArguments) -> Series:
         raise BadRequest("'since' must be before 'until'")
     await fleet.wait_until_ready()
     units = [] if args.machine else _units(fleet, args)
-    start = 0.0 if call.is_administrator else max(map(await read_horizon(call), units), default=0.0)
-    grid = series.grid_of(max(since, start), until, args.points, now)
-    if grid.points and grid.start < start:  # the first step would include earlier samples
-        grid = Grid(grid.start + grid.step_s, grid.step_s, grid.points - 1)
+    grid = await _grid(call, units, since, until, args.points)
+    if args.app and args.only_requests:
+        units = []
     columns = MACHINE_COLUMNS if args.machine else UNIT_COLUMNS
     found = Series(grid.step_s, grid.times, {name: [None] * grid.points for name in columns})
     machines = [fleet.find_machine(args.machine)] if args.machine else _machines(fleet, units, grid, found.notices)
-    for machine, part in await _ask(call, machines, units, grid, found.notices):
+    ingresses = _ingresses(fleet, found.notices) if args.app else []
+    machines = list(dict.fromkeys([*machines, *ingresses]))
+    parts = await _ask(call, machines, Subject(tuple(units), args.app), grid, found.notices)
+    for machine, part in parts if units or args.machine else ():
         series.add(found.series, part.series, columns)
         found.machines += [fleet.machine_name(machine)] if part.series else []
         found.disks += _disks(part, grid) if args.machine else []
         await call.actor.sleep(0)
+    if args.app:
+        requests = await _sum_of_requests(call, parts, grid, ingresses, found.notices)
+        found.requests = series.rounded(_requests.by_step(requests))
+        found.average_requests = _requests.average(requests)
     found.series = series.rounded(found.series)
     found.machines.sort()
     return found
+
+
+async def recent_requests(call: Call, app: str, notices: list[str]) -> RequestFigures | None:
+    """Return the requests of an application in the last minutes, or None if no ingress has told."""
+    now = call.wall()
+    grid = await _grid(call, _units(call.fleet, SeriesArguments(app=app)), now - RECENT_S, now, RECENT_S // STEP_S_MIN)
+    ingresses = _ingresses(call.fleet, notices)
+    parts = await _ask(call, ingresses, Subject(app=app), grid, notices, _STATUS_ANSWER_S)
+    return _requests.average(await _sum_of_requests(call, parts, grid, ingresses, notices))
+
+
+async def _grid(call: Call, units: list[str], since: float, until: float, points: int) -> Grid:
+    """Return the steps of a period, without those in which the units' names may have been another's."""
+    start = 0.0 if call.is_administrator else max(map(await read_horizon(call), units), default=0.0)
+    grid = series.grid_of(max(since, start), until, points, call.wall())
+    if grid.points and grid.start < start:  # the first step would include earlier samples
+        return Grid(grid.start + grid.step_s, grid.step_s, grid.points - 1)
+    return grid
+
+
+def _ingresses(fleet: FleetMirror, notices: list[str]) -> list[str]:
+    machines = sorted(fleet.machines_of(INGRESS_UNIT))
+    if len(machines) > MACHINES_MAX:
+        notices.append(
+            f"figure_machines_max: only the requests of {MACHINES_MAX} ingresses are included; "
+            "use Prometheus for the sum of all"
+        )
+    return machines[:MACHINES_MAX]
+
+
+async def _sum_of_requests(
+    call: Call, parts: list[tuple[str, Part]], grid: Grid, ingresses: list[str], notices: list[str]
+) -> dict[str, Column]:
+    total: dict[str, Column] = {name: [None] * grid.points for name in REQUEST_COLUMNS}
+    for _, part in parts:
+        series.add(total, part.requests, REQUEST_COLUMNS)
+        await call.actor.sleep(0)
+    if older := [machine for machine, part in parts if not part.requests and machine in ingresses]:
+        notices.append(f"no requests are recorded on {some(map(call.fleet.machine_name, older))}: older than 0.9.0")
+    return total
 
 
 def _units(fleet: FleetMirror, args: SeriesArguments) -> list[str]:
@@ -133,14 +196,14 @@ def _homes(fleet: FleetMirror, unit: str, since: float) -> Iterator[str]:
 
 
 async def _ask(
-    call: Call, machines: list[str], units: list[str], grid: Grid, notices: list[str]
+    call: Call, machines: list[str], subject: Subject, grid: Grid, notices: list[str], seconds: float = ANSWER_S
 ) -> list[tuple[str, Part]]:
     """The parts of the machines that answer; a notice names the others."""
     fleet = call.fleet
     parts = []
     asked = [machine for machine in machines if fleet.is_alive(machine) or machine == fleet.here]
-    command = figure_verbs.SERIES_HERE(grid.start, grid.step_s, grid.points, units)
-    for machine, answer in zip(asked, await call.on_all([(m, command) for m in asked], ANSWER_S), strict=True):
+    command = figure_verbs.SERIES_HERE(grid.start, grid.step_s, grid.points, list(subject.units), subject.app)
+    for machine, answer in zip(asked, await call.on_all([(m, command) for m in asked], seconds), strict=True):
         try:
             parts.append((machine, msgspec.msgpack.decode(answer, type=Part)))
         except (TypeError, ValueError, msgspec.DecodeError, RecursionError):
@@ -165,4 +228,5 @@ async def read_here(call: Call, args: PartArguments) -> bytes:
     if meter is None:
         raise Missing("this host keeps no usage data")
     grid = Grid(args.start, args.step_s, args.points)
-    return msgspec.msgpack.encode(await call.actor.outcome(partial(meter.read, Subject(tuple(args.units)), grid)))
+    subject = Subject(tuple(args.units), args.app)
+    return msgspec.msgpack.encode(await call.actor.outcome(partial(meter.read, subject, grid)))

@@ -85,6 +85,9 @@ class SimMeter:
         self._machine = machine
         self._memory = memory
 
+    def note_requests(self, rates: object) -> None:
+        pass
+
     def measure(self, targets: Sequence[Target], done: Callable[..., None]) -> None:
         memory = self._memory
         name = self._machine.name
