@@ -104,7 +104,7 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
     "--context",
     envvar="ARGOSY_CONTEXT",
     default="",
-    help="The context file, with a cluster's endpoints and your credentials.",
+    help="The file with a cluster's endpoints and your credentials, or NAME for ~/.config/argosy/NAME.toml.",
 )
 @click.option(
     "--endpoint",

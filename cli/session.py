@@ -50,6 +50,21 @@ def default_context() -> Path:
     return Path(base) / "argosy" / "context.toml"
 
 
+def _is_context_name(text: str) -> bool:
+    """Return whether a value of ``--context`` may be the name of a stored context, because it is no file's path."""
+    return bool(text) and "/" not in text and "." not in text and not os.path.isfile(text)
+
+
+def _stored_context(name: str) -> Path:
+    return default_context().with_name(f"{name}.toml")
+
+
+def _about_stored_contexts(name: str) -> str:
+    stored = _stored_context(name)
+    names = ", ".join(sorted(path.stem for path in stored.parent.glob("*.toml") if path != default_context()))
+    return f"there is neither such a file nor {stored}" + (f"; the stored contexts are {names}" if names else "")
+
+
 def _own_host() -> str:
     """The endpoint of this machine's host."""
     from transport.local import MACHINE_SOCKET
@@ -135,6 +150,10 @@ class ClientSession:
     _machines: list[MachineVersion] | None = None
     _window: int = 1
 
+    def __post_init__(self) -> None:
+        if _is_context_name(self.context) and os.path.isfile(stored := _stored_context(self.context)):
+            self.context = str(stored)
+
     def client(self) -> Client | LocalClient:
         """The client, which is created on first use."""
         if self._client is None:
@@ -192,7 +211,8 @@ class ClientSession:
             try:
                 context = Context.load(path)
             except ContextError as error:
-                die(f"--context {path}: {error}", USAGE)
+                is_unknown = _is_context_name(self.context) and not os.path.exists(path)
+                die(f"--context {path}: {_about_stored_contexts(self.context) if is_unknown else error}", USAGE)
         known = list(context.endpoints) if context is not None else []
         endpoints = [e for e in self.endpoint.split(",") if e] or known or [_own_host()]
         if len(endpoints) > 1 and any(endpoint.startswith("unix://") for endpoint in endpoints):
