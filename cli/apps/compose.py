@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from fleet.apps.choices import Changes, Choice
 from fleet.apps.deployed import Deployed
-from fleet.apps.project import Project, ProjectError, check_name
+from fleet.apps.project import Project, ProjectError, check_name, name_from
 from fleet.compose.context import slug
 from fleet.compose.model import EXTENSION
 from fleet.compose.source import Source, unescaped
@@ -95,6 +95,23 @@ def compose_file(path: Path) -> Path | None:
     if not path.is_dir():
         return path
     return next((path / name for name in FILE_NAMES if (path / name).is_file()), None)
+
+
+def application_in(folder: Path) -> str:
+    """Return the name that ``app deploy`` gives to the project in a folder, or an empty string if there is none.
+
+    Like Compose, this also looks for a Compose file in the folders above. Raise :class:`ProjectError` if that fails.
+    """
+    if compose_file(folder) is None and any(file.suffix in FILE_SUFFIXES for file in folder.iterdir()):
+        return name_from(folder.name)
+    file = next(filter(None, map(compose_file, (folder, *folder.parents))), None)
+    if file is None:
+        return ""
+    program = _Program(find_program(), file.parent, str(file))
+    name = _default_project_name(program, [])
+    if not name:  # The project may need variables that only its deployments have.
+        name = msgspec.json.decode(program.config([], ["--no-interpolate", "--format", "json"])[0]).get("name", "")
+    return name_from(name)
 
 
 def read_compose(
