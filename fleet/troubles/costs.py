@@ -86,6 +86,8 @@ ADVICE = {
     "storage/default": Advice(Cost.SLOW, "New replicated volumes wait for replication at every write."),
     "uneven": Advice(Cost.SLOW, "The units are spread very unevenly."),
 }
+#: Accepting this id accepts all advice that needs more servers, for as long as the cluster has one.
+ONE_SERVER = "one-server"
 
 #: What has failed, or is about to, and sends no notification.  The value says when it is reported.
 FAILURES = {

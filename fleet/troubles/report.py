@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from enum import StrEnum
 from itertools import islice
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ._acceptance import covers
 from .costs import Cost, cost_of
 from .kinds import KINDS
 from .kinds import Check as Check  # noqa: PLC0414 - it is part of this module's interface
@@ -99,6 +100,7 @@ class Report(Struct, frozen=True):
     not_enabled: list[str] = []  # features without a check of their own, which older clients would not know
     missing: list[Problem] = []  # precautions for production, whose lack is no problem
     order: list[str] = []  # the ids in ``problems`` and ``missing``, the most costly first
+    accepted: list[Problem] = []  # advice that an administrator has accepted, which the other fields leave out
 
     @property
     def findings(self) -> list[Problem]:
@@ -125,6 +127,7 @@ class Findings:
         self._notes: dict[Check, list[str]] = {}
         self._not_enabled: list[str] = []
         self._missing: dict[str, Problem] = {}
+        self._accepted: list[Problem] = []
 
     def __contains__(self, finding_id: object) -> bool:
         return finding_id in self._problems or finding_id in self._missing
@@ -149,6 +152,12 @@ class Findings:
         """Add precautions that the cluster lacks for production."""
         for precaution in self._kept(precautions):
             self._missing.setdefault(precaution.id, replace(precaution, is_precaution=True))
+
+    def accept(self, ids: Collection[str]) -> None:
+        """Set aside the advice so far for which one of these ids stands. A failure stays, whatever its id is."""
+        for found in (self._problems, self._missing) if ids else ():
+            accepted = [one.id for one in found.values() if one.is_advice and covers(ids, one.id)]
+            self._accepted += map(found.pop, accepted)
 
     def note(self, check: Check, text: str) -> None:
         """Add a fact that is no problem."""
@@ -183,6 +192,7 @@ class Findings:
         """Add what a host has found."""
         self.add(report.problems)
         self.miss(report.missing)
+        self._accepted += report.accepted
         self._notes |= report.notes
         self._not_enabled += report.not_enabled
         self._gaps |= dict.fromkeys(report.unchecked)
@@ -209,6 +219,7 @@ class Findings:
             not_enabled=self._not_enabled,
             missing=missing,
             order=[finding.id for alike in by_fix(sorted(problems + missing, key=_rank)) for finding in alike],
+            accepted=[finding for finding in self._accepted if finding.check in order],
         )
 
 

@@ -7,9 +7,11 @@ from pathlib import Path
 import pytest
 
 from fleet.troubles import advice
+from fleet.troubles._acceptance import ACCEPTED_MAX, AcceptedAdvice, checked
 from fleet.troubles.costs import ADVICE, FAILURES, Cost, cost_of, row_of
-from fleet.troubles.report import OBSTACLE, Check, Findings, Problem
+from fleet.troubles.report import OBSTACLE, Check, Findings, Outcome, Problem
 from fleet.troubles.trouble import Kind, Severity
+from kernel.errors import BadRequest
 
 ROOT = Path(__file__).resolve().parents[2]
 #: By the expression that a ``Problem`` is given as its id, the rows that it stands for.
@@ -72,4 +74,27 @@ def test_what_is_critical_is_never_advice():
 @pytest.mark.parametrize(("voting", "silent"), [(["m1"], []), (["m1", "m2", "m3"], ["m3"])])
 def test_a_lack_of_voters_is_advice_unless_one_has_failed(voting, silent):
     (problem,) = advice.of_quorum(advice.Voters(0, voting, silent, [], []))
-    assert problem.is_advice == (not silent)
+    findings = Findings()
+    findings.made(Check.QUORUM, [problem])
+    findings.accept({"quorum-margin"})
+    report = findings.report("cluster")
+    assert (len(report.problems), len(report.accepted)) == ((1, 0) if silent else (0, 1))
+    assert report.checks[Check.QUORUM] is (Outcome.PROBLEM if silent else Outcome.OK)
+
+
+def test_an_accepted_id_stands_for_whole_parts_of_ids():
+    findings = Findings()
+    findings.add(map(finding, ("no-backup/data", "no-backup/data2", "no-backup-password", "no-restart/web")))
+    findings.accept({"no-backup/data", "no-restart"})
+    assert findings.report("cluster").order == ["no-backup-password", "no-backup/data2"]
+
+
+def test_one_server_is_enough_only_until_there_is_a_second():
+    accepted = AcceptedAdvice(("one-server", "uneven"))
+    assert "quorum-margin" in accepted.in_effect(is_one_machine=True)
+    assert accepted.in_effect(is_one_machine=False) == {"uneven"}
+
+
+def test_the_accepted_ids_have_a_limit():
+    with pytest.raises(BadRequest, match="accepted_max"):
+        checked(f"no-backup/{number}" for number in range(ACCEPTED_MAX + 1))
