@@ -161,6 +161,12 @@ class ListBackups(Struct, frozen=True, tag=True):
     is_sample: bool = False
 
 
+class IdentifyRepository(Struct, frozen=True, tag=True):
+    """Answer: restic's id of a repository, which must exist."""
+
+    repository: Repository
+
+
 class ChangeSnapshots(Struct, frozen=True, tag=True):
     """Take and delete snapshots of a replicated volume.  Answer: :class:`Snapshots`."""
 
@@ -190,6 +196,7 @@ Request = (
     | StreamPiece
     | ListBackups
     | FollowListing
+    | IdentifyRepository
     | ChangeSnapshots
     | Inspect
     | Quiesce
@@ -274,6 +281,16 @@ class Workers:
         """Return some ids of a repository's snapshots.  ``through`` is the machine that forwards the request."""
         request = ListBackups(repository, create, machine if through else "", is_sample=True)
         return {snapshot.id for snapshot in await self.ask(through or machine, request, list[Snapshot], 2 * LIST_S)}
+
+    async def identify(self, machine: str, repository: Repository) -> str:
+        """Open a repository and return its id, which is empty if the machine's version is older than 0.9.0."""
+        try:
+            return await self.ask(machine, IdentifyRepository(repository), str, LIST_S)
+        except Exception as error:
+            if code_of(error) != BadRequest.code:
+                raise
+        await self.sample(machine, repository)
+        return ""
 
     async def snapshots(self, machine: str, volume: Stored, take: str = "", delete: Iterable[str] = ()) -> Snapshots:
         """Have a machine take and delete snapshots of a replicated volume, and return those that it has then."""
@@ -379,6 +396,8 @@ class VolumeWorker(Actor):
             return await self._call(lambda: _inspect(self._volumes, request))
         if isinstance(request, FollowListing):
             return await self._listings.follow(self, request)
+        if isinstance(request, IdentifyRepository):
+            return await self._call(lambda: self._volumes.repository_id(request.repository))
         return await self._list(request)
 
     async def _list(self, request: ListBackups) -> list[Snapshot]:

@@ -218,7 +218,8 @@ def main(
             moment=moment,
         )
         host = LocalHost(base, policy.dump_s)
-        sys.exit(BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), host, host).run())
+        run = BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), host, host)
+        sys.exit(run.run(creates_repository=False))  # The command that has stored this service has created it.
     except (VolumeError, EngineUnavailable, Refused, OSError, ValueError) as error:
         sys.exit(without_password(str(error)))
 

@@ -309,6 +309,11 @@ class Volumes(Protocol):
         """Return only the ids of the snapshots, which is much quicker in a large repository."""
         return frozenset(snapshot.id for snapshot in self.snapshots(repository, create))
 
+    def repository_id(self, repository: Repository) -> str:
+        """Open a repository, and return what tells it from any other; an empty string if that is unknown."""
+        self.snapshot_ids(repository)
+        return ""
+
     def listing_progress(self, repository: Repository) -> ListingProgress:
         """Return how far :meth:`snapshots` has come.  This does not block."""
         return ListingProgress()

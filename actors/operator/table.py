@@ -20,6 +20,7 @@ from .commands.app import (
     apps,
 )
 from .commands.backup import (
+    _used_addresses,
     app_backups,
     app_exports,
     app_restores,
@@ -369,6 +370,7 @@ _ROWS = (
     _define(backup_verbs.OPEN_DUMP_HERE, ADMINISTER, volume_backups.open_dump_here, is_logged=False),
     _define(backup_verbs.READ_DUMP_HERE, ADMINISTER, volume_backups.read_dump_here, is_logged=False),
     _define(backup_verbs.WRITERS_HERE, ADMINISTER, volume_backups.writers_here, is_logged=False),
+    _define(backup_verbs.NOTE_REPOSITORY, ADMINISTER, _used_addresses.note_seen, is_logged=False),
     _define(backup_verbs.LOAN_HERE, ADMINISTER, volume_backups.loan_here, is_logged=False),
     _define(volume.MOVE, ADMINISTER, volume_copies.move),
     _define(volume.BEGIN, ADMINISTER, volume_copies.begin, is_logged=False),

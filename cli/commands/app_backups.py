@@ -32,7 +32,14 @@ from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
 from . import complete
-from .backup_options import cluster_label, confirm_takeover, keep_option, policy_options, print_warnings
+from .backup_options import (
+    cluster_label,
+    confirm_takeover,
+    keep_option,
+    new_repository_option,
+    policy_options,
+    print_warnings,
+)
 from .options import answers, lists, no_block_option, no_keep_option, old_routes_option, pass_session, tests_option
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
@@ -99,6 +106,7 @@ def _flag(row: _BackupRow) -> str:
 @click.option("--every", default="", help="Back up on this schedule: daily, hourly, or any systemd OnCalendar= value.")
 @keep_option(None, f"as before, or {KEEP}")
 @policy_options
+@new_repository_option
 @click.option(
     "--max-pause",
     type=Duration(0, PAUSE_S_MAX),
@@ -124,6 +132,7 @@ def app_backup(
     yes: bool = False,
     verify: str | None = None,
     tests: rehearsals.Tests = (),
+    new_repository: bool = False,
 ) -> Answer:
     """Back up an application: its volumes, release, files, secrets and pushed images.
 
@@ -136,7 +145,7 @@ def app_backup(
     drill = ScheduleArguments(name, verify or "", rehearsals.probes(tests) or None)
     if verify is not None:
         rehearsals.require_version(session)
-        if not repository and not every and change == PolicyChange() and max_pause is None:
+        if not repository and not every and change == PolicyChange() and max_pause is None and not new_repository:
             return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
         if verify == NOW and no_block:
             die("--verify now must wait for the new backup; leave out --no-block", USAGE)
@@ -145,7 +154,7 @@ def app_backup(
     warn_of_password(repository)
     keep = change.keep or None
     others = replace(change, keep=None) if change.keep else change
-    request = verbs.BackupArguments(name, repository, every, keep, max_pause, others)
+    request = verbs.BackupArguments(name, repository, every, keep, max_pause, others, new_repository=new_repository)
     if change.take_over:
         confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
     task = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)

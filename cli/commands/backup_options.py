@@ -73,6 +73,11 @@ _DUMP_OPTION = click.option(
     callback=_seconds,
     help=f"The time limit of each dump command; default: the previous setting, or {DUMP_S // 3600}h.",
 )
+new_repository_option = click.option(
+    "--new-repository",
+    is_flag=True,
+    help="Create the repository if it is missing, although the cluster has backed up to this address before.",
+)
 
 
 def keep_option(default: str | None, default_help: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:

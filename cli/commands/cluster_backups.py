@@ -13,7 +13,14 @@ from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import ClientSession
 from .app_backups import REPOSITORY_S, task_outcome, warn_of_password
-from .backup_options import cluster_label, confirm_takeover, keep_option, print_warnings, repository_options
+from .backup_options import (
+    cluster_label,
+    confirm_takeover,
+    keep_option,
+    new_repository_option,
+    print_warnings,
+    repository_options,
+)
 from .options import answers, lists, no_block_option, pass_session
 
 _COLUMNS: ColumnsOf[Snapshot] = [
@@ -30,11 +37,18 @@ _COLUMNS: ColumnsOf[Snapshot] = [
 @click.option("--every", default="", help="Back up on this schedule: daily, hourly, or any systemd OnCalendar= value.")
 @keep_option(None, f"as before, or {KEEP}")
 @repository_options
+@new_repository_option
 @no_block_option
 @answers
 @pass_session
 def cluster_backup(
-    session: ClientSession, repository: str, every: str, change: PolicyChange, yes: bool, no_block: bool
+    session: ClientSession,
+    repository: str,
+    every: str,
+    change: PolicyChange,
+    yes: bool,
+    no_block: bool,
+    new_repository: bool = False,
 ) -> Answer:
     """Back up the cluster's state and settings, for `argosy cluster rebuild`.
 
@@ -42,7 +56,7 @@ def cluster_backup(
     last backup. The backup can be read only with the output of `argosy secret recovery-key`, so keep a copy of that.
     """
     warn_of_password(repository)
-    request = verbs.BackupArguments(repository, every, change)
+    request = verbs.BackupArguments(repository, every, change, new_repository=new_repository)
     if change.take_over:
         confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
     begun = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)

@@ -37,7 +37,15 @@ from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die,
 from ..usage.durations import Duration
 from ..usage.help import Group
 from . import complete
-from .backup_options import check_change, cluster_label, confirm_takeover, keep_option, policy_options, print_warnings
+from .backup_options import (
+    check_change,
+    cluster_label,
+    confirm_takeover,
+    keep_option,
+    new_repository_option,
+    policy_options,
+    print_warnings,
+)
 from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 if TYPE_CHECKING:
@@ -306,6 +314,7 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 )
 @keep_option(str(backups.KEEP), f"{backups.KEEP}, or as before if that is more")
 @policy_options
+@new_repository_option
 @click.option(
     "--max-pause",
     type=Duration(0, PAUSE_S_MAX),
@@ -322,6 +331,7 @@ def volume_backup(
     change: PolicyChange,
     max_pause: float,
     yes: bool = False,
+    new_repository: bool = False,
 ) -> None:
     """Back up a volume with restic.
 
@@ -334,7 +344,7 @@ def volume_backup(
     check_change(session, change)
     try:
         backup = backups.Backup(name, session.fetch(volume_verbs.PATH.query(volume=name)), repository)
-        _initialize(session, name, repository)
+        _initialize(session, name, repository, new_repository)
         older = older_machines(session)
         policy = _stored_policy(session, backup, change, can_list=not older).changed(change, time.time())
         job = BackupJob((name,), repository, policy.keep, max_pause, policy=policy)
@@ -545,10 +555,12 @@ def _warn_of_flaw(session: ClientSession, unit: str) -> None:
             warn(f"the repository {flaw.state}. {flaw.remedy}")
 
 
-def _initialize(session: ClientSession, name: str, repository: str) -> None:
-    """Check a repository, and create it; with a host of version 0.2.0, the first backup does both."""
+def _initialize(session: ClientSession, name: str, repository: str, is_new: bool) -> None:
+    """Open or create a repository; with a host of version 0.2.0, the first backup does that."""
+    command = volume_verbs.INIT_REPOSITORY(volume=name, repository=repository, new_repository=is_new)
     try:
-        session.try_call(volume_verbs.INIT_REPOSITORY(volume=name, repository=repository), REPOSITORY_S)
+        if warning := session.try_call(command, REPOSITORY_S):
+            print_warnings([warning])
     except RemoteError as error:
         if not is_unknown_verb(error):
             die(str(error), outcome_of(error).exit)

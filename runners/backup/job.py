@@ -99,9 +99,12 @@ class BackupRun:
         self._failed: dict[str, str] = {}  # the error of each volume
         self._has_saved = False
 
-    def run(self) -> int:
+    def run(self, creates_repository: bool = True) -> int:
         """Take all steps, and return the service's exit status or raise :class:`VolumeError`."""
-        repository.ensure()
+        if creates_repository:
+            repository.ensure()
+        else:
+            repository.require()
         self._save()
         is_capture = bool(catalog.application_of(self._job.series))
         flaw = None if is_capture else self._tend_repository()

@@ -18,6 +18,7 @@ from uuid import uuid4
 
 from fleet.apps.backups.catalog import MANIFEST
 from fleet.cluster.lineage import REPLACES_TAG, Lineage
+from fleet.volumes._known_repositories import about_missing
 from fleet.volumes.backup_jobs import CLUSTER_TAG, DUMP_FILE, RUN_TAG
 from fleet.volumes.backup_notes import NOTE, Fact, fact_tags
 from fleet.volumes.backups import INCOMPLETE_TAG, STAGING_PREFIX, secrets_of
@@ -27,7 +28,7 @@ from kernel.ports import VolumeError
 from ..restic.listing import more_connections
 from ..restic.process import Check, Restic, Source, require_restic
 from ..storage.lineage import read_lineage
-from ..volumes.restic import LOCK_S, read_listing, read_snapshots, snapshot_ids
+from ..volumes.restic import LOCK_S, READ_CONFIG, id_in, read_listing, read_snapshots, snapshot_ids
 
 __all__ = ["LOCK_S", "Check", "Source"]
 
@@ -56,13 +57,22 @@ def _base() -> Path | None:
 def ensure() -> None:
     """Create the repository unless it exists, and remove the locks of this machine's killed backups."""
     driver = restic()
-    probe = ["cat", "config", "--no-lock"]
-    if driver.attempt(probe).status:
+    if driver.attempt(READ_CONFIG).status:
         with open(require_restic(), "rb") as lock:  # two ``restic init`` at once may leave keys that do not match
             fcntl.flock(lock, fcntl.LOCK_EX)
-            if (opened := driver.attempt(probe)).status and (made := driver.attempt(["init"])).status:
+            if (opened := driver.attempt(READ_CONFIG)).status and (made := driver.attempt(["init"])).status:
                 raise VolumeError(f"{opened.message}\n{made.errors}")
     driver.remove_dead_locks()
+
+
+def require() -> str:
+    """As :func:`ensure`, for a repository that must exist already.  Return its id."""
+    driver = restic()
+    opened = driver.attempt(READ_CONFIG)
+    if opened.status:
+        raise VolumeError(about_missing(driver.address, opened.message))
+    driver.remove_dead_locks()
+    return id_in(opened.output)
 
 
 def snapshots() -> list[Snapshot]:

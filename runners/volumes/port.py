@@ -288,6 +288,9 @@ class MachineVolumes:
     def snapshot_ids(self, repository: Repository, create: bool = False) -> frozenset[str]:
         return restic.snapshot_ids(repository, create)
 
+    def repository_id(self, repository: Repository) -> str:
+        return restic.repository_id(repository)
+
     def listing_progress(self, repository: Repository) -> ListingProgress:
         return self._repositories.progress(repository)
 

@@ -30,12 +30,18 @@ OPEN_S = 40.0
 SIZE_S = 600.0
 #: Seconds to wait for the end of a deletion.  The lock of a lost machine is stale after 30 minutes.
 LOCK_S = 3600.0
+#: The command that opens a repository, and prints its id.
+READ_CONFIG = ["cat", "config", "--no-lock", "--quiet"]
 _SECOND_FORMAT_SINCE = (0, 14)
 _RESTORES_HOLES_SINCE = (0, 15)
 
 
 class _Stats(msgspec.Struct):
     total_size: int
+
+
+class _Config(msgspec.Struct):
+    id: str
 
 
 def snapshots(repository: Repository, create: bool, cluster: str = "") -> list[Snapshot]:
@@ -57,6 +63,16 @@ def snapshot_ids(repository: Repository, create: bool = False) -> frozenset[str]
         return listing.read_ids(driver(repository), OPEN_S)
     except VolumeError as error:
         raise refusal or error from None
+
+
+def repository_id(repository: Repository) -> str:
+    """Open a repository, and return the random id that it got when it was created."""
+    return id_in(_query(repository, READ_CONFIG, OPEN_S))
+
+
+def id_in(config: bytes) -> str:
+    """Return the repository's id in the output of :data:`READ_CONFIG`."""
+    return msgspec.json.decode(config, type=_Config).id
 
 
 def read_snapshots(

@@ -35,6 +35,8 @@ class BackupArguments(RepositoryArguments, frozen=True):
     policy: Annotated[PolicyChange, Since(HAS_BACKUP_POLICIES)] = PolicyChange()  # ``keep`` replaces its own
     #: The command fails if its backup would delete an existing one.
     spares_existing: bool = False
+    #: A missing repository is created although the cluster has backed up to its address before.
+    new_repository: bool = False
 
 
 class RestoreArguments(RepositoryArguments, frozen=True):

@@ -32,6 +32,13 @@ class WritersArguments(Arguments, frozen=True):
     volumes: tuple[str, ...]
 
 
+class SeenRepositoryArguments(Arguments, frozen=True):
+    """An address, and restic's id of the repository that this machine finds there."""
+
+    repository: str
+    id: str
+
+
 class DumpArguments(BackupArguments, frozen=True):
     """``snapshot``: the beginning of an id."""
 
@@ -59,4 +66,5 @@ OPEN_DUMP_HERE = Verb("host.volume-open-dump", OpenDumpArguments)
 READ_DUMP_HERE = Verb("host.volume-read-dump", ReadDumpArguments)
 WRITERS_HERE = Verb("host.volume-writers", WritersArguments)
 LOAN_HERE = Verb("host.volume-snapshot", LoanArguments)
+NOTE_REPOSITORY = Verb("app.backup-repository", SeenRepositoryArguments).answering(str)
 LISTINGS = Verb("host.repository-listings", Arguments).answering(list[ListingProgress])

@@ -28,6 +28,8 @@ class BackupArguments(RepositoryArguments, frozen=True):
     policy: PolicyChange = PolicyChange()
     #: The command fails if its backup would delete an existing one.
     spares_existing: bool = False
+    #: A missing repository is created although the cluster has backed up to its address before.
+    new_repository: bool = False
 
 
 class BackupBegun(Struct, frozen=True):

@@ -9,7 +9,7 @@ from kernel.backups import Snapshot
 from kernel.findings import Question
 
 from ..arguments import Arguments, FilesArguments
-from ..verb import Verb
+from ..verb import Verb, optional
 
 
 class VolumeArguments(Arguments, frozen=True):
@@ -167,6 +167,12 @@ class BackupArguments(VolumeArguments, frozen=True):
     repository: str = ""
 
 
+class InitializeArguments(BackupArguments, frozen=True):
+    """``new_repository``: a missing one is created although the cluster has backed up to its address before."""
+
+    new_repository: bool = False
+
+
 class OperationRow(Struct):
     """An operation; ``id`` is empty if there was nothing to do.
 
@@ -292,7 +298,7 @@ IMPORT_PIECE = Verb("volume.import-piece", ImportPieceArguments).answering(str)
 CANCEL = Verb("volume.cancel", VolumeArguments).answering(OperationRow)
 OPERATION = Verb("volume.operation", OperationArguments).answering(OperationRow)
 BACKUPS = Verb("volume.backups", BackupArguments).answering(list[Snapshot])
-INIT_REPOSITORY = Verb("volume.init-repository", BackupArguments).answering(type(None))
+INIT_REPOSITORY = Verb("volume.init-repository", InitializeArguments).answering(optional(str))
 MOVE = Verb("volume.move", MoveArguments)
 BEGIN = Verb("volume.begin", BeginArguments)
 COPY = Verb("volume.copy", CopyArguments)

@@ -7,10 +7,12 @@ import logging
 import os
 import sys
 
+from actors.operator.verbs import backup as verbs
 from fleet.apps.backups.tasks import PROGRAM, BackupTask
 from fleet.volumes.backup_policy import VARIABLE, Policy
 from fleet.volumes.backups import without_password
-from kernel.errors import ArgosyError
+from kernel.errors import ArgosyError, Failed
+from runners.backup import repository
 from transport.local import SOCKET_NAME
 
 from ...session import FAILED
@@ -19,6 +21,8 @@ from .clone import supply_clone
 from .cluster import back_up_cluster
 from .restore import restore
 from .session import PatientSession
+
+logger = logging.getLogger("argosy.backup")
 
 
 def main() -> int:
@@ -38,6 +42,7 @@ def main() -> int:
             policy_text = os.environ.get(VARIABLE)
             policy = Policy.parse(policy_text) if policy_text else None
             task = BackupTask(args.application, address, args.keep, args.max_pause, policy)
+            _report_repository(session, address)
             if task.is_of_cluster:
                 return back_up_cluster(session, task)
             return back_up(session, task, os.environ["ARGOSY_UNIT"])
@@ -49,6 +54,17 @@ def main() -> int:
         print(f"error: {without_password(str(error)) or 'interrupted'}", file=sys.stderr)
         return FAILED
     return 0
+
+
+def _report_repository(session: PatientSession, address: str) -> None:
+    """Open the repository, and have the cluster compare it with the last one and remember it."""
+    repository_id = repository.require()
+    try:
+        warning = session.fetch(verbs.NOTE_REPOSITORY.query(address, repository_id))
+    except Failed as error:  # A cluster whose store takes no writes needs its backup all the more.
+        warning = f"the cluster could not record which repository this is: {error}"
+    if warning:
+        logger.warning("warning: %s", warning)
 
 
 if __name__ == "__main__":

@@ -236,6 +236,32 @@ def test_the_volume_of_a_lost_machine_is_restored_from_s3(shop: Shop) -> None:
     assert SECRET not in "".join(path.read_text() for path in shop.folder.glob("h?.log"))
 
 
+def test_no_backup_replaces_the_repository_of_an_absent_share(bare: Shop) -> None:
+    bare.found(voters=1)
+    project = bare.folder / "shop"
+    project.mkdir()
+    (project / "db.service").write_text(f"{UNIT}Update=monitor 1s\n")
+    (bare.folder / "password").write_text("x")
+    bare.ok("secret", "set", "restic-password", "--file", str(bare.folder / "password"))
+    bare.ok("app", "deploy", str(project))
+    share = bare.folder / "share"
+    bare.back_up(VOLUME, str(share))
+
+    unmounted = share.rename(bare.folder / "unmounted")
+    for words in (("volume", "backup", VOLUME), ("app", "backup", "shop"), ("cluster", "backup")):
+        assert "check that its share or disk is mounted" in bare.failure(*words, str(share))
+    bare.failure("unit", "restart", "backup-var-lib-shop")  # as its timer would
+    assert "check that its share or disk is mounted" in bare.ok("unit", "logs", "backup-var-lib-shop")
+    assert not share.exists()
+
+    bare.ok("cluster", "backup", str(share), "--new-repository")
+    share.rename(bare.folder / "second")
+    unmounted.rename(share)
+    bare.ok("--timeout=120", "unit", "restart", "backup._cluster")
+    assert "is another repository than at the last backup" in bare.ok("unit", "logs", "backup._cluster")
+    assert len(bare.json("volume", "backups", VOLUME)) == 1
+
+
 def test_a_file_of_settings_schedules_backups_to_s3_and_deletes_none_without_consent(bare: Shop) -> None:
     def apply(keep: int, *options: str) -> subprocess.CompletedProcess[str]:
         backup = {"repository": repository, "every": "daily", "keep": keep}

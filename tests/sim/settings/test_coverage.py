@@ -57,7 +57,7 @@ KEYS = {
         alive audit done endpoints last-file-offer last-volume-operation machines moves past-clones past-stalls place
         reacted recovery-key-saved refusals removed stalls state timers updates volume-reclaimed
         routes last-claim serving confirmations peers reach subnets members tests notices reported waiting failure clients usage
-        sites
+        sites repositories
         services addresses aliases doubts testimonies snapshots status lineage image-holders app-failure-logs pauses
     """,
 }
@@ -166,6 +166,7 @@ VERBS = {
     """,
     "a step of a backup, a restore, a clone or a rebuild": """
         app.backup-drop-moment app.backup-file app.backup-inventory app.backup-layer app.backup-moment
+        app.backup-repository
         app.backup-secret app.backup-task app.clone-fail app.clone-fill app.clone-secret app.clone-tend
         app.restore-check app.restore-end app.restore-fetch app.restore-release app.restore-renew app.restore-secret
         app.restore-stop app.restore-switch app.restore-tag cluster.backup-key cluster.rebuild-advance
@@ -184,7 +185,7 @@ VERBS = {
 }
 #: The sections whose keys are options of their parent's command, with the prefix of those options.
 _PREFIXED = {model.IngressSettings: {"acme": model.AcmeSettings, "floating": model.FloatingSettings}}
-_OF_ONE_CALL = {"as_json", "no_block", "yes"}
+_OF_ONE_CALL = {"as_json", "no_block", "yes", "new_repository"}
 
 
 def unaccounted(names, section, renamed: str, left_out: str) -> set[str]:

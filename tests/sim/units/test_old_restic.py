@@ -6,6 +6,7 @@ import pytest
 
 from fleet.records import DistributionState
 from fleet.volumes.backups import FIRST_FORMAT
+from kernel.backups import Repository, Snapshot
 from kernel.sim import World
 from runners.sim.volumes import SimVolumes
 
@@ -18,8 +19,14 @@ def test_the_oldest_restic_decides_the_format(version: str, is_first_format: boo
         return DistributionState(programs={"restic": version if system.machine.name == "m3" else "0.18.0"})
 
     created = []
+
+    def snapshots(_: SimVolumes, repository: Repository, create: bool) -> list[Snapshot]:
+        if create:
+            created.append(repository)
+        return []
+
     monkeypatch.setattr(SimDistribution, "state", state)
-    monkeypatch.setattr(SimVolumes, "snapshots", lambda _, repository, create: created.append(repository) or [])
+    monkeypatch.setattr(SimVolumes, "snapshots", snapshots)
     with World(1) as world:
         site = Site(world)
         site.ask("secret.set", name="restic-password", value=b"x")

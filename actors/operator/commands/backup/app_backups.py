@@ -2,7 +2,7 @@
 
 To begin either, a handler takes these steps:
 
-1. Check the arguments, and that the machines concerned see the same repository. A backup creates it if necessary.
+1. Check the arguments, and that the machines concerned see the same repository. A first backup creates it.
 2. Launch a service, in one transaction with the timer of a backup or the request for a restore.
 
 A crash before that transaction leaves at most an empty repository. After it, the service runs without the client. Its
@@ -43,14 +43,14 @@ from ..volume.volumes import all_copies
 from . import app_settings, app_tasks
 from .app_exports import live_inventory
 from .task_states import task_of
-from .volume_backups import read_snapshots, sample_ids
+from .volume_backups import open_destination, read_snapshots, sample_ids
 
 #: The most machines on which a command tries a repository.
 CHECKED_MAX = 16
 
 
 async def back_up(call: Call, args: BackupArguments) -> Task:
-    """Check that a backup can be made, create the repository if needed, and begin one."""
+    """Check that a backup can be made, open or create the repository, and begin one."""
     fleet = call.fleet
     name = args.name
     address = await repository_of(call, args)
@@ -70,17 +70,16 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
 
     await unit_files([])  # Invalid arguments are refused before a repository is created for them.
     inventory = await live_inventory(call, name)
-    leader = (await call.status()).leader
-    live_leader = leader if fleet.is_alive(leader) else ""
-    snapshots = await read_snapshots(call, call.host.machine, address, create=True, through=live_leader)
+    destination = await open_destination(call, call.host.machine, address, args.new_repository)
+    snapshots = await read_snapshots(call, call.host.machine, address, create=False)
     manifests = _manifests(snapshots, name)
     texts = await unit_files(manifests)
     if args.spares_existing:
         rules = _changed_task(call, args, address, before, manifests).rules
         refuse_deletions(catalog.takeover(snapshots, name, rules, call.wall()))
     await check_others(call, address, map(fleet.find_machine, inventory.volumes))
-    begun = await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
-    return replace(begun, warnings=await volatile_paths.warnings(call, texts))
+    begun = await app_tasks.launch(call, texts, *destination.writes, request=Request(Kind.BACKUP, (name,)))
+    return replace(begun, warnings=[*destination.warnings, *await volatile_paths.warnings(call, texts)])
 
 
 def refuse_deletions(outcome: Takeover) -> None:

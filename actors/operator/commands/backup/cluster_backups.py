@@ -1,6 +1,6 @@
 """The handlers that begin and list the backups of the cluster's own state.
 
-:func:`back_up` checks the options, creates the repository, and then launches a service and its timer in one
+:func:`back_up` checks the options, opens or creates the repository, and then launches a service and its timer in one
 transaction. A crash before that leaves at most an empty repository. After it, the service makes the backup by itself.
 """
 
@@ -33,14 +33,14 @@ from ...verbs.rebuild import BackupArguments, BackupBegun, BackupKey, Repository
 from ..security.secrets import KEYS_S, keys_actor
 from . import app_backups, app_tasks
 from .app_exports import require_local
-from .volume_backups import read_snapshots
+from .volume_backups import open_destination, read_snapshots
 
 _UNIT = tasks.backup_unit(WHOLE_CLUSTER)
 _TIMER = tasks.backup_timer(WHOLE_CLUSTER)
 
 
 async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
-    """Create the repository if needed, store the schedule, and begin a backup."""
+    """Open or create the repository, store the schedule, and begin a backup."""
     fleet = call.fleet
     address = await _repository_of(call, args)
     stored = _stored_task(fleet)
@@ -50,15 +50,15 @@ async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
             "add --every to move that schedule to the new repository"
         )
     await _unit_files(call, args, address, [])  # invalid options must not leave a new repository behind
-    leader = (await call.status()).leader
-    live_leader = leader if fleet.is_alive(leader) else ""
-    listed = await read_snapshots(call, call.host.machine, address, create=True, through=live_leader)
+    destination = await open_destination(call, call.host.machine, address, args.new_repository)
+    listed = await read_snapshots(call, call.host.machine, address, create=False)
     files = await _unit_files(call, args, address, listed)
     if args.spares_existing:
         app_backups.refuse_deletions(await plan_takeover(call, args))
     await app_backups.check_others(call, address, [])
-    task = await app_tasks.launch(call, files)
-    warnings = [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]
+    task = await app_tasks.launch(call, files, *destination.writes)
+    warnings = destination.warnings
+    warnings += [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]
     unsaved = _applications_without_schedule(fleet)
     if unsaved:
         warnings.append(f"a rebuild needs backups of the applications too, and none are scheduled for {some(unsaved)}")

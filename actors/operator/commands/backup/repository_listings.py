@@ -32,6 +32,12 @@ async def sample_on(
         return await workers.sample(machine, repository, create, through)
 
 
+async def identify_on(call: Call, machine: str, repository: Repository) -> str:
+    """Have a machine open a repository, and return its id, which is empty if the machine is too old to tell."""
+    with _waiting_for(call, machine) as workers:
+        return await workers.identify(machine, repository)
+
+
 def progress_of_caller(call: Call, _args: Arguments) -> list[ListingProgress]:
     """Return the listings for which the caller's commands on this host are waiting."""
     return [progress for waiting, progress in call.host.listings.items() if waiting.caller == call.caller]

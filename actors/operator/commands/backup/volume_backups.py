@@ -12,6 +12,7 @@ from fleet.programs import RESTIC
 from fleet.records import MACHINES, MachineRecord
 from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older, lacking, refusal
 from fleet.volumes import backups, usage, writers
+from fleet.volumes._known_repositories import about_missing
 from fleet.volumes.backup_jobs import Backups
 from kernel.backups import Repository, Snapshot
 from kernel.errors import BadRequest, Failed, Missing
@@ -25,9 +26,10 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import backup as backup_verbs
 from ...verbs.backup import DumpArguments, LoanArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
-from ...verbs.volume import BackupArguments
+from ...verbs.volume import BackupArguments, InitializeArguments
 from ..volume.volumes import all_copies, find_copy, is_replicated, with_volumes
-from .repository_listings import keeping_client, list_on, sample_on
+from ._used_addresses import Destination, look_up, note_repository
+from .repository_listings import identify_on, keeping_client, list_on, sample_on
 
 T = TypeVar("T")
 #: Seconds for the first piece of a dump, before which restic reads the whole index.  Its machine notices a stall.
@@ -77,15 +79,40 @@ def _reader(call: Call, args: BackupArguments) -> str:
     return fleet.find_machine(args.machine) if args.machine else next(iter(homes), call.host.machine)
 
 
-async def initialize(call: Call, args: BackupArguments) -> None:
-    """Check that a volume's machine can open a repository, and create that if it does not exist."""
+async def initialize(call: Call, args: InitializeArguments) -> str | None:
+    """Have a volume's machine open or create a repository, and return a warning if there is one."""
     fleet = call.fleet
     address = repository_of(fleet, args.volume, args.repository)
     volume = args.volume
     machine = _reader(call, args) if is_replicated(fleet, volume) else find_copy(fleet, volume, args.machine)[0]
-    if not is_too_old(fleet, machine):  # On an older machine, the first backup does both.
+    if is_too_old(fleet, machine):  # On an older machine, the first backup does that.
+        return None
+    destination = await open_destination(call, machine, address, args.new_repository)
+    if destination.writes:
+        await call.transaction([], destination.writes)
+    return destination.warning or None
+
+
+async def open_destination(call: Call, machine: str, address: str, allows_new: bool) -> Destination:
+    """Have a machine open the repository that a backup goes to.
+
+    A missing one is created if the cluster has never backed up to its address, or if ``allows_new`` is set.
+    """
+    destination = await look_up(call, address)
+    may_create = allows_new or destination.known is None
+    if may_create:
         leader = (await call.status()).leader
-        await sample_ids(call, machine, address, create=True, through=leader if fleet.is_alive(leader) else "")
+        await sample_ids(call, machine, address, create=True, through=leader if call.fleet.is_alive(leader) else "")
+    try:
+        repository_id = await identify_on(call, machine, await open_repository(call.actor, address))
+    except Failed as error:
+        if may_create or not call.fleet.is_alive(machine):
+            raise
+        raise Failed(about_missing(address, str(error))) from None
+    note_repository(call, destination, machine, repository_id)
+    if allows_new:
+        destination.warning = ""
+    return destination
 
 
 def _has_old_restic(fleet: FleetMirror) -> bool:

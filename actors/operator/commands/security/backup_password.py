@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from fleet.records import SECRETS, UNITS, VOLUMES, key_of, name_in, names_in
+from fleet.records import SECRETS, VOLUMES, key_of, names_in
 from fleet.troubles.report import some
 from fleet.volumes import backups
 from fleet.volumes.backups import PASSWORD
 from kernel.errors import Failed
 
-from ....pace import Pace
-from ....replica.window import scan
 from ....repositories import open_repository
 from ...call import Call
+from ..backup._used_addresses import addresses_by_service
 from ..backup.repository_listings import sample_on
 
 
@@ -44,19 +43,13 @@ async def _repositories(call: Call) -> list[tuple[str, str]]:
     The same path may be another repository on each machine, so a directory can be listed several times.
     """
     fleet = call.fleet
-    await fleet.wait_until_ready()
+    addresses = await addresses_by_service(call)
     copies = (names_in(VOLUMES, key) for key in fleet.items(VOLUMES))
     homes = {f"{backups.unit_stem(volume)}.service": machine for machine, volume in copies}
     found: dict[tuple[str, str], tuple[str, str]] = {}
-    pace = Pace(call.actor)
-    for key in scan(fleet.items(UNITS), key_of(UNITS, "backup")):
-        await pace.rows()
-        unit = name_in(UNITS, key)
-        record = fleet.unit(unit)
-        address = backups.repository_in(record.content) if record is not None else ""
-        if address:
-            writers = filter(fleet.is_alive, [*fleet.machines_of(unit), homes.get(unit, "")])
-            machine = next(writers, call.host.machine)
-            identity = (address, machine if address.startswith("/") else "")
-            found.setdefault(identity, (address, machine))
+    for unit, address in addresses.items():
+        writers = filter(fleet.is_alive, [*fleet.machines_of(unit), homes.get(unit, "")])
+        machine = next(writers, call.host.machine)
+        identity = (address, machine if address.startswith("/") else "")
+        found.setdefault(identity, (address, machine))
     return sorted(found.values())
