@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator
+from itertools import product
 from typing import NamedTuple
 
 from brain.store import Item
@@ -27,7 +28,7 @@ class Order(NamedTuple):
 
 
 class PausedRoutes:
-    """Each order counts for at most :data:`HOLD_S` seconds by this machine's clock."""
+    """Each pause counts for at most :data:`HOLD_S` seconds by this machine's clock."""
 
     def __init__(self, owner: StoreClient, wall: Callable[[], float] | None, on_change: Callable[[], None]) -> None:
         self._owner = owner
@@ -35,6 +36,7 @@ class PausedRoutes:
         self._on_change = on_change
         self._stored: dict[bytes, Order] = {}
         self._in_force: set[Order] = set()
+        self._ends: dict[bytes, float] = {}  # of the stored orders
         self._mirror = owner.mirror(PAUSES, self._on_pauses, self._on_pause)
 
     def stop(self) -> None:
@@ -45,6 +47,11 @@ class PausedRoutes:
     def routes(self) -> frozenset[str]:
         """Return the routes whose new requests must wait."""
         return frozenset(route for order in self._in_force for route in order.pause.routes)
+
+    def exempt(self) -> frozenset[tuple[str, str]]:
+        """Return the pairs of a paused route and an address whose requests must not wait."""
+        pauses = (order.pause for order in self._in_force)
+        return frozenset(pair for pause in pauses for pair in product(pause.routes, pause.exempt))
 
     def awaited(self, endpoints: Container[bytes]) -> Iterator[Order]:
         """Yield the orders whose units still serve on their old machines, and so may be waiting for a confirmation."""
@@ -60,18 +67,23 @@ class PausedRoutes:
 
     def _on_pause(self, key: bytes, item: Item | None, _: Item | None) -> None:
         known = self._stored.get(key)
+        known_end = 0.0
         if known is not None:
             if item is not None and item.mod == known.revision:
                 return
             del self._stored[key]
+            known_end = self._ends.pop(key)
             self._end_after(DELAY_S, known)  # The machines of the clients must learn the new address first.
         if item is None:
             return
         order = Order(name_in(PAUSES, key), item.mod, Pause.load(item.value))
         if self._wall is None or self._wall() - order.pause.since < _ABANDONED_S:
+            now = self._owner.now()
+            is_amended = known is not None and known.pause.since == order.pause.since
             self._stored[key] = order
+            self._ends[key] = known_end if is_amended else now + HOLD_S
             self._in_force.add(order)
-            self._end_after(HOLD_S, order)
+            self._end_after(max(self._ends[key] - now, 0.0), order)
             self._on_change()
 
     def _end_after(self, seconds: float, order: Order) -> None:

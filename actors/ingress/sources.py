@@ -124,6 +124,7 @@ class Sources:
             shares_checks=shares_checks,
             paused=self._pauses.routes(),
             signaled=frozenset(signaled),
+            exempt=self._pauses.exempt(),
         )
 
     def awaited_pauses(self) -> list[Order]:

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
+from contextlib import suppress
+from ipaddress import ip_address
 
 from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Operation
+from fleet.ingress.floating import peer_host
 from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause
 from fleet.ingress.proxy import HOLD_S
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.ingress.routes import is_stream
-from fleet.records import MACHINES, Desired, MachineRecord, key_of, name_in
+from fleet.records import MACHINES, ORDERS, Desired, MachineRecord, StateRecord, key_of, name_in
+from fleet.scheduling.dependencies import SERVES_WITHOUT
+from fleet.steering.dns import public_addresses
 from fleet.steering.records import HOLDER, Holder
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import JUDGES_UPDATES, lacking
 from fleet.volumes import databases
 from fleet.withdrawal import DELAY_S
 
+from .inventory import orders
 from .leader_actor import Transaction
 from .view import View
 
@@ -47,7 +53,7 @@ def begin(view: View, unit: str, machine: str) -> list[Operation]:
         return []
     clients = _routed_clients(view, unit)
     routes = {route.name for client in clients.values() for route in client.routes}
-    if not routes and spec.application and databases.written(spec):
+    if spec.application and databases.written(spec) and not routes and not _is_dispensable(view, unit):
         routes = set(_other_routes_of_application(view, spec))
     held = sorted(route for route in routes if not is_stream(route))
     machines = (MachineRecord.load(item.value) for item in view.items(MACHINES).values())
@@ -122,9 +128,31 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
         return [commands.delete(key)] if age >= DELAY_S + IN_FLIGHT_S else []
     if unit in refused and not _is_being_copied(view, spec):
         return [commands.delete(key)]
-    if age >= HOLD_S or _is_back(view, unit, pause):
+    arrived = {machine: state for machine, state in view.states(unit).items() if state.fence != pause.fence}
+    # The pause may be the cause of a failed start, if the unit's requests arrive from an unknown address.
+    has_failed = bool(pause.routes) and any(state.restarts or state.active == "failed" for state in arrived.values())
+    if age >= HOLD_S or has_failed or _is_back(view, unit, pause):
         return [commands.put(key, replace(pause, since=round(view.now, 3), routes=(), has_resumed=True).dump())]
+    exempt = tuple(sorted({one for machine, state in arrived.items() for one in _sources(view, machine, state)}))
+    if pause.routes and exempt != pause.exempt:
+        return [commands.put(key, replace(pause, exempt=exempt).dump())]
     return []
+
+
+def _sources(view: View, machine: str, state: StateRecord) -> Iterator[str]:
+    """Yield the addresses from which a unit's requests reach an ingress: its container's, and its machine's.
+
+    Loopback is left out, because all visitors of a local cluster have that address.
+    """
+    texts = [state.starts_at, *(endpoint.container_address for endpoint in state.endpoints)]
+    if (item := view.kept(MACHINES, machine)) is not None:
+        record = MachineRecord.load(item.value)
+        metadata = orders(view.kept(ORDERS, machine)).merged(record.metadata)
+        texts += [peer_host(record), *public_addresses((), metadata)]
+    for text in texts:
+        with suppress(ValueError):  # It is empty, or a host name.
+            if not (address := ip_address(text.partition("%")[0])).is_loopback:
+                yield str(address)
 
 
 def _is_back(view: View, unit: str, pause: Pause) -> bool:
@@ -156,11 +184,21 @@ def _is_served(view: View, units: Iterable[str]) -> bool:
 
 
 def _clients(view: View, unit: str) -> Iterator[str]:
-    """Yield the started units that start after a unit, which is how ``depends_on`` is translated."""
+    """Yield the started units that start after a unit, as ``depends_on`` is translated, and cannot serve without it."""
     for service in view.dependencies.services_of(unit):
         for client in view.dependencies.clients(service):
-            if view.units[client].desired is Desired.LAUNCHED:
+            if view.units[client].desired is Desired.LAUNCHED and not _serves_without(view, client, service):
                 yield client
+
+
+def _serves_without(view: View, client: str, service: str) -> bool:
+    return service in view.specs.shared[client].related.get(SERVES_WITHOUT, ())
+
+
+def _is_dispensable(view: View, unit: str) -> bool:
+    """Return whether some service declares that it serves without a unit."""
+    services = view.dependencies.services_of(unit)
+    return any(_serves_without(view, client, one) for one in services for client in view.dependencies.clients(one))
 
 
 def _routed_clients(view: View, unit: str) -> dict[str, UnitSpec]:

@@ -113,6 +113,7 @@ class Reporter:
             status=service.status or None,
             announce={key: endpoint.announcement} if is_announced and endpoint is not None else {},
             endpoint=endpoint,
+            starts_at=workload.address if is_running and endpoint is None else "",
             began=workload.notes.began if service.sub is Sub.EXITED else 0.0,
             is_young=service.is_up and self._is_young(service.spec, state.since),
             writes=() if has_ended else writes.written(service.spec),

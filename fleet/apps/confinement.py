@@ -54,7 +54,7 @@ _OPEN = {
             Application Service Port WithdrawDelay Update Cpu Memory MaxPerMachine MaxUnavailable Spread Placement
             OnPartition LostAfter Reschedule MovableVolumes OnVolumeLoss VolumeStorage
             WithVolumes File FileVersion SecretVersion HealthInterval HealthTimeout
-            HealthRetries HealthStartPeriod PreferSite Reachable StartAfter StartRequires RestartWith""",
+            HealthRetries HealthStartPeriod PreferSite Reachable StartAfter StartRequires RestartWith ServesWithout""",
     }.items()
 }
 #: The keys whose lines may stay as an administrator wrote them; they give a container no power over its machine.

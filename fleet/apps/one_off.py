@@ -39,7 +39,7 @@ _DROPPED = {
         "X-Argosy": """
             Service Route Announce Reachable WithdrawDelay Health.* Replicas Update MaxPerMachine MaxUnavailable Spread
             Reschedule LostAfter OnPartition Cpu Memory Priority StartAfter StartRequires RestartWith Dump.*
-            MovableVolumes OnVolumeLoss Choice""",
+            MovableVolumes OnVolumeLoss Choice ServesWithout""",
     }.items()
 }
 

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from ..container import compose_starts
 from ..deploy.rollout import PARALLEL_MAX
 from ..records import RolloutPolicy
-from ..scheduling.dependencies import RESTART_WITH, START_AFTER, START_REQUIRES
+from ..scheduling.dependencies import RESTART_WITH, SERVES_WITHOUT, START_AFTER, START_REQUIRES
 from ..unitfile import syntax
 from .context import COMPLETED, HEALTHY, Context, Unit
 from .model import EXTENSION, Health, RestartPolicy
@@ -19,6 +19,7 @@ from .process import Hider
 _HEALTH_S = 30.0
 _RETRIES = 3
 _START_INTERVAL_SINCE = "0.9.0"
+_SERVES_WITHOUT_SINCE = "0.9.0"
 _CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any", "on-failure": "on-failure", "false": "none"}
 _RESTARTS = {"none": "no", "any": "always", "on-failure": "on-failure"}
 
@@ -29,6 +30,7 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
     text = unit.text
     is_awaited = unit.name in awaited
     _dependencies(context, unit, awaited)
+    _dispensable_dependencies(context, unit)
     if unit.is_job:
         text.add("", "Service.Type", "oneshot")
     if unit.is_job and not service.extension.schedule:
@@ -104,7 +106,40 @@ def _add_start_order(unit: Unit, other: Unit, is_required: bool, restarts: bool)
     if restarts:
         keys.append(RESTART_WITH)
     for key in keys:
-        unit.text.add("depends_on", f"X-Argosy.{key}", other.file.removesuffix(".container") + ".service")
+        unit.text.add("depends_on", f"X-Argosy.{key}", _service_of(other))
+
+
+def _service_of(unit: Unit) -> str:
+    return unit.file.removesuffix(".container") + ".service"
+
+
+def _dispensable_dependencies(context: Context, unit: Unit) -> None:
+    """Name the dependencies during whose moves the ingress holds no requests."""
+    origin = f"{EXTENSION}.serves_without"
+    named = unit.service.extension.serves_without
+    if named and not context.requires(_SERVES_WITHOUT_SINCE, unit, origin):
+        return
+    for name in sorted(set(named) - unit.service.depends_on.keys()):
+        unit.text.refuse(origin, f"{name} is not in this service's depends_on; add it there, or remove it here")
+    for name, dependency in unit.service.depends_on.items():
+        other = context.units.get(name)
+        if other is None or other.is_job or not context.source.is_since(_SERVES_WITHOUT_SINCE):
+            continue
+        if name not in named and dependency.required:
+            continue
+        if name in named or not _is_deployed_without_exemption(context, unit, other):
+            unit.text.add(origin, f"X-Argosy.{SERVES_WITHOUT}", _service_of(other))
+        else:
+            remedy = f"to end that with one restart, add '{EXTENSION}: {{serves_without: [{name}]}}'"
+            unit.text.note("depends_on", f"requests still wait while {name} moves, as they did before; {remedy}")
+
+
+def _is_deployed_without_exemption(context: Context, unit: Unit, other: Unit) -> bool:
+    """Return whether the live file only starts after another service.  The new key alone must not restart it."""
+    deployed = context.source.deployed.texts if context.source.deployed is not None else {}
+    lines = deployed.get(f"{context.application}-{_service_of(unit)}", "").splitlines()
+    needed = f"{context.application}-{_service_of(other)}"
+    return f"{START_AFTER}={needed}" in lines and f"{SERVES_WITHOUT}={needed}" not in lines
 
 
 def _add_systemd_dependency(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:

@@ -26,6 +26,7 @@ class Extension(Struct):
     heal: bool | None = None  # None: the kind of the file decides
     priority: int = DEFAULT_PRIORITY
     prefer_site: bool = True
+    serves_without: list[str] = []
 
 
 class Grant(Struct):

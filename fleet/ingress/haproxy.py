@@ -209,6 +209,7 @@ def maps(layout: Layout) -> dict[str, str]:
     files[passthrough.MAP] = passthrough.entries(layout, backend_name)
     files[waiting_room.PAUSES_MAP] = {}
     files[relay.MAP] = relay.entries(layout, backend_name)
+    files[relay.WATCHING_MAP] = relay.watching_entries(layout, backend_name)
     return {response_times.MAP: response_times.MAP_TEXT} | {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
         for name, entries in files.items()
@@ -308,6 +309,7 @@ frontend {scheme}
 {response_times.rules(ROUTE_PREFIX)}
 {_locate(layout)}{misdirected}
 {relay.rules(HTTP_MAP, HTTPS_MAP)}
+{waiting_room.arrival_rules(f"var(txn.location),map_beg({HTTPS_MAP})", relay.WATCHING_MAP)}
   # req.hdr() would take the last value of a list, and the unit perhaps another, or what follows an @.
   use_backend several-hosts if {{ req.fhdr(host) -m sub , @ }}
 {listeners.TO_ALIVE}
@@ -355,7 +357,7 @@ defaults
   balance roundrobin
   option idle-close-on-response
   # HAProxy 2.6.12 notices a disconnect of HTTP/1 only if the frontend inherits this.  Each route overrides it.
-  {route_rules.abort_option(any(options.aborts_on_close for options in layout.options.values()))}
+  option abortonclose
   # Only a request whose connection was not established is tried on another instance.
   # The attempts outlast the checks that find a server down, so that the last ones reach the waiting room.
   retries 10
@@ -380,6 +382,8 @@ backend {STREAMS}
   stick-table type string len 64 size 1m expire 10s store conn_cur
 
 {response_times.SECTION}
+
+{waiting_room.CLIENTS_SECTION}
 
 {_own_answers(machine, layout)}"""
 
@@ -415,7 +419,9 @@ frontend waiting-room
   http-request set-header {waiting_room.HEADER} %[date] unless {{ req.fhdr({waiting_room.HEADER}) -m found }}
 .if feature(LUA)
   http-request lua.await_server
+  http-response lua.note_answer if {{ var(txn.ticket) -m found }}
 .endif
+  http-request return status {request_log.ABANDONED} if {{ var(txn.abandoned) -m found }}
   http-request return status 503 {_NO_INSTANCE} unless {{ var(txn.proceed) -m found }}
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
   use_backend %[var(txn.backend)]

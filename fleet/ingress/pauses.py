@@ -30,3 +30,5 @@ class Pause(Record, frozen=True):
     clients: tuple[str, ...] = ()
     #: The service is back and ``routes`` is empty.  The machine keeps its ingress until the held requests are answered.
     has_resumed: bool = False
+    #: The addresses from which the unit's requests come while it starts on its next machine.  Those are not held.
+    exempt: tuple[str, ...] = ()

@@ -92,6 +92,8 @@ class Wanted:
     must_reload: bool = False
     #: instances that have got their stop signal; they join ``stopping`` when they have had time to close their streams
     signaled: frozenset[str] = frozenset()
+    #: pairs of a paused route and an address whose requests do not wait, because the awaited service sends them
+    exempt: frozenset[tuple[str, str]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

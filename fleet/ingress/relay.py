@@ -9,16 +9,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from .listeners import IS_SECURE
-from .proxy import HOLD_S, Layout
+from .proxy import Layout
 from .route_options import H2C, NO_OPTIONS, RouteOptions
 from .route_rules import FLAGS, RESPONSE_S, abort_option
 from .routes import is_stream
+from .waiting_room import WAIT_S_MAX
 
 #: The map file that leads from the backend of a route to that of its relay.
 MAP = "relays.map"
+#: Likewise for the requests that are about to wait.  Those relays end a request when its client leaves.
+WATCHING_MAP = "watching-relays.map"
 #: The seconds by which a relay outwaits its route, which may hold a request and try several instances.
-_MARGIN_S = HOLD_S + 30
+_MARGIN_S = WAIT_S_MAX + 30
 #: A stopping worker no longer listens, so it relays only if another one has replaced it.
 TO_RELAY = f"""\
   acl has_relay var(txn.relay) -m found
@@ -32,6 +37,8 @@ def rules(plain_map: str, secure_map: str) -> str:
   acl is_direct method GET HEAD OPTIONS
   # These schemes authenticate a connection, in several requests.
   acl is_direct req.fhdr(authorization) -m beg NTLM Negotiate
+  acl needs_connection req.fhdr(authorization) -m beg NTLM Negotiate
+  acl needs_connection req.fhdr(upgrade) -m found
   {choose},map_beg({secure_map}),map_str({MAP}) if !is_direct {IS_SECURE}
   {choose},map_beg({plain_map}),map_str({MAP}) if !is_direct !{IS_SECURE}"""
 
@@ -41,9 +48,14 @@ def entries(layout: Layout, backend_name: Callable[[str], str]) -> dict[str, str
     return {backend_name(route): _name(options) for route, options in _relayed(layout).items()}
 
 
+def watching_entries(layout: Layout, backend_name: Callable[[str], str]) -> dict[str, str]:
+    """Return the entries of :data:`WATCHING_MAP`."""
+    return {backend_name(route): _name(options) for route, options in _watched(layout).items()}
+
+
 def sections(layout: Layout, socket: str) -> list[str]:
     """Return the backends that lead to ``socket``.  Routes share one if their options allow that."""
-    by_name = {_name(options): options for options in _relayed(layout).values()}
+    by_name = {_name(options): options for options in (*_relayed(layout).values(), *_watched(layout).values())}
     return [_backend(by_name[name], socket) for name in sorted(by_name)]
 
 
@@ -51,6 +63,12 @@ def _relayed(layout: Layout) -> dict[str, RouteOptions]:
     """Return the options of the routes with a relay.  gRPC has none, because it needs HTTP/2 from end to end."""
     routes = ((route, layout.options.get(route, NO_OPTIONS)) for route in layout.routes if not is_stream(route))
     return {route: options for route, options in routes if options.protocol != H2C}
+
+
+def _watched(layout: Layout) -> dict[str, RouteOptions]:
+    """Return the routes whose abandoned requests the waiting room drops, with the options of their relays."""
+    routes = _relayed(layout).items()
+    return {route: replace(one, aborts_on_close=True) for route, one in routes if not one.delivers_abandoned}
 
 
 def _name(options: RouteOptions) -> str:

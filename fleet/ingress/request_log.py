@@ -14,6 +14,8 @@ RINGS = {"requests": 4 << 20, "errors": 1 << 20}
 #: The most requests in an answer, and the logged characters of a host name or a path.
 REQUESTS_MAX = 1000
 CHARS_MAX = 256
+#: The status of a held request that was dropped because its client had left.
+ABANDONED = 499
 #: A status such as 404, or a class such as 5xx; 0 stands for no response.
 STATUS_PATTERN = r"^([1-5](\d\d|xx)|0)?\Z"
 _LINE_BYTES_MAX = 4096
@@ -163,6 +165,8 @@ def _reason(line: _Line) -> str:
         return f"the connection failed: {line.connection_error}"
     if line.refusal != "-":
         return _REFUSALS.get(line.refusal, line.refusal)
+    if line.server == "hold" and line.status == ABANDONED:
+        return "the request was held, and dropped because its client had left"
     if line.ending == "SC" and line.server == _NO_SERVER:
         return "the route has no healthy instance"
     if line.ending.startswith("L"):

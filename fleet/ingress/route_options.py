@@ -17,6 +17,7 @@ SWITCHES: tuple[str, ...] = (
     since("0.4.0", "strip-prefix"),
     since("0.7.0", "abort-on-close"),
     since("0.7.0", "fail-open"),
+    since("0.9.0", "deliver-abandoned"),
 )
 LISTS: tuple[str, ...] = (since("0.4.0", "allow"), since("0.4.0", "header"))
 KEYS = (
@@ -62,6 +63,7 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
     protocol: str = ""
     aborts_on_close: bool = False  # a client's disconnect is passed on to the instance
     fails_open: bool = False  # instances whose checks fail get the requests while there is no healthy one
+    delivers_abandoned: bool = False  # a held request is forwarded even if its client has left
 
     @property
     def protections(self) -> dict[str, object]:
@@ -84,6 +86,7 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
             ("strip-prefix", self.strips_prefix),
             ("abort-on-close", self.aborts_on_close),
             ("fail-open", self.fails_open),
+            ("deliver-abandoned", self.delivers_abandoned),
         ]
         return [f"{key}={value}" for key, value in values if value] + [key for key, is_on in switches if is_on]
 
@@ -101,6 +104,8 @@ def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
         )
     if "redirect" in one and not _TARGET.fullmatch(one["redirect"]):
         raise ValueError(f"redirect={one['redirect'][:80]!r} is neither a host name nor a URL without a query")
+    if "abort-on-close" in one and "deliver-abandoned" in one:
+        raise ValueError("abort-on-close drops the requests that deliver-abandoned would forward; remove one of them")
     return RouteOptions(
         allow=_ranges(given.get("allow", ())),
         password_secret=check_name(one["password-secret"]) if "password-secret" in one else "",
@@ -113,6 +118,7 @@ def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
         protocol=one.get("protocol", ""),
         aborts_on_close="abort-on-close" in one,
         fails_open="fail-open" in one,
+        delivers_abandoned="deliver-abandoned" in one,
     )
 
 

@@ -222,6 +222,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     side: int = 0
     trial: Trial | None = None  # None unless its placement puts this run on trial
     beside: StateRecord | None = None  # the run on the other side, until it has ended
+    starts_at: str = ""  # the address of its container on the private network, while it runs without an endpoint
 
     @property
     def endpoints(self) -> list[EndpointRecord]:

@@ -24,8 +24,9 @@ RELATIONS = "Wants Requires Requisite BindsTo PartOf Upholds Conflicts Before Af
 START_AFTER = "StartAfter"
 START_REQUIRES = "StartRequires"
 RESTART_WITH = "RestartWith"
+SERVES_WITHOUT = "ServesWithout"
 START_ORDER = (START_AFTER, START_REQUIRES)
-SERVICE_RELATIONS = (*START_ORDER, RESTART_WITH)
+SERVICE_RELATIONS = (*START_ORDER, RESTART_WITH, SERVES_WITHOUT)
 #: Keys whose units are started with the unit.
 _PULLS = ("Wants", "Requires", "BindsTo", "Upholds")
 #: Keys through which a stop or restart of the named unit propagates to this one.

@@ -10,7 +10,7 @@ from typing import Any
 from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
-from ..scheduling.dependencies import RELATIONS, RESTART_WITH, SERVICE_RELATIONS, START_AFTER, START_REQUIRES
+from ..scheduling.dependencies import RELATIONS, RESTART_WITH, SERVES_WITHOUT, SERVICE_RELATIONS, START_AFTER, START_REQUIRES
 from . import command_lines, conditions, files, ignored, names, quoting, routes, secrets, syntax, values, volume_storage
 from .draft import Draft
 from .quoting import Backslash
@@ -513,6 +513,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Service": _service,
         "Application": lambda draft, value: setattr(draft.spec, "application", values.dns_label(value)),
         **{since("0.4.0", key): _relation(key) for key in (START_AFTER, START_REQUIRES, RESTART_WITH)},
+        since("0.9.0", SERVES_WITHOUT): _relation(SERVES_WITHOUT),
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "Reachable": _choice("reachable", ("healthy", "running")),

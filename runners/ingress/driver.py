@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping
 from contextlib import ExitStack, suppress
 
 from fleet.ingress import enforcement, haproxy, listeners, waiting_room
-from fleet.ingress.proxy import Applied, Layout, ProxyError, Wanted
+from fleet.ingress.proxy import HOLD_S, Applied, Layout, ProxyError, Wanted
 from fleet.ingress.records import UNIT
 
 from . import logged_requests, open_requests, requirements, trial
@@ -60,6 +60,7 @@ class Driver:
         self._refused: list[str] = []
         self._servers: Servers = {}
         self._held: frozenset[str] = frozenset()  # backends
+        self._held_until: dict[str, float] = {}  # by route that is or was paused
         self._lapses: dict[str, int] = {}  # the entries of the map of pauses
         self._save_at = self._save_by = math.inf  # if nothing else changes, and at the latest
         self._needs_reload = False
@@ -154,9 +155,15 @@ class Driver:
         )
 
     def _note_holds(self, wanted: Wanted) -> None:
-        self._held = frozenset(map(haproxy.backend_name, wanted.held | wanted.paused))
+        """A route stays held after its pause, so that an instance which stumbles over the queue fails no request."""
+        now = time.monotonic()
+        recent = {route: end for route, end in self._held_until.items() if end > now and wanted.servers.get(route)}
+        self._held_until = recent | dict.fromkeys(wanted.paused, now + HOLD_S)
+        self._held = frozenset(map(haproxy.backend_name, wanted.held.union(self._held_until)))
         lapse = (int(time.time()) + waiting_room.LAPSE_S) * 1000
-        self._lapses = dict.fromkeys(map(haproxy.backend_name, wanted.paused), lapse)
+        exemptions = [waiting_room.exemption(haproxy.backend_name(route), address) for route, address in wanted.exempt]
+        self._lapses = dict.fromkeys([*exemptions, *self._held], 0)
+        self._lapses |= dict.fromkeys(map(haproxy.backend_name, wanted.paused), lapse)
 
     def _busy_routes(self, routes: Collection[str], processes: Processes) -> frozenset[str]:
         """Return those of these routes for which any worker still has a request at an instance."""

@@ -90,7 +90,7 @@ class CurrentWorker:
                 self._is_held[backend] = not was_held
 
     def set_paused(self, lapses: Mapping[str, int]) -> None:
-        """Pause exactly these held backends, each until its time.  The configuration of an earlier version cannot."""
+        """Give the map of pauses exactly these entries.  The configuration of an earlier version has no such map."""
         for backend, lapse in lapses.items() - self._lapses.items():
             verb = "set" if backend in self._lapses else "add"
             self._control.run(f"{verb} map {waiting_room.PAUSES_MAP} {backend} {lapse}", "Unknown map")

@@ -50,6 +50,7 @@ class Ingress:
         self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
         self.paused: set[str] = set()
+        self.exempt: set[tuple[str, str]] = set()
         self.stopping: set[str] = set()
         self.signaled: set[str] = set()
         self._folder, self._stack = folder, stack
@@ -128,6 +129,7 @@ class Ingress:
             self.shares_checks,
             frozenset(self.paused),
             signaled=frozenset(self.signaled),
+            exempt=frozenset(self.exempt),
         )
 
     @staticmethod

@@ -125,6 +125,34 @@ def test_neither_a_long_request_nor_a_failed_start_prolongs_the_pause(world, mon
     site.await_resumption()
 
 
+def test_a_pause_exempts_the_addresses_of_the_starting_service_and_lasts_no_longer_for_that(world, monkeypatch):
+    site = Site(world, monkeypatch)
+    site.ask("machine.metadata", machine=site.other, metadata={"public-ipv4": "203.0.113.7"})
+    site.drain()
+    site.wait(site.paused)
+    began = world.now
+    site.failing = {"shop-db.service"}
+    proxy = site.proxies[site.other]
+    assert not proxy.wanted.exempt
+    site.wait(lambda: ("shop.test", "203.0.113.7") in proxy.wanted.exempt)
+    site.machine("m1").crash()
+    site.wait(lambda: not site.paused(), began + HOLD_S + 0.5 - world.now)
+    assert not proxy.wanted.exempt
+
+
+def test_a_pause_ends_when_the_service_exits_during_its_start(world, monkeypatch):
+    """It may have waited for its own site, through a proxy that hides its address."""
+    site = Site(world, monkeypatch)
+    site.drain()
+    site.wait(lambda: not site.is_offered())
+    site.failing = {"shop-db.service"}
+    site.wait(lambda: site.where("shop-db") == site.other)
+    world.run(3)
+    assert site.paused()
+    site.end("shop-db")
+    site.wait(lambda: not site.paused(), 4)
+
+
 @pytest.mark.parametrize("event", ["undrain", "stop", "no machine", "lost leader"])
 def test_a_pause_ends_with_its_cause(world, monkeypatch, event):
     site = Site(world, monkeypatch, size=3 if event == "lost leader" else 1)
@@ -162,7 +190,7 @@ def test_a_known_database_pauses_its_application_if_no_route_names_it(world, mon
     site.await_resumption(pauses.UNCHECKED_START_S)
 
 
-@pytest.mark.parametrize("case", ["second instance", "no dependency", "earlier version"])
+@pytest.mark.parametrize("case", ["second instance", "no dependency", "dispensable", "earlier version"])
 def test_other_moves_pause_nothing(world, monkeypatch, case):
     texts = dict(SHOP)
     if case == "second instance":
@@ -170,6 +198,8 @@ def test_other_moves_pause_nothing(world, monkeypatch, case):
         texts["api"] = texts["api"].replace("shop-db.", "shop-db@.")
     elif case == "no dependency":
         texts["api"] = SERVICE + ON_VOTER
+    elif case == "dispensable":
+        texts["api"] = texts["api"].replace(ON_VOTER, "ServesWithout=shop-db.service\n" + ON_VOTER)
     else:
         monkeypatch.setattr(pauses, "JUDGES_UPDATES", Feature("99.0.0", Scope.ALL, "a pause"))
     site = Site(world, monkeypatch, texts)
