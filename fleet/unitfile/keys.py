@@ -10,7 +10,14 @@ from typing import Any
 from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
-from ..scheduling.dependencies import RELATIONS, RESTART_WITH, SERVES_WITHOUT, SERVICE_RELATIONS, START_AFTER, START_REQUIRES
+from ..scheduling.dependencies import (
+    RELATIONS,
+    RESTART_WITH,
+    SERVES_WITHOUT,
+    SERVICE_RELATIONS,
+    START_AFTER,
+    START_REQUIRES,
+)
 from . import command_lines, conditions, files, ignored, names, quoting, routes, secrets, syntax, values, volume_storage
 from .draft import Draft
 from .quoting import Backslash
