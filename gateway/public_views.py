@@ -10,6 +10,7 @@ from actors.operator.access import Forbidden
 from actors.operator.command import Command
 from actors.operator.verbs import app, cluster, deploy, lock, machine, trouble, unit
 from actors.operator.verbs.cluster_status import Operations
+from fleet._output import withheld_in
 from fleet.events.rows import EventRow
 from fleet.troubles.trouble import Subject, Trouble, Troubles, id_of
 from fleet.troubles.units import RESULTS
@@ -83,7 +84,7 @@ class PublicViews:
         elif verb == cluster.OPERATIONS.name and error is None:  # the other kinds may name sites, or quote programs
             rollouts = [one for one in msgspec.convert(value, Operations).operations if one.kind == "rollout"]
             value = Operations(rollouts, len(rollouts))
-        reply = page_calls.result(value) if error is None else page_calls.failure(error)
+        reply = page_calls.result(withheld_in(value)) if error is None else page_calls.failure(error)
         self._answers.pop(key, None)
         self._answers[key] = self._now(), reply
         if len(self._answers) > ANSWERS_MAX:

@@ -21,6 +21,7 @@ from actors.operator.verbs import deploy as deploy_verbs
 from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import unit as unit_verbs
+from fleet._output import withheld_in
 from fleet.severity import severity, up_and_wanted
 from fleet.version import VERSION
 from kernel.address import Address
@@ -129,7 +130,7 @@ class OverviewCache:
 
     def _taker(self, parts: dict[str, Any], name: str) -> Callable[[Any, BaseException | None], None]:
         def take(value: Any, error: BaseException | None) -> None:
-            parts[name] = value if error is None else None
+            parts[name] = withheld_in(value) if error is None else None
             if len(parts) == len(PARTS):
                 self._done(parts)
 

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import cache
 from inspect import isawaitable
 from typing import Any, TypeAlias
 
+from fleet._output import resolved_in
 from fleet.unitfile import names, syntax
 from kernel.actor import handles
 from kernel.errors import BadRequest
@@ -25,6 +27,7 @@ from ..replica.messages import NO_LEADER, LeaderChanged, ReplicaError
 from ..replica.state import Replica
 from ..store_client import StoreClient
 from . import access, rights
+from ._output_rights import may_read_output
 from .access import EtcdRequest, FromToken, FromUser, OnBehalf, Principal
 from .arguments import Arguments
 from .audit import AuditLog
@@ -122,7 +125,7 @@ class Control(StoreClient):
     @handles(OnBehalf)
     async def _on_behalf(self, message: OnBehalf) -> Any:
         who = await self._identify(lambda find, now: access.of_sponsor(message, self._name(), find, now))
-        return await self._execute(who, message.command)
+        return await self._execute_quoting(who, message.command)  # The actor may store what it is told.
 
     @handles(FromAgent)
     async def _from_agent(self, message: FromAgent) -> Any:
@@ -170,7 +173,21 @@ class Control(StoreClient):
     # -- commands ---------------------------------------------------------------------------
 
     async def _execute(self, who: Principal, command: Command) -> Any:
-        """Execute a client's command; record it in the audit log if the caller's role forbids it."""
+        """Execute a client's command.  Its answer or error has only that output of applications which it may read."""
+
+        def may_read(source: str, application: str) -> bool:
+            subject = application or self._read(command)[1].named_application()
+            return may_read_output(self.fleet, who.access, source, subject)
+
+        try:
+            answer = await self._execute_quoting(who, command)
+        except Exception as error:
+            error.args = tuple(resolved_in(part, may_read) if isinstance(part, str) else part for part in error.args)
+            raise
+        return resolved_in(answer, cache(may_read))
+
+    async def _execute_quoting(self, who: Principal, command: Command) -> Any:
+        """Execute a command, and record it in the audit log if the caller's role forbids it."""
         try:
             return await self._check_and_run(who, command)
         except rights.Forbidden:

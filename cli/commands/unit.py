@@ -312,7 +312,7 @@ def unit_why(session: ClientSession, name: str) -> Answer:
     answer = session.call(unit_verbs.WHY(unit=name))
     machines = [f"  {machine}: {text}" for machine, text in sorted(answer["machines"].items())]
     choice = [answer["choice"]] if answer.get("choice") else []
-    return Answer(answer, f"{answer['unit']}: {answer['reason']}", *machines, *choice)
+    return Answer(answer, *map(show.cell, [f"{answer['unit']}: {answer['reason']}", *machines, *choice]))
 
 
 @unit.command("history")

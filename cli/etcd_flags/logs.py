@@ -8,6 +8,7 @@ import sys
 from datetime import UTC, datetime
 from logging.handlers import RotatingFileHandler
 
+from fleet._output import withheld
 from host.membership import HostError
 
 from ..output.host_log import LOG_FORMAT, LogFormatter, log_to
@@ -81,4 +82,4 @@ class _JsonFormatter(logging.Formatter):
         """The line of a record."""
         level = next((name for name, number in _LEVELS.items() if number == record.levelno), "info")
         at = datetime.fromtimestamp(record.created, UTC).isoformat().replace("+00:00", "Z")
-        return json.dumps({"level": level, "ts": at, "logger": record.name, "msg": super().format(record)})
+        return json.dumps({"level": level, "ts": at, "logger": record.name, "msg": withheld(super().format(record))})

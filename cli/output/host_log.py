@@ -1,9 +1,11 @@
-"""The log of a host, whose messages cannot control a terminal or forge a line."""
+"""The log of a host, whose messages cannot control a terminal, forge a line or quote an application."""
 
 from __future__ import annotations
 
 import logging
 import sys
+
+from fleet._output import withheld
 
 from .terminal import visible, visible_line
 
@@ -15,7 +17,7 @@ class LogFormatter(logging.Formatter):
 
     def formatMessage(self, record: logging.LogRecord) -> str:
         """The line of a record."""
-        return visible_line(super().formatMessage(record))
+        return visible_line(withheld(super().formatMessage(record)))
 
     def format(self, record: logging.LogRecord) -> str:
         """The line, and the traceback if there is one."""

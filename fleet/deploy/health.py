@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
+from .._output import check_output
 from ..causes import Cause
 from ..container.weak_checks import only_connects
 from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
@@ -226,7 +227,7 @@ def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
 def _reason(state: StateRecord) -> str:
     """Describe a unit's state for a person, together with the most specific detail that its machine has reported."""
     is_restarting = state.sub == "auto-restart" or (state.active == "activating" and state.restarts > 0)
-    obstacle = state.problem or state.pull_progress or state.health_detail
+    obstacle = state.problem or state.pull_progress or str(check_output(state))
     if is_restarting and state.runs and not (obstacle or state.is_overdue):
         return _about_restarts(state)
     summary = _ACTIVITIES.get(state.active, f"{state.active} ({state.sub})")

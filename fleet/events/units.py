@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from .._output import check_output
 from ..deploy.restart import RestartRecord
 from ..records import Desired, Move, PlaceRecord, RolloutPhase, RolloutRecord, Run, StateRecord, TimerRecord, UnitRecord
 from .rows import Level, Note, utc
@@ -114,7 +115,7 @@ def of_state(names: str, now: StateRecord | None, before: StateRecord | None, ti
             level=TROUBLE,
             unit=unit,
             machine=machine,
-            reason=now.health_detail or "",
+            reason=str(check_output(now)),
             cause="health",
         )
     elif _health(now) not in ("none", _health(before)):
@@ -171,10 +172,10 @@ def _why(result: str, how: str, now: StateRecord, before: StateRecord | None) ->
     if now.problem:
         reason += f": {now.problem}"
     for state in (now, before):
-        if state is not None and state.health == "none" and state.health_detail:  # HealthOnFailure= has ended the run
-            return f"its health check failed: {state.health_detail}", "health"
+        if state is not None and state.health == "none" and check_output(state):  # HealthOnFailure= has ended the run
+            return f"its health check failed: {check_output(state)}", "health"
     if before is not None and _health(before) == "failing":
-        reason += f", while its health check was failing: {before.health_detail}"
+        reason += f", while its health check was failing: {check_output(before)}"
     return reason, result
 
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from .._output import withheld
 from ..ingress.claims import family
 from ..records import MachineRecord
 from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
@@ -210,9 +211,12 @@ def _seen(trouble: Trouble) -> _Seen:
     machine = name if trouble.subject is Subject.MACHINE else one_line(trouble.machine)
     fix = f"{trouble.fix} (on {trouble.fix_on})" if trouble.fix_on else trouble.fix
     remedy = ": ".join(filter(None, (one_line(trouble.remedy).rstrip(".:"), one_line(fix))))
-    reason = one_line(trouble.alert_reason or trouble.reason)
+    full_reason = trouble.alert_reason or trouble.reason
+    reason = withheld(full_reason)
+    if reason != full_reason:
+        reason += "; 'argosy doctor' shows it"
     details = one_line(trouble.details) or "argosy doctor"
-    entry = Entry(summary, reason, remedy, details, sites=one_line(", ".join(trouble.sites)))
+    entry = Entry(summary, one_line(reason), remedy, details, sites=one_line(", ".join(trouble.sites)))
     unit = one_line(trouble.unit) if trouble.kind is Kind.BACKUP_FAILED else ""
     is_site = trouble.kind is Kind.ROUTE_DOWN and trouble.subject in (Subject.ROUTE, Subject.APP)
     opened = Open(trouble.kind.value, name, summary, machine, unit=unit, is_site=is_site)

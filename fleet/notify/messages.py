@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
+from .._output import withheld
 from ..troubles.kinds import KINDS, NOTIFIED
 from ..volumes.repository_addresses import without_credentials
 from .port import Message
@@ -56,7 +57,8 @@ def compose(
         parts.append(f"{dropped} earlier notices could not be delivered; argosy events shows what happened.")
     taken: list[Notice] = []
     for notice in notices:
-        text = _disarmed("\n".join(map(without_credentials, _lines(notice, cluster))), service)
+        lines = (without_credentials(withheld(line)) for line in _lines(notice, cluster))
+        text = _disarmed("\n".join(lines), service)
         if taken and sum(len(part) + 2 for part in parts) + len(text) > service.chars_max:
             break
         parts.append(text)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
+from .._output import Output
 from ..apps.rehearsals.data_formats import REINDEX
 from ..apps.rehearsals.records import DataHold, Outcome, Purpose, Rehearsals, Run
 from ..images.names import shortened
@@ -35,7 +36,7 @@ def of_drill(app: str, record: Rehearsals) -> list[Trouble]:
         name=app,
         app=app,
         summary=f"the backup of {app} {'has failed verification' if has_failed else 'could not be verified'}",
-        reason=run.reason,
+        reason=_reason(app, run),
         alert_reason=alert_reason(run),
         since=run.ended,
         remedy="Remove the cause, make a new backup, and verify that",
@@ -43,6 +44,11 @@ def of_drill(app: str, record: Rehearsals) -> list[Trouble]:
         details=argosy("app", "rehearsals", app, str(run.number)),
     )
     return [trouble]
+
+
+def _reason(app: str, run: Run) -> str:
+    """Return why a run has ended.  That may quote a test, whose output is the application's."""
+    return run.reason if run.is_quotable else str(Output(app, run.reason))
 
 
 def alert_reason(run: Run) -> str:
@@ -73,7 +79,7 @@ def of_update(app: str, run: Run, every: str = "") -> Problem:
         id=f"update/{app}",
         app=app,
         summary=f"the update of {app} ({images_of(run)}) {what.get(run.outcome or Outcome.HELD, 'was not applied')}",
-        reason=run.reason,
+        reason=_reason(app, run),
         remedy=remedy,
         fix=fix,
         details=argosy("app", "rehearsals", app, str(run.number)),

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from .._output import check_output
 from ..causes import Cause
 from ..container import host_names
 from ..ingress.claims import family
@@ -52,7 +53,7 @@ class Copy(NamedTuple):
 def of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
     """The trouble of a unit that should run, from its state in the wanted run."""
     found = _of_state(copy, state, now)
-    if found is None or not state.health_detail or state.health_detail not in found.reason:
+    if found is None or not check_output(state) or str(check_output(state)) not in found.reason:
         return found
     details = argosy("unit", "why", copy.unit)
     return replace(found, alert_reason=f"its health check does not pass; '{details}' shows its output", details=details)
@@ -74,7 +75,7 @@ def _of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
         return _still_starting(copy, state)
     if state.active == "active" and state.health == "failing" and not state.starting:
         remedy = "Fix the cause. If the unit does not recover automatically, restart it"
-        reason = state.health_detail or "the check has not passed"
+        reason = str(check_output(state)) or "the check has not passed"
         return _trouble(copy, Kind.UNIT_UNHEALTHY, "fails its health check", reason, remedy, _restart([copy.unit]))
     return misses_data(copy, state.missed_host_name) if state.missed_host_name else None
 
@@ -165,7 +166,7 @@ def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since:
 
 
 def _why_failed(state: StateRecord) -> str:
-    return _in_words(state.result, state.problem or state.health_detail or state.last_exit or "")
+    return _in_words(state.result, state.problem or str(check_output(state)) or state.last_exit or "")
 
 
 def _in_words(result: str, detail: str) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 
+from fleet._output import check_output
 from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord, VolumePhase
 from fleet.scheduling import placement
 from fleet.scheduling.criteria import EXPLANATIONS
@@ -315,7 +316,7 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
         "status": state.status,
         "problem": state.problem,
         "last exit": state.last_exit,
-        "health detail": state.health_detail,
+        "health detail": str(check_output(state)),
     }
     return f"on {on}: " + ", ".join(details + [f"{name}: {text}" for name, text in shown.items() if text])
 
