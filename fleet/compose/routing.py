@@ -310,7 +310,7 @@ def _warn_about_first_port(unit: Unit) -> None:
 def _warn_about_bypass(unit: Unit, chosen: list[routes.Route]) -> None:
     """A chosen TCP route admits clients that another route to the same port keeps out."""
     others = [*chosen, *_parsed_in_file(unit)]
-    protected = [route for route in others if route.options.allow or route.options.password_secret]
+    protected = [route for route in others if route.options.protections.keys() - {"rate"}]
     for route in (route for route in chosen if routes.tcp_port(route.name) and not route.options.allow):
         if names := [other.name for other in protected if other.port == route.port]:
             problem = f"{route.name} bypasses the protection of {names[0]}, which leads to the same port"

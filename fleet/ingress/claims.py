@@ -170,7 +170,11 @@ def _oldest_of_each_kind(claims: Iterable[Claim], created: Mapping[str, int]) ->
 def _merged(wishes: list[RouteOptions], current: RouteOptions) -> RouteOptions:
     preferred = current if current in wishes else wishes[0]
     protections = {kind: value for one in (*reversed(wishes), preferred) for kind, value in one.protections.items()}
-    return replace(preferred, **protections)
+    merged = replace(preferred, **protections)
+    if merged.auth is None:
+        return merged
+    trusted = {name for one in wishes if one.auth for name in one.auth.headers}  # No visitor may send any of them.
+    return replace(merged, auth=replace(merged.auth, headers=tuple(sorted(trusted))))
 
 
 def unprotected(before: Iterable[Claim], after: Collection[Claim]) -> Claim | None:

@@ -45,6 +45,8 @@ _REFUSALS = {
     "address": "the route does not allow this address",
     "password": "the password is missing or wrong",
     "secret": "the secret with the route's passwords is missing or unusable",
+    "login": "the login service has no instance, or did not answer in time",
+    "stranger": "the login service has not admitted the request",
     "guesses": "the client has sent too many wrong passwords",
     "rate": "the client has exceeded the route's rate limit",
     "maintenance": "the application is in maintenance",

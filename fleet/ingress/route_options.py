@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_network
 
+from kernel.host_port import PORT_MAX
+
 from ..records import Record
 from ..unitfile.secrets import check_name
 from ..unitfile.since import since
@@ -19,7 +21,7 @@ SWITCHES: tuple[str, ...] = (
     since("0.7.0", "fail-open"),
     since("0.9.0", "deliver-abandoned"),
 )
-LISTS: tuple[str, ...] = (since("0.4.0", "allow"), since("0.4.0", "header"))
+LISTS: tuple[str, ...] = (since("0.4.0", "allow"), since("0.4.0", "header"), since("0.9.0", "auth-header"))
 KEYS = (
     *SWITCHES,
     *LISTS,
@@ -28,11 +30,12 @@ KEYS = (
     since("0.4.0", "rate"),
     since("0.4.0", "redirect"),
     since("0.4.0", "timeout"),
+    since("0.9.0", "auth"),
 )
 #: Those of a TCP route.
 TCP_KEYS = ("allow", "protocol", "rate", "timeout")
 #: The fields of :class:`RouteOptions` that keep visitors out.
-PROTECTIONS = ("allow", "password_secret", "rate")
+PROTECTIONS = ("allow", "password_secret", "rate", "auth")
 #: What a unit may speak: HTTP/2 without TLS, or on a TCP route the PROXY protocol.
 H2C = "h2c"
 PROXY = "proxy"
@@ -44,9 +47,36 @@ SECONDS_MAX = 24 * 3600
 _HSTS = "strict-transport-security:max-age=31536000"
 _SECONDS = {"s": 1, "m": 60, "min": 60, "h": 3600}
 #: Headers on which the delivery of a response depends.
-_FRAMING = ("connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade")
+FRAMING = ("connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade")
 _HOST = r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}"
 _TARGET = re.compile(rf"{_HOST}|https?://{_HOST}(:[0-9]{{1,5}})?(/[A-Za-z0-9._~@:+=/-]{{0,200}})?")
+#: The longest URL of a login service.
+LOGIN_CHARS_MAX = 500
+_LOGIN = re.compile(
+    r"http://(?P<host>[A-Za-z0-9][A-Za-z0-9-]*(\.[A-Za-z0-9][A-Za-z0-9-]*)+)(:(?P<port>[1-9][0-9]{0,4}))?"
+    r"(?P<path>/[A-Za-z0-9._~@:+=/?&%,;-]*)?"
+)
+#: Headers of requests that cannot carry an identity, because the ingress or the visitor's session needs them.
+_NEEDED = re.compile(r"host|cookie|expect|forwarded|x-real-ip|x-forwarded-(for|host|prefix|proto|held-.*)")
+
+
+class SignOn(Record, frozen=True, omit_defaults=True):
+    """The login service that decides about each request of a route."""
+
+    host: str
+    port: int = 0  # 0: the default
+    path: str = "/"  # with the query
+    headers: tuple[str, ...] = ()  # those of its answer that the instance gets, in lower case
+
+    @property
+    def authority(self) -> str:
+        """The host, with the port if the URL has one."""
+        return f"{self.host}:{self.port}" if self.port else self.host
+
+    @property
+    def url(self) -> str:
+        """The value of ``auth=``."""
+        return f"http://{self.authority}{self.path}"
 
 
 class RouteOptions(Record, frozen=True, omit_defaults=True):
@@ -64,6 +94,7 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
     aborts_on_close: bool = False  # a client's disconnect is passed on to the instance
     fails_open: bool = False  # instances whose checks fail get the requests while there is no healthy one
     delivers_abandoned: bool = False  # a held request is forwarded even if its client has left
+    auth: SignOn | None = None
 
     @property
     def protections(self) -> dict[str, object]:
@@ -75,6 +106,8 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
         values = [
             *(("allow", one) for one in self.allow),
             ("password-secret", self.password_secret.partition("@")[0]),
+            ("auth", self.auth.url.partition("?")[0] if self.auth else ""),
+            *(("auth-header", name) for name in (self.auth.headers if self.auth else ())),
             ("rate", "{}/{}s".format(*self.rate) if self.rate else ""),
             *(("header", name) for name, _ in self.headers),
             ("redirect", self.redirect),
@@ -119,7 +152,34 @@ def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
         aborts_on_close="abort-on-close" in one,
         fails_open="fail-open" in one,
         delivers_abandoned="deliver-abandoned" in one,
+        auth=_sign_on(one.get("auth"), given.get("auth-header", ())),
     )
+
+
+def _sign_on(url: str | None, headers: Sequence[str]) -> SignOn | None:
+    if url is None:
+        if headers:
+            raise ValueError("auth-header= passes on a header of the login service, so the route needs auth=URL too")
+        return None
+    found = _LOGIN.fullmatch(url) if len(url) <= LOGIN_CHARS_MAX else None
+    if found is None or int(found["port"] or 0) > PORT_MAX:
+        raise ValueError(
+            f"auth={url[:80]!r} is not a URL like http://SERVICE.APPLICATION.internal:4180/PATH, with plain HTTP, "
+            f"a full host name and at most {LOGIN_CHARS_MAX} characters"
+        )
+    if len(headers) > HEADERS_MAX:
+        raise ValueError(f"a route has auth-header= at most {HEADERS_MAX} times")
+    names = tuple(sorted(set(map(_identity_header, headers))))
+    return SignOn(found["host"].lower(), int(found["port"] or 0), found["path"] or "/", names)
+
+
+def _identity_header(text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_-]{0,99}", text):
+        raise ValueError(f"auth-header={text[:80]!r} is not the name of a header, like X-Auth-Request-Email")
+    plain = text.lower().replace("_", "-")
+    if plain in FRAMING or _NEEDED.fullmatch(plain):
+        raise ValueError(f"auth-header={text}: the request needs its own header of that name; choose another")
+    return text.lower()
 
 
 def _ranges(texts: Sequence[str]) -> tuple[str, ...]:
@@ -160,7 +220,7 @@ def _headers(texts: Sequence[str]) -> tuple[tuple[str, str], ...]:
         if found is None:
             raise ValueError(f"header={text[:80]!r} is not NAME:VALUE in printable ASCII")
         name = found[1].lower()
-        if name in _FRAMING or name in headers:
+        if name in FRAMING or name in headers:
             raise ValueError(f"the header {name} {'is given twice' if name in headers else 'is set by the ingress'}")
         headers[name] = found[2].strip()
     return tuple(sorted(headers.items()))

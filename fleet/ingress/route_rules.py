@@ -45,6 +45,7 @@ _REFUSALS = {
     "rate": "429 Too Many Requests",
     "guesses": "429 Too Many Requests: too many wrong passwords",
     "secret": "503 Service Unavailable: the passwords of this route cannot be read",
+    "login": "503 Service Unavailable: the login service of this route does not answer",
 }
 
 
@@ -184,6 +185,8 @@ def _protections(layout: Layout, route: str, options: RouteOptions) -> Iterator[
         yield from _login(route, _userlist(options.password_secret))
     elif options.password_secret:
         yield from _refuse("secret", "TRUE")
+    if options.auth:
+        yield from _refuse("login", "!{ var(txn.is_admitted) -m found }")
 
 
 def _login(route: str, users: str) -> Iterator[str]:

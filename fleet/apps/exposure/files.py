@@ -30,7 +30,7 @@ _COMPANION = "\n\n# "
 #: A published port in ``PodmanArgs=``.
 _PUBLISH_OPTION = re.compile(r"""(?<!\S)((?:--publish|-p)[= ]+)(["']?)([^\s"']+)\2""")
 #: The options of a route that keep visitors out.
-_PROTECTIONS = ("allow", "password-secret", "rate")
+_PROTECTIONS = ("allow", "password-secret", "rate", "auth", "auth-header")
 
 
 @dataclass(frozen=True)

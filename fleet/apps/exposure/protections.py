@@ -45,6 +45,8 @@ def protected_like(entrance: Entrance, model: Entrance) -> Entrance:
     secret = model.route.options.password_secret
     if secret and routes.is_stream(entrance.name):
         raise Unprotectable(f"it would bypass the password of {model.name}")
+    if model.route.options.auth and routes.is_stream(entrance.name):
+        raise Unprotectable(f"it would bypass the sign-on of {model.name}")
     choice = entrance.choice
     if choice is not None:  # A choice has the names of the Compose file, which lack the application's prefix.
         own = [(key, value.split(".", 1)[-1] if value == secret else value) for key, value in model.protections]
