@@ -9,6 +9,8 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Operation
 from brain.store import Item, Store, prefix_end
+from fleet.apps import partial_restores
+from fleet.apps.backups.tasks import RESTORES, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
 from fleet.deploy.stops import long_grace_periods
 from fleet.records import (
@@ -43,6 +45,38 @@ from .leader_actor import Transaction
 
 
 @dataclass(frozen=True, slots=True)
+class _Restore:
+    """The restore of an application to which an operation belongs."""
+
+    app: Item
+    request: Item | None
+    operations: list[tuple[VolumeOperation, int]]  # each with its revision, the newest last
+
+    def marking(self, ended: VolumeOperation) -> Transaction:
+        """Return what the end of an operation adds to its transaction: the last one sets or clears ``half_restored``.
+
+        The restore's service may have been canceled or killed, so the mark cannot be left to it.
+        """
+        name = ended.application
+        restores = [ended if operation.id == ended.id else operation for operation, _ in self.operations]
+        if unfinished := partial_restores.being_switched(restores):  # Two that end at once must not rely on each other.
+            revision = next(revision for operation, revision in self.operations if operation is unfinished[-1])
+            return [commands.modified_at(key_of(VOLUME_OPERATIONS, unfinished[-1].id), revision)], []
+        record = AppRecord.load(self.app.value)
+        request = RestoreRecord.load(self.request.value) if self.request is not None else None
+        mark = partial_restores.mark_after(record, restores, request is None or request.data_only)
+        guards = [
+            commands.modified_at(key_of(APPS, name), self.app.mod),
+            commands.modified_at(key_of(RESTORES, name), self.request.mod if self.request is not None else 0),
+        ]
+        # The release that the service is about to begin learns from the mark where the original data is kept.
+        is_left_to_service = mark is None and request is not None and request.awaits_volumes
+        if mark == record.half_restored or is_left_to_service:
+            return guards, []
+        return guards, [commands.put(key_of(APPS, name), replace(record, half_restored=mark).dump())]
+
+
+@dataclass(frozen=True, slots=True)
 class Stored:
     """An operation and its facts, as of one revision."""
 
@@ -50,6 +84,7 @@ class Stored:
     facts: Facts
     items: dict[bytes, Item | None]  # the keys that a step may write
     room: storage_ledger.StoredLedger = field(default_factory=lambda: storage_ledger.StoredLedger(Ledger(), []))
+    restore: _Restore | None = None
 
     def transaction(self, update: Update) -> Transaction:
         """Return the transaction that stores an update and its effects, unless a key has changed since the read."""
@@ -68,6 +103,10 @@ class Stored:
         if record is not None and record != conversions.record_of(self.operation, self.room.ledger):
             guards += self.room.guards
             changes.append(storage_ledger.put_volume(self.operation.volume, record))
+        if self.restore is not None and update.operation.phase.is_over and not self.operation.phase.is_over:
+            mark_guards, mark_changes = self.restore.marking(update.operation)
+            guards += mark_guards
+            changes += mark_changes
         return guards, changes
 
     def _restarts(self) -> list[Operation]:
@@ -151,7 +190,18 @@ def read(store: Store, operation_id: str, now: float) -> Stored | None:
         is_abandoned=_is_abandoned(store, operation),
         grace_s=_grace_periods(store, {*known_units, *operation.units, *operation.dependents}) if is_stopping else 0.0,
     )
-    return Stored(operation, facts, items, room)
+    return Stored(operation, facts, items, room, _restore_of(store, operation))
+
+
+def _restore_of(store: Store, operation: VolumeOperation) -> _Restore | None:
+    """Return the restore for which an operation is switching its volume, if the cluster has that application."""
+    name = operation.application
+    app = store.live.get(key_of(APPS, name)) if partial_restores.being_switched([operation]) else None
+    if app is None:
+        return None
+    stored = ((VolumeOperation.load(item.value), item.mod) for _, item in _below(store, VOLUME_OPERATIONS))
+    own = [(other, revision) for other, revision in stored if other.application == name]
+    return _Restore(app, store.live.get(key_of(RESTORES, name)), sorted(own, key=lambda pair: pair[0].began))
 
 
 def _grace_periods(store: Store, units: set[str]) -> float:

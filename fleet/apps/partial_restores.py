@@ -17,6 +17,16 @@ def follows_failed_rollback(record: AppRecord) -> bool:
     return bool(newest.undoes and (newest.failure or not newest.ended))
 
 
+def is_switch(operation: VolumeOperation) -> bool:
+    """Return whether an operation belongs to an ``app restore`` that has let it replace its volume's data."""
+    return operation.kind == "restore" and bool(operation.application) and not (operation.is_held or operation.release)
+
+
+def being_switched(restores: Sequence[VolumeOperation]) -> list[VolumeOperation]:
+    """Return those of an application's operations whose outcome will still change its mark."""
+    return [operation for operation in restores if is_switch(operation) and not operation.phase.is_over]
+
+
 def mark_after(record: AppRecord, restores: Sequence[VolumeOperation], data_only: bool) -> Moment | None:
     """Return ``half_restored`` for an application whose restore has switched, but has begun no release.
 

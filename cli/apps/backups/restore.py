@@ -20,8 +20,9 @@ A crash or a power cut leaves this behind:
   operation is canceled or expires, and the images, secrets and files of step 3.
 - In step 5: the present data, and an application that is partly or wholly stopped until the service runs again.
 - In step 6: a stopped application. The leader continues the operations without this service. Each succeeds or fails by
-  itself, so some volumes may have the backup's data and others the former. Steps 1 and 8 then mark the application
-  ``half_restored``, so that it cannot be deployed or started. One that the cluster does not have yet gets no mark.
+  itself, so some volumes may have the backup's data and others the former. The leader then marks the application
+  ``half_restored``, so that it cannot be deployed or started. Steps 1 and 8 mark it already while the outcome is open.
+  One that the cluster does not have yet gets no mark.
 - In step 7, once the release is stored: restored data, and a release that the leader continues. If the release fails,
   the data stays restored.
 - After step 8, before the service has exited: a restore that is over. The next run changes nothing. It succeeds if the

@@ -62,6 +62,8 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     migration: int = 0  # the failed release that may have damaged the data which is replaced
     #: Whether some run of the service has let the backup replace data. Hosts before 0.8.0 drop it.
     has_switched: bool = False
+    #: Whether the service has switched, and has not ended since. Hosts before 0.9.0 drop it.
+    awaits_volumes: bool = False
 
 
 def backup_unit(application: str, is_extra: bool = False) -> str:

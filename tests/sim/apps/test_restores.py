@@ -328,6 +328,51 @@ def test_mixed_data_is_neither_deployed_nor_started(case: Case, way_out: str) ->
         case.await_running_with(b"present")
 
 
+def end_service_after_switch(case: Case, is_killed: bool) -> None:
+    """Stop the service just after it has let the switch begin.  One that is killed sends no further command."""
+    asked: list[str] = []
+
+    def relay(name: str, args: dict[str, Any]) -> Any:
+        if asked[-1:] == [verbs.SWITCH.name]:
+            if not is_killed:
+                case.shell.relay = case.shell.ask
+            raise KeyboardInterrupt
+        asked.append(name)
+        return case.shell.ask(name, args)
+
+    case.request()
+    case.shell.relay = relay
+    with pytest.raises(KeyboardInterrupt):
+        case.run()
+    case.shell.relay = case.shell.ask
+    case.shell.ok("unit", "stop", "restore.shop")
+    case.shell.world.run(30)
+
+
+@pytest.mark.parametrize("was_mixed", [False, True])
+def test_a_canceled_restore_whose_volumes_all_arrive_leaves_no_mark(case: Case, was_mixed: bool) -> None:
+    case.back_up(FILES)
+    if was_mixed:
+        fail_switch_of(case, ["d2"])
+    end_service_after_switch(case, is_killed=False)
+    case.shell.ok("app", "start", "shop")
+    case.await_running_with(b"saved")
+
+
+def test_mixed_data_is_marked_although_the_service_was_killed(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
+    switch = SimVolumes.switch
+
+    def failing(volumes: SimVolumes, volume: str, *more: Any) -> None:
+        if volume.endswith("d2"):
+            raise VolumeError("Input/output error")
+        switch(volumes, volume, *more)
+
+    case.back_up(FILES)
+    monkeypatch.setattr(SimVolumes, "switch", failing)
+    end_service_after_switch(case, is_killed=True)
+    assert "do not fit each other" in case.shell.run("app", "start", "shop").output
+
+
 def test_a_restore_that_switches_no_volume_leaves_no_mixed_data(case: Case) -> None:
     case.back_up(FILES)
     fail_switch_of(case, NAMES)

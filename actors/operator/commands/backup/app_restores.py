@@ -374,7 +374,10 @@ async def switch(call: Call, args: SwitchArguments) -> None:
     request, request_guard = await _request(call, args.name)
     operation_changes = _let_proceed(call.fleet, args.operations)
     window_changes = await window_for_restore(call, args.name, request.window)
-    request_change = (request_guard, _put(args.name, replace(request, stopped=(), has_switched=True)))
+    request_change = (
+        request_guard,
+        _put(args.name, replace(request, stopped=(), has_switched=True, awaits_volumes=True)),
+    )
     changes = [request_change, *window_changes, *operation_changes]
     for batch in batches(changes, lambda _: 0, _SWITCH_BATCH, 1):
         await _commit(call, args.name, [guard for guard, _ in batch], [write for _, write in batch])
@@ -423,18 +426,30 @@ async def _record_homes_of_paths(call: Call, contents: Contents, request: Restor
         await fleet.catch_up(VOLUMES, revision)
 
 
-async def _update_mark(call: Call, name: str, request: RestoreRecord, restores: list[VolumeOperation]) -> None:
-    """Set or clear ``half_restored``, which keeps an application from being deployed or started on mixed data."""
-    fleet = call.fleet
+def _restores_of(fleet: FleetMirror, name: str) -> list[VolumeOperation]:
+    return [operation for operation in inventory.volume_operations(fleet.items) if operation.application == name]
+
+
+def _marking(
+    fleet: FleetMirror, name: str, request: RestoreRecord, may_resume: bool
+) -> tuple[list[commands.Compare], list[commands.Operation]]:
+    """Return the guards and writes that set or clear ``half_restored``, which keeps mixed data from being used.
+
+    If a volume is still being switched, they hold only while it is, so that the leader has the last word.
+    """
     record = fleet.find(AppRecord, APPS, name)
     if record is None or not request.has_switched or record.releases[-1].number != request.after_release:
-        return
-    mark = partial_restores.mark_after(record, restores, request.data_only)
+        return [], []
+    restores = _restores_of(fleet, name)
+    mark = partial_restores.mark_after(record, restores, request.data_only or not may_resume)
     if mark is not None and fleet.lacking(MARKS_PARTIAL_RESTORES):  # Older hosts expect a failed release with it.
-        return
-    if mark != record.half_restored:
-        write = commands.put(key_of(APPS, name), replace(record, half_restored=mark).dump())
-        await _commit(call, name, [unchanged(fleet, APPS, name)], [write])
+        return [], []
+    unfinished = partial_restores.being_switched(restores)[-1:]
+    guards = [unchanged(fleet, VOLUME_OPERATIONS, operation.id) for operation in unfinished]
+    if mark == record.half_restored:
+        return guards, []
+    write = commands.put(key_of(APPS, name), replace(record, half_restored=mark).dump())
+    return [*guards, unchanged(fleet, APPS, name)], [write]
 
 
 async def end(call: Call, args: EndArguments) -> list[str]:
@@ -447,7 +462,7 @@ async def end(call: Call, args: EndArguments) -> list[str]:
     name = args.name
     key = key_of(RESTORES, name)
     await catch_up(call, name)
-    restores = [operation for operation in inventory.volume_operations(fleet.items) if operation.application == name]
+    restores = _restores_of(fleet, name)
     for operation in restores:
         if operation.is_held and not operation.canceled and not operation.phase.is_over:
             await volume_operations.cancel(call, VolumeArguments(operation.volume))
@@ -456,9 +471,10 @@ async def end(call: Call, args: EndArguments) -> list[str]:
         stopped = [unit for unit in request.stopped if fleet.unit(unit) is not None]
         if stopped:
             await _want(call, stopped, Desired.LAUNCHED)
-        await _update_mark(call, name, request, restores)
-        write = _put(name, replace(request, stopped=())) if args.may_resume else commands.delete(key)
-        await _commit(call, name, [guard], [write])
+        guards, writes = _marking(fleet, name, request, args.may_resume)
+        ended = replace(request, stopped=(), awaits_volumes=False)
+        writes.append(_put(name, ended) if args.may_resume else commands.delete(key))
+        await _commit(call, name, [guard, *guards], writes)
     busy = (
         operation for operation in restores if not operation.phase.is_over or operation.target in operation.leftovers
     )
