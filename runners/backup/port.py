@@ -10,6 +10,7 @@ from pathlib import Path
 from fleet.volumes.backup_jobs import Backups
 from kernel.backups import Repository
 
+from ..restic._proxy import proxy_variables
 from . import pause, scratch
 from .dumps import Dumps
 from .repository import BASE_VARIABLE, CLUSTER_VARIABLE
@@ -35,6 +36,7 @@ class HostBackups(Backups):
         paths = [str(Path(__file__).parents[2]), *filter(None, sys.path)]  # a slot has its own packages
         command = [sys.executable, "-B", "-P", "-m", name, f"--base={self._base}", *options]
         return command, {
+            **proxy_variables(),
             "PYTHONPATH": os.pathsep.join(paths),
             BASE_VARIABLE: str(self._base),
             CLUSTER_VARIABLE: self._cluster,

@@ -25,6 +25,7 @@ from fleet.volumes.backups import INCOMPLETE_TAG, STAGING_PREFIX, secrets_of
 from kernel.backups import Repository, Snapshot
 from kernel.ports import VolumeError
 
+from ..restic._proxy import routed
 from ..restic.listing import more_connections
 from ..restic.process import Check, Restic, Source, require_restic
 from ..storage.lineage import read_lineage
@@ -47,7 +48,7 @@ _PARTIAL = 3
 
 def restic() -> Restic:
     """The driver for this process's repository.  Like all functions here, it raises :class:`VolumeError`."""
-    return Restic({**os.environ, "TZ": "UTC"}, _base())
+    return Restic(routed({**os.environ, "TZ": "UTC"}), _base())
 
 
 def _base() -> Path | None:

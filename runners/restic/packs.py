@@ -10,15 +10,17 @@ import hmac
 import re
 from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPException
 from pathlib import Path
 from urllib.parse import quote, urlsplit
+from urllib.request import HTTPHandler, HTTPSHandler, OpenerDirector, ProxyHandler, Request
 
 import msgspec
 
 from kernel.atomic_file import write_atomically
 from kernel.ports import VolumeError
 
+from ._proxy import proxy_in
 from .process import Restic
 from .salvage import Blob, MasterKey, salvaged
 
@@ -94,7 +96,8 @@ class _Bucket:
     def __init__(self, environment: Mapping[str, str]) -> None:
         address = environment["RESTIC_REPOSITORY"].removeprefix("s3:")
         url = urlsplit(address if address.startswith("http") and "://" in address else f"https://{address.lstrip('/')}")
-        self._connect = HTTPConnection if url.scheme == "http" else HTTPSConnection
+        self._scheme = url.scheme
+        self._environment = environment
         self._host = url.netloc
         self._root = url.path.rstrip("/")
         self._key = environment["AWS_ACCESS_KEY_ID"]
@@ -111,18 +114,16 @@ class _Bucket:
         self._request("DELETE", name)
 
     def _request(self, method: str, name: str, data: bytes = b"", may_redirect: bool = True) -> bytes:
-        connection = self._connect(self._host, timeout=_REQUEST_S)
         path = quote(f"{self._root}/{name}")
-        try:
-            connection.request(method, path, data or None, self._signed(method, path, data))
-            response = connection.getresponse()
+        url = f"{self._scheme}://{self._host}{path}"
+        headers = self._signed(method, path, data) | {"content-type": "application/octet-stream"}
+        request = Request(url, data or None, headers, method=method)  # noqa: S310 - the scheme is HTTP or HTTPS
+        with self._opener().open(request, timeout=_REQUEST_S) as response:
             answer = response.read(_PACK_BYTES_MAX)
             if response.length:
                 raise OSError("the server's answer is incomplete")
-        finally:
-            connection.close()
         if response.status < 300:
-            return answer
+            return bytes(answer)
         body = answer.decode(errors="replace")
         named = re.search(r"<Region>([\w-]+)<", body)
         region = response.getheader("x-amz-bucket-region") or (named[1] if named else "")
@@ -132,6 +133,14 @@ class _Bucket:
         self._region = region
         self._host = f"s3.{region}.amazonaws.com" if self._host == "s3.amazonaws.com" else self._host
         return self._request(method, name, data, may_redirect=False)
+
+    def _opener(self) -> OpenerDirector:
+        """Return a client that takes restic's way to the server, and leaves errors and redirections to its caller."""
+        proxy = proxy_in(self._environment, self._scheme, self._host)
+        opener = OpenerDirector()
+        for handler in (ProxyHandler({self._scheme: proxy} if proxy else {}), HTTPHandler(), HTTPSHandler()):
+            opener.add_handler(handler)
+        return opener
 
     def _signed(self, method: str, path: str, data: bytes) -> dict[str, str]:
         now = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")

@@ -20,6 +20,7 @@ from kernel.ports import VolumeError
 
 from ..restic import cache, listing
 from ..restic import layout as layouts
+from ..restic._proxy import routed
 from ..restic.layout import Layout, SparseFile
 from ..restic.process import Check, Restic, require_restic
 from .paths import remove_entry
@@ -195,9 +196,10 @@ def forget(repository: Repository, ids: list[str]) -> None:
 
 
 def driver(repository: Repository, base: Path | None = None) -> Restic:
-    """restic as the host process runs it: without a cache, and without the host's own variables."""
+    """restic as the host process runs it: without a cache, and without the host's own variables except its proxy."""
     inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
-    return Restic({**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address}, base, ["--no-cache"])
+    environment = routed({**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address})
+    return Restic(environment, base, ["--no-cache"])
 
 
 def invocation(repository: Repository, arguments: list[str]) -> tuple[list[str], dict[str, str]]:

@@ -156,8 +156,14 @@ def test_a_large_repository_is_checked_in_parts_and_once_a_day(machine, rows, mo
     assert re.findall(r"checked part (\S+)", caplog.text) == ["1/16", "9/16"]
 
 
-def test_damage_in_a_bucket_is_repaired(machine, rows, monkeypatch):
+@pytest.mark.parametrize("is_proxied", [False, True], ids=["direct", "proxied"])
+def test_damage_in_a_bucket_is_repaired(machine, rows, monkeypatch, is_proxied):
     with s3.s3_server(machine.folder / "s3") as address:
+        if is_proxied:  # The server also answers the requests that are meant for a proxy, so it stands for one.
+            for name in ("HTTP_PROXY", "http_proxy"):
+                monkeypatch.setenv(name, address.replace("//", "//me:secret@"))
+            monkeypatch.setattr("runners.restic._proxy._accepts_connections", lambda *_: False)
+            address = "http://backups.invalid:9000"
         keys = {"AWS_ACCESS_KEY_ID": s3.KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET}
         machine.use(f"s3:{address}/bucket/prefix", monkeypatch, **keys)
         assert machine.back_up() == 0
