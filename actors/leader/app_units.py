@@ -213,6 +213,7 @@ def _put(
         run=before.run + edit.again,
         set=set_of(application),
         replicas=part.replicas if names.parse(unit).is_template else None,
+        granted_replicas=None,
     )
     steps = [commands.put(key_of(UNITS, unit), record.dump())]
     if exists and before.hash != part.hash and not names.parse(unit).template:

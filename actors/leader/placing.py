@@ -218,7 +218,7 @@ def _seconds_for_unnamed_volumes(turn: Pass, spec: UnitSpec, machine: str) -> fl
 def _make_room(turn: Pass, unit: str, spec: UnitSpec) -> None:
     """Evict units of lower Priority= for one that does not fit; it is placed when they have stopped."""
     view = turn.view
-    target, victims = placement.preempt(spec, view.placements)
+    target, victims = placement.preempt(spec, view.placements, _is_new_surplus(view, spec))
     if not all((target, victim) in view.places and victim in view.specs for victim in victims):
         return  # one of them was placed in this pass: the next pass sees it
     for victim in victims:
@@ -227,6 +227,15 @@ def _make_room(turn: Pass, unit: str, spec: UnitSpec) -> None:
     if target:
         view.assume(unit, target)  # units of lower priority must not take the freed capacity
         view.placements.where.pop(unit, None)
+
+
+def _is_new_surplus(view: View, spec: UnitSpec) -> bool:
+    """Return whether a unit is a replica that an operator's scaling has added, and that has never had a machine."""
+    name = spec.name
+    granted = view.stored[name.template].record.granted_replicas if name.template in view.stored else None
+    if granted is None or not name.instance.isdecimal() or int(name.instance) <= granted:
+        return False
+    return name.full not in view.placed and view.kept(MOVES, name.full) is None
 
 
 def _replace(turn: Pass, unit: str, spec: UnitSpec, target: str) -> None:

@@ -33,11 +33,12 @@ class Eviction(NamedTuple):
     victims: list[str]
 
 
-def preempt(spec: UnitSpec, state: Placements) -> Eviction:
+def preempt(spec: UnitSpec, state: Placements, spares_others: bool = False) -> Eviction:
     """Find a machine that will have room for a unit once units of lower priority have been evicted from it.
 
     Only machines that lack nothing but room are considered. One whose victims can all run elsewhere is preferred, then
-    the one whose victims have the lowest priority, and then the one with the fewest victims.
+    the one whose victims have the lowest priority, and then the one with the fewest victims. With ``spares_others``,
+    the victims are only clones and units of the same application.
     """
     whole = _with_members(spec, state)
     options: list[tuple[int, int, Eviction]] = []
@@ -46,7 +47,7 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
             continue
         if not room_refusal(whole, candidate, state, state.leaving.get(machine, ())):
             return Eviction(machine, [])  # Enough units are already leaving.
-        victims = _victims(whole, candidate, state, _evictable(spec, machine, state))
+        victims = _victims(whole, candidate, state, _evictable(spec, machine, state, spares_others))
         if victims:
             options.append(_option(machine, victims, state))
     options.sort()
@@ -57,7 +58,8 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
         if harmless and min(harmless) <= option:
             break
         machine = option[2].machine
-        movable = [unit for unit in _evictable(spec, machine, state) if _can_leave(unit, machine, state, refuges)]
+        evictable = _evictable(spec, machine, state, spares_others)
+        movable = [unit for unit in evictable if _can_leave(unit, machine, state, refuges)]
         victims = _victims(whole, state.machines[machine], state, movable)
         if victims:
             harmless.append(_option(machine, victims, state))
@@ -71,8 +73,11 @@ def eviction_priority(spec: UnitSpec) -> int:
     """
     if spec.priority:
         return spec.priority
-    is_sealed = spec.container is not None and spec.container.is_sealed
-    return -PREEMPT_BY if is_sealed else 0
+    return -PREEMPT_BY if _is_of_clone(spec) else 0
+
+
+def _is_of_clone(spec: UnitSpec) -> bool:
+    return spec.container is not None and spec.container.is_sealed
 
 
 def unlimited(machine: Candidate) -> Candidate:
@@ -105,13 +110,16 @@ def _option(machine: str, victims: list[str], state: Placements) -> tuple[int, i
     return max([eviction_priority(state.units[unit]) for unit in victims]), len(victims), Eviction(machine, victims)
 
 
-def _evictable(spec: UnitSpec, machine: str, state: Placements) -> list[str]:
+def _evictable(spec: UnitSpec, machine: str, state: Placements, spares_others: bool) -> list[str]:
     """Return the units on a machine that a unit may evict, the least important first."""
     highest = eviction_priority(spec) - PREEMPT_BY
     found: list[tuple[int, str]] = []
     for unit in state.on.get(machine, ()):
         other = state.rules(unit)
-        if other is not None and not other.is_global and eviction_priority(other) <= highest:
+        if other is None or other.is_global or eviction_priority(other) > highest:
+            continue
+        is_own = bool(spec.application) and other.application == spec.application
+        if not spares_others or is_own or _is_of_clone(other):
             found.append((eviction_priority(other), unit))
     return [unit for _, unit in sorted(found)]
 
@@ -130,7 +138,10 @@ def _can_leave(unit: str, machine: str, state: Placements, refuges: dict[str, se
 
 
 def _victims(spec: UnitSpec, machine: Candidate, state: Placements, evictable: Collection[str]) -> list[str]:
-    """Return the first of the evictable units that make enough room for a unit, or none if all would not."""
+    """Return the first of the evictable units that make enough room for a unit, or none if all would not.
+
+    A container's address is no reservation, so only a clone is evicted for the sake of its address.
+    """
     chosen: list[str] = []
     for unit in evictable:
         chosen.append(unit)
@@ -142,4 +153,9 @@ def _victims(spec: UnitSpec, machine: Candidate, state: Placements, evictable: C
         rest = [victim for victim in chosen if victim != unit]
         if not room_refusal(spec, machine, state, rest):
             chosen = rest
+    with_addresses = dataclasses.replace(machine, addresses=0)
+    for unit in chosen if machine.addresses else ():
+        rest = [victim for victim in chosen if victim != unit]
+        if not _is_of_clone(state.units[unit]) and not room_refusal(spec, with_addresses, state, rest):
+            return []
     return chosen

@@ -28,9 +28,11 @@ def destinations(machine: str, state: Placements) -> dict[str, str]:
 class Trial(ExitStack):
     """Changes the state as the scheduler would, until it is closed. Its methods yield after each unit."""
 
-    def __init__(self, state: Placements) -> None:
+    def __init__(self, state: Placements, spares_others: bool = False) -> None:
+        """With ``spares_others``, the units that it is given evict no other application."""
         super().__init__()
         self.state = state
+        self._spares_others = spares_others
         #: The new machine of each unit that has got one.
         self.targets: dict[str, str] = {}
         #: The units that are left without a machine, each with the reason.
@@ -103,7 +105,7 @@ class Trial(ExitStack):
         unit = spec.name.full
         target, refusals = placement.choose(spec, state, FAILOVER)
         if not target:
-            target, victims = placement.preempt(spec, state)
+            target, victims = placement.preempt(spec, state, self._spares_others and unit not in self.evicted)
             for victim in victims:
                 self._remove(victim, target)
                 self.targets.pop(victim, None)

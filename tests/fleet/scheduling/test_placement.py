@@ -373,6 +373,19 @@ def test_a_machine_takes_no_more_containers_than_it_has_addresses() -> None:
     assert place(state, services[4]) == "m2"
 
 
+@pytest.mark.parametrize(("other", "is_evicted"), [("", False), ("Sealed=yes\n[X-Argosy]\nPriority=0\n", True)])
+def test_only_a_clone_is_evicted_for_its_address_or_for_an_operators_replica(other: str, is_evicted: bool) -> None:
+    old = _container("old.service", f"{other}[X-Argosy]\nMemory=1G\n")
+    new = _container("new.service", "[X-Argosy]\nPriority=80\nMemory=1G\n")
+    state = cluster(old, new)
+    state.machines = {"m1": Candidate("m1", "m1", addresses=1)}
+    state.place("old.service", "m1")
+    assert bool(placement.preempt(new, state).victims) == is_evicted
+    state.machines = {"m1": Candidate("m1", "m1", addresses=1, memory=2**30)}
+    assert placement.preempt(new, state).victims == ["old.service"]
+    assert bool(placement.preempt(new, state, spares_others=True).victims) == is_evicted
+
+
 def test_the_scheduler_counts_as_many_addresses_as_a_subnet_has() -> None:
     taken: set[str] = set()
     for _ in range(attachments.ADDRESSES_MAX):

@@ -15,6 +15,7 @@ from fleet.version import RUNS_ONE_OFFS
 from fleet.volumes import writes
 from kernel.errors import BadRequest, Failed
 
+from ....replica.messages import ReplicaError
 from ....stored_units import new_record
 from ... import rights
 from ...app_rights import check_confined
@@ -23,9 +24,13 @@ from ...verbs import deploy as deploy_verbs
 from ...verbs.app_service import ScaleArguments, Scaled
 from ...verbs.unit import ChangeArguments
 from ..unit import scaling, units
+from ..unit._forecast import Forecast, forecast
 from ..unit.edits import change_units, instance, is_timer, numbered
 from ..unit.listings import rows_in_turns
 from .app_services import parts_of, settled_parts, stored_units
+
+#: Seconds to wait for the scheduler to place the replicas that fit.
+_PLACING_S = 5.0
 
 
 class _Change(NamedTuple):
@@ -46,6 +51,7 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
     if not args.replicas or min(args.replicas.values()) < 0 or sum(args.replicas.values()) > room:
         raise BadRequest(f"app_units_max: expected SERVICE=N, with 0 to {room} replicas in all")
     changes = [_checked(call, args.name, parts, service, count) for service, count in args.replicas.items()]
+    expected = await _forecast(call, changes)
     wanted: list[str] = []
     for change in changes:
         if change.part == change.template:
@@ -53,8 +59,37 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
         else:
             wanted += await _scale_single(call, args, change)
     if wanted:
-        await units.start(call, ChangeArguments(wanted, args.within, args.no_block))
-    return Scaled(await rows_in_turns(call, wanted), [change.warning for change in changes if change.warning])
+        await _start(call, args, wanted, expected)
+    warnings = [change.warning for change in changes if change.warning]
+    return Scaled(await rows_in_turns(call, wanted), warnings + expected.warnings)
+
+
+async def _forecast(call: Call, changes: list[_Change]) -> Forecast:
+    known = call.fleet.stored_units()
+    texts: dict[str, str] = {}
+    destroyed: list[str] = []
+    for change in changes:
+        first = 0 if change.part == change.template else 1  # A single service is its own first replica.
+        texts |= dict.fromkeys(numbered(change.template, change.replicas)[first:], change.text)
+        destroyed += scaling.surplus(known, change.template, change.replicas)
+    return await forecast(call, texts, destroyed)
+
+
+async def _start(call: Call, args: ScaleArguments, wanted: list[str], expected: Forecast) -> None:
+    """Start replicas, and wait for them, except for those of an operator that find no room."""
+    if expected.waiting and not args.no_block:
+        await units.start(call, ChangeArguments(wanted, args.within, no_block=True))
+
+        def placed() -> list[str]:
+            return [unit for unit in wanted if call.fleet.machines_of(unit)]
+
+        await call.until(lambda: len(placed()) >= len(wanted) - expected.waiting or None, _PLACING_S)
+        wanted = placed()
+    try:
+        if wanted:
+            await units.start(call, ChangeArguments(wanted, args.within, args.no_block))
+    except ReplicaError as error:  # The victims are evicted all the same.
+        raise ReplicaError(error.code, "; ".join([*expected.warnings, str(error)])) from None
 
 
 def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, count: int) -> _Change:
@@ -93,10 +128,13 @@ async def _scale_single(call: Call, args: ScaleArguments, change: _Change) -> li
     known = call.fleet.stored_units()
     template = change.template
     gone = scaling.surplus(known, template, change.replicas)
-    if change.replicas > 1 and template not in known:
-        step = commands.put(key_of(UNITS, template), replace(new_record(change.text), set=set_of(args.name)).dump())
+    stored = known[template].record if template in known else None
+    record = stored or replace(new_record(change.text), set=set_of(args.name))
+    record = replace(record, granted_replicas=scaling.granted_replicas(call, known, template, 1))
+    if change.replicas > 1 and record != stored:
+        step = commands.put(key_of(UNITS, template), record.dump())
         await call.fleet.catch_up(UNITS, await change_units(call, [template], lambda *_: {template: step}))
-    elif change.replicas <= 1 and template in known:
+    elif change.replicas <= 1 and stored is not None:
         gone = [*known.instances(template), template]
     if gone:
         await units.destroy(call, ChangeArguments(gone, args.within, args.no_block))

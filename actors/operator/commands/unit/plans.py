@@ -378,10 +378,11 @@ async def predict(
             view.state.volumes.set(volume, machine, VolumeCopy(call.fleet.machine_name(machine), ()))
         with Trial(view.state) as trial:
             await _predict(call.fleet, rows, files, trial, Pace(call.actor))
-            return _about_victims(trial)
+            return about_victims(trial)
 
 
-def _about_victims(trial: Trial) -> list[str]:
+def about_victims(trial: Trial) -> list[str]:
+    """Return warnings about the units that a trial has evicted."""
     outcomes = {
         "will move to another machine": trial.evicted.keys() - trial.refused.keys(),
         "cannot run elsewhere, and will be stopped": trial.evicted.keys() & trial.refused.keys(),

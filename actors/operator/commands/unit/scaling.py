@@ -36,19 +36,33 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
     wanted = numbered(template, count)
     gone = surplus(stored, template, count)
     units = [template, *wanted, *gone]
-    revision = await change_units(call, units, lambda known, left: _scaled(known, template, count, left), in_parts=True)
+    granted = granted_replicas(call, stored, template, 0)
+    revision = await change_units(
+        call, units, lambda known, left: _scaled(known, template, count, granted, left), in_parts=True
+    )
     await call.fleet.catch_up(UNITS, revision)
     return Scaled(template, wanted, gone)
 
 
-def _scaled(stored: StoredUnits, template: str, count: int, units: list[str]) -> Edits:
+def granted_replicas(call: Call, stored: StoredUnits, template: str, least: int) -> int | None:
+    """Return how many replicas may preempt other applications after this caller's scaling; None stands for all.
+
+    Those are the ones that it had before an operator first scaled it, and at least ``least``.
+    """
+    if not call.keeps_rights:
+        return None
+    earlier = stored[template].record.granted_replicas if template in stored else None
+    return earlier if earlier is not None else max([least, *map(_number, stored.instances(template))])
+
+
+def _scaled(stored: StoredUnits, template: str, count: int, granted: int | None, units: list[str]) -> Edits:
     """The edits that scale a template to ``count`` instances, as far as they concern ``units``."""
     if template not in stored:
         raise Missing(f"unknown unit {template}; submit its file first")
     edits: Edits = {}
     for unit in units:
         if unit == template:
-            record = replace(stored[template].record, replicas=count)
+            record = replace(stored[template].record, replicas=count, granted_replicas=granted)
             if record != stored[template].record:
                 edits[unit] = commands.put(key_of(UNITS, unit), record.dump())
         elif _number(unit) > count:
