@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
+from functools import lru_cache
 
 from ..network.programs import PROGRAM_S_MAX, find_program, run_program
 
 
 def installed() -> int:
     """The major version of the servers; 0 if it is not known."""
-    found = re.search(r"version (\d+)", run_program(["ceph-mon", "--version"])) if find_program("ceph-mon") else None
+    if not (path := find_program("ceph-mon")):
+        return 0
+    status = os.stat(path)
+    return _version_of(path, status.st_ino, status.st_ctime_ns)
+
+
+@lru_cache(maxsize=1)
+def _version_of(*_file: object) -> int:
+    """The arguments identify the program's file, which is run again only after it has changed."""
+    found = re.search(r"version (\d+)", run_program(["ceph-mon", "--version"]))
     return int(found[1]) if found else 0
 
 

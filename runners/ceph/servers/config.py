@@ -22,6 +22,12 @@ ADMINISTRATOR = "admin"
 QUIET_MONITORS = ("clog_to_monitors", "false")
 #: Many virtual disks claim to rotate, and Ceph would then pause for 5 s after every two objects of a deleted snapshot.
 TRIM_PAUSE = ("osd_snap_trim_sleep_hdd", "0.050000")
+#: An OSD that was marked down stays down until it reaches this share of the others.
+HEALTHY_RATIO = ("osd_heartbeat_min_healthy_ratio", "1")
+#: The major versions whose OSD may abort when BlueFS truncates a file that lies in pieces smaller than its allocation
+#: unit, and the setting with which no piece is.  See docs/decisions/storage.md#bluefs-allocates-single-blocks.
+_ABORTS_WHEN_FRAGMENTED = (18, 19)
+SMALL_ALLOCATIONS = "bluefs_shared_alloc_size = 4096\n"
 
 _FIXED = f"""\
 ms_bind_msgr1 = false
@@ -66,11 +72,11 @@ rocksdb_cache_size = 16777216
 mon_rocksdb_options = write_buffer_size=8388608,compression=kNoCompression
 mds_cache_memory_limit = 67108864
 
-# Two machines that cannot reach each other may both keep their leases.  One report then takes out one OSD, but not
-# both, and that stays out until it reaches all others.
+# Two machines that cannot reach each other may both keep their leases.  Without a detour, one report then takes out
+# one OSD, but not both, and that stays out until it reaches all others.
 mon_osd_min_down_reporters = 1
 mon_osd_min_up_ratio = 0.7
-osd_heartbeat_min_healthy_ratio = 1
+{" = ".join(HEALTHY_RATIO)}
 
 # Timers.  Grace times ratio is the OSDs' read lease, which must end before a machine's lease does.
 osd_heartbeat_grace = 10
@@ -97,11 +103,15 @@ def monitor_hosts(monitors: Sequence[str]) -> str:
     return ",".join(f"[v2:{monitor}]" for monitor in monitors)
 
 
-def config_text(setup: Setup, folder: Path) -> str:
-    """The configuration of a member whose files are in ``folder``; Ceph's own tools work with it too."""
+def config_text(setup: Setup, folder: Path, ceph: int = 0) -> str:
+    """The configuration of a member whose files are in ``folder``; Ceph's own tools work with it too.
+
+    ``ceph`` is the major version of its servers.
+    """
     cluster = setup.cluster
     member = setup.member
     timers = "".join(f"{name} = {value}\n" for name, value in CLIENT_TIMERS.items())
+    allocations = SMALL_ALLOCATIONS if ceph in _ABORTS_WHEN_FRAGMENTED else ""
     return f"""\
 # Written by Argosy, which undoes any change.
 [global]
@@ -110,7 +120,7 @@ mon_host = {monitor_hosts(cluster.monitors_for(member.machine))}
 keyring = "{folder}/keyring"
 run_dir = {RUN_DIRECTORY}
 crash_dir = ""
-{_FIXED}{timers}
+{_FIXED}{timers}{allocations}
 [mon]
 mon_data = "{folder}/mon"
 public_addr = v2:{member.monitor}

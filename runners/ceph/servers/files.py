@@ -9,6 +9,7 @@ import uuid
 from collections.abc import Iterable
 from pathlib import Path
 
+from fleet.network.port import NetworkError
 from fleet.storage.cluster import Member, Phase, StorageCluster
 from fleet.storage.daemons import Daemon
 from fleet.storage.server_keys import AES256K, derive_key
@@ -31,6 +32,13 @@ def servers_folder(data_directory: Path) -> Path:
     return data_directory.resolve() / "storage-servers"
 
 
+def _installed_version() -> int:
+    try:
+        return releases.installed()
+    except NetworkError:  # One broken program must not keep the other daemons from starting.
+        return 0
+
+
 class MemberFiles:
     """Named after the storage and the member, so that no later one mistakes them for its own."""
 
@@ -46,7 +54,10 @@ class MemberFiles:
         for folder in (RUN_DIRECTORY, self._folder.parent, self._folder):
             folder.mkdir(0o700, exist_ok=True)
         users = {**first_users(setup.cluster), f"osd.{self._member.number}": {}, f"mds.{self._member.daemon}": {}}
-        texts = {self.config: config_text(setup, self._folder), self.keyring: keyring_text(setup.seed, users)}
+        texts = {
+            self.config: config_text(setup, self._folder, _installed_version()),
+            self.keyring: keyring_text(setup.seed, users),
+        }
         for path, text in texts.items():
             if not path.exists() or path.read_bytes() != text.encode():
                 write_atomically(path, text.encode(), mode=0o600, sync=True)
