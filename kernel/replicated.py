@@ -133,6 +133,10 @@ class Replicated(Protocol):
     def probe(self, seconds: float, writes: bool = False, reconnects: bool = False) -> None:
         """Read some empty objects, or write them, within this time.  ``reconnects``: on a connection of its own."""
 
+    def try_write(self, volume: Stored, seconds: float) -> None:
+        """Complete a synced write to a volume that is mounted here, and all earlier writes, within this time."""
+        raise StorageError("this storage cannot try a write")
+
     def create(self, volume: Stored, size: int) -> None:
         """Create an empty volume of so many bytes, unless it exists."""
 

@@ -22,6 +22,12 @@ T = TypeVar("T")
 POLL_S = 0.05
 
 
+async def put_leased(store: StoreAccess, machine: str, key: bytes, value: bytes) -> int:
+    """Write a key that ends with a machine's lease; returns the revision, or 0 if there is no lease."""
+    alive = await store.get(key_of(ALIVE, machine))
+    return await store.write([commands.put_leased(key, value, alive.lease)]) if alive is not None else 0
+
+
 class Link:
     """One machine's access to the storage and to its records.  All reads are linearizable."""
 

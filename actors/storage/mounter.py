@@ -139,7 +139,8 @@ class Mounter(StoreClient):
         """Tell the scheduler whether this machine can mount.  If the storage serves nobody, a move does not help."""
         link = self._link
         missing = await link.call(self._port.missing)
-        if missing or not self._key or await chores.is_answered(link):
+        is_answered = missing or not self._key or await chores.is_answered(link)
+        if is_answered or (self._silences + 1 >= SILENCES_MAX and await self._reach.progress.is_writing()):
             self._silences = 0
         elif self._silences < SILENCES_MAX:
             serves = status_of(await link.store.get(STATUS)).health not in (Health.BLOCKED, Health.UNKNOWN)
@@ -288,7 +289,9 @@ class Mounter(StoreClient):
             return found.problem
         if Client(link.machine, found.client) not in (await link.clients(stored))[0]:
             return "another machine has fenced its client"
-        return CUT_OFF if self._problem == CUT_OFF and await self._is_given_up(volume, stored) else ""
+        if self._problem != CUT_OFF or self._reach.progress.can_write(stored):  # Its units can stop in order.
+            return ""
+        return CUT_OFF if await self._is_given_up(volume, stored) else ""
 
     async def _is_given_up(self, volume: str, stored: Stored) -> bool:
         """Whether the scheduler has taken a block volume, or a user of a shared one, off this machine."""

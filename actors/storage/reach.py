@@ -10,13 +10,14 @@ from collections import deque
 from collections.abc import Callable
 
 from brain import commands
-from fleet.records import ALIVE, key_of, names_in
+from fleet.records import key_of, names_in
 from fleet.storage import doubts
 from fleet.storage.doubts import DOUBTS, TESTIMONIES, Testimony
 from kernel.replicated import StorageError, StorageTimeout
 
 from ..store_client import Mirror
-from .link import Link
+from ._progress import Progress
+from .link import Link, put_leased
 
 logger = logging.getLogger("argosy.storage")
 
@@ -34,18 +35,14 @@ _PROMPT_S = 2.0
 SILENT_S = 20.0
 
 
-async def _put_leased(link: Link, key: bytes, value: bytes) -> int:
-    """Write a key that ends with this machine's lease; returns the revision, or 0 if there is no lease."""
-    alive = await link.store.get(key_of(ALIVE, link.machine))
-    return await link.store.write([commands.put_leased(key, value, alive.lease)]) if alive is not None else 0
-
-
 class Reach:
     """This machine's own access to the storage."""
 
     def __init__(self, link: Link, on_change: Callable[[], None]) -> None:
         #: whether the storage has served another machine while it did not answer this one, and has not answered since
         self.is_cut_off = False
+        #: A machine whose volumes complete their writes is not cut off, whatever the probes say.
+        self.progress = Progress(link)
         self._link = link
         self._on_change = on_change
 
@@ -59,7 +56,7 @@ class Reach:
         while (left := deadline - actor.now()) > _STEP_S:  # A probe ends early if its connection is replaced.
             if await self._is_answered(left):
                 return False
-        return not await self._is_answered(_STEP_S)
+        return not await self._is_answered(_STEP_S) and not await self.progress.is_writing()
 
     async def check(self, has_doubt: bool) -> None:
         """Probe the storage.  Without an answer, go on until there is one, or a verdict.  Raises the store's errors.
@@ -68,12 +65,12 @@ class Reach:
         """
         link = self._link
         began = self._link.actor.now()
-        if await self._is_answered(_DOUBT_S):
+        if await self._is_answered(_DOUBT_S) or (self.is_cut_off and await self.progress.is_writing()):
             self._set(False)
         elif not self.is_cut_off:
             logger.info("the storage has not answered for %g s; other machines are asked to test it", _DOUBT_S)
             has_doubt = True
-            revision = await _put_leased(link, doubts.host_doubt(link.machine), doubts.PADDING)
+            revision = await put_leased(link.store, link.machine, doubts.host_doubt(link.machine), doubts.PADDING)
             self._set(bool(revision) and await self._is_alone(revision, began))
         if has_doubt:
             await link.store.write([commands.delete(doubts.host_doubt(link.machine))])
@@ -81,14 +78,19 @@ class Reach:
     async def _is_alone(self, revision: int, began: float) -> bool:
         """Every probe gets as much time as the first, or a storage that answers slowly would count as silent.
 
-        After an outage of the network, TCP may take long to resume an old connection, so a new one decides.
+        After an outage of the network, TCP may take long to resume an old connection, so a new one is tried.  The
+        volumes are tried meanwhile, and have the last word.
         """
         link = self._link
         while not await self._is_answered(_DOUBT_S):
             if await link.store.get(doubts.host_doubt(link.machine)) is None:  # it has ended with the lease
                 return False
             if link.actor.now() - began >= _RECONNECT_AFTER_S and await self._has_witness(revision):
+                self.progress.begin_trial()
                 if await self._is_answered(_DOUBT_S, reconnects=True) or await self._is_answered(_STEP_S):
+                    return False
+                if await self.progress.has_passed():
+                    logger.info("the storage does not answer the probes, but the volumes complete their writes")
                     return False
                 if await self._has_witness(revision):
                     return True
@@ -131,7 +133,7 @@ async def testify(link: Link, mirror: Mirror) -> None:
             if revision > stated:
                 logger.info("the storage answers this machine, while another has doubts")
                 stated = revision
-                await _put_leased(link, key, Testimony(revision).dump())
+                await put_leased(link.store, link.machine, key, Testimony(revision).dump())
             elif stated and not revision:
                 await link.store.write([commands.delete(key)])
                 stated = 0

@@ -127,6 +127,9 @@ class SimReplicated(Replicated):
         except StorageTimeout:
             raise _ProbeTimeout(seconds) from None
 
+    def try_write(self, volume: Stored, seconds: float) -> None:
+        self._mounted(volume)
+
     def create(self, volume: Stored, size: int) -> None:
         _check_name(volume.name)
         self._reach().setdefault(volume.name, SimVolume(size))

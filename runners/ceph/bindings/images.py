@@ -6,16 +6,18 @@ import errno
 import json
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
-from itertools import product
 
 import rados
 import rbd
 
 _FORMATTED = "argosy.formatted"
-#: Several objects have several primary OSDs.  With such long names, requests and answers need packets of full size.
-_PROBES = tuple(f"argosy-probe.{number}.".ljust(1500, "0") for number in range(3))
+#: These names hash to each of the 8 placement groups of Argosy's own pool, so they need all of its primary OSDs.  With
+#: such long names, requests and answers need packets of full size.
+_PROBES = tuple(f"argosy-probe.{number}.".ljust(1500, "0") for number in (0, 1, 3, 4, 5, 6, 18, 27))
+_PROBES_AT_ONCE = 4
 
 
 class Images:
@@ -34,13 +36,16 @@ class Images:
         It begins no request after its time is up, so that a slow storage does not make the helper look hung.
         """
         deadline = time.monotonic() + seconds
-        with self._cluster.open_ioctx(self._pool) as pool:
-            requests = (partial(pool.write_full, data=b""), pool.remove_object) if writes else (pool.stat,)
-            for name, request in product(_PROBES, requests):
+
+        def touch(name: str) -> None:
+            for request in (partial(pool.write_full, data=b""), pool.remove_object) if writes else (pool.stat,):
                 if time.monotonic() > deadline:
                     raise OSError(errno.ETIMEDOUT, "the storage is slow")
                 with suppress(rados.ObjectNotFound):  # another machine may have removed it
                     request(name)
+
+        with self._cluster.open_ioctx(self._pool) as pool, ThreadPoolExecutor(_PROBES_AT_ONCE) as threads:
+            list(threads.map(touch, _PROBES))
 
     def create(self, name: str, size: int) -> None:
         """Create an image, unless it exists."""

@@ -25,6 +25,7 @@ FORCED_S = 2.0
 SYSCALLS = (SYSTEM_PYTHON, "-I", "-S", syscalls.__file__)
 ENVIRONMENT = {"LC_ALL": "C", "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 _POLL_S = 0.02
+_SYSCALL_NAMES: dict[str | Path, str] = {"read_head": "read of the first block", "write_synced": "synced write"}
 
 
 class Programs:
@@ -102,7 +103,7 @@ def _name_of(argv: tuple[str | Path, ...]) -> str | Path:
     """Return what error messages call a program."""
     if argv[0] != SYSTEM_PYTHON:
         return argv[0]
-    return "read of the first block" if "read_head" in argv else "mount"
+    return next((_SYSCALL_NAMES[word] for word in argv if word in _SYSCALL_NAMES), "mount")
 
 
 def _spawn(argv: tuple[str | Path, ...], stdin: IO[bytes], out: IO[bytes], err: IO[bytes]) -> subprocess.Popen[bytes]:

@@ -35,6 +35,19 @@ def read_head(device: str, size: str) -> None:
         sys.stdout.buffer.write(aligned[:count])
 
 
+def write_synced(file: str) -> None:
+    """Write a temporary file, and wait until it and all other writes to its file system are stored."""
+    descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    try:
+        os.write(descriptor, bytes(mmap.PAGESIZE))
+        os.fsync(descriptor)
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    finally:
+        os.close(descriptor)
+        os.unlink(file)
+
+
 def flusher(*argv: str) -> None:
     """Run a program that the kernel needs in order to free memory: it neither waits for that, nor is killed for it.
 

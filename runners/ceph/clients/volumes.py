@@ -35,7 +35,7 @@ from .fences import Fences
 from .lineage import Lineage
 from .mount_table import Mount, mount_at, mount_table
 from .place import ClientRecord, Place, boot_id
-from .programs import PROGRAM_S, Programs
+from .programs import PROGRAM_S, SYSCALLS, Programs
 from .shared import FuseShared, KernelShared
 from .stop_order import order_mounts
 
@@ -106,6 +106,12 @@ class CephVolumes(Replicated):
         with closing(Helper()) as helper:
             helper.configure(self._helper.connection)
             helper.do("block", "probe", seconds, writes, timeout_s=seconds)
+
+    def try_write(self, volume: Stored, seconds: float) -> None:
+        with self._about(volume, "written to") as place:
+            # The file lies beside the data. The path leads through that, so it fails if the volume is just unmounted.
+            file = self._mounted(place) / ".." / f"write-test.{boot_id()}"
+            place.programs.run(*SYSCALLS, "write_synced", file, timeout_s=seconds)
 
     def create(self, volume: Stored, size: int) -> None:
         with self._about(volume, "created"):

@@ -8,14 +8,17 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from fleet.storage import judgement
 from fleet.storage.status import Health
-from kernel.replicated import Stored
-from runners.ceph.servers import config, housekeeping
+from kernel.replicated import Kind, StorageTimeout, Stored
+from runners.ceph import helper
+from runners.ceph.servers import config, housekeeping, machine
 
+from ...waiting import PATIENCE_S
 from ..standalone_ceph import install
 from .lab import GIB, Lab, laboratory
 
@@ -63,6 +66,38 @@ def test_questions_make_the_monitors_write_nothing(lab: Lab) -> None:
 def test_running_disks_free_deleted_snapshots_without_long_pauses(lab: Lab) -> None:
     name = "osd_snap_trim_sleep_hdd"
     lab.until("the setting", lambda: float(lab.read("config get", to=0, var=name)[name]) < 0.1)
+
+
+def test_the_probes_need_every_placement_group(lab: Lab) -> None:
+    """Otherwise a machine would not notice that one OSD is out of its reach."""
+    folder = Path(helper.__file__).parent
+    script = f"import sys\nsys.path.append('{folder}')\nfrom bindings.images import _PROBES\nprint(*_PROBES)"
+    groups = {lab.read("osd map", pool="volumes", object=name)["pgid"] for name in lab.python(script).split()}
+    assert len(groups) == machine.DATA_GROUPS
+
+
+@pytest.mark.parametrize("kind", ["block", "shared"])
+def test_a_trial_write_needs_the_storage_and_leaves_nothing(lab: Lab, kind: Kind) -> None:
+    port = lab.port()
+    volume = Stored(f"tried-{kind}", kind)
+    port.create(volume, 32 * MIB)
+    port.attach(volume)
+    data = Path(port.mount(volume, sync=False))
+    before = sorted(data.parent.iterdir())
+    port.try_write(volume, PATIENCE_S)
+    assert sorted(data.parent.iterdir()) == before
+    disks = [daemon for (name, _), daemon in lab.daemons.items() if name == "osd"]
+    for disk in disks:
+        disk.send_signal(signal.SIGSTOP)
+    try:
+        with pytest.raises(StorageTimeout):
+            port.try_write(volume, 1.0)
+    finally:
+        for disk in disks:
+            disk.send_signal(signal.SIGCONT)
+    port.flush(volume)
+    port.detach(volume)
+    port.delete(volume)
 
 
 def test_all_data_has_three_places_beside_a_much_larger_disk(lab: Lab) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
@@ -11,6 +11,7 @@ from actors.storage.reach import SILENT_S
 from fleet.scheduling.impairments import ENGINE_S
 from fleet.storage.doubts import DOUBTS, TESTIMONIES
 from fleet.storage.status import STATUS, Health, StorageStatus
+from kernel.replicated import Stored
 from kernel.sim import Faults
 from runners.sim.replicated import SimReplicated, _ProbeTimeout
 
@@ -218,6 +219,64 @@ def test_a_machine_that_the_storage_answers_slowly_keeps_its_volumes(
     site.strike(home, "no storage", 6)
     site.world.run(STATED_S["no storage"])
     assert site.log() == ["+db"] and site.serves("db")
+
+
+def silence_probes(machine: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The host's own connection gets no answer, while the clients of its volumes do."""
+
+    def silenced(method: Callable[..., object]) -> Callable[..., object]:
+        def call(port: SimReplicated, *arguments: object, **named: object) -> object:
+            if port._machine.name == machine:
+                raise _ProbeTimeout(5.0)
+            return method(port, *arguments, **named)
+
+        return call
+
+    for name in ("probe", "snapshots"):
+        monkeypatch.setattr(SimReplicated, name, silenced(getattr(SimReplicated, name)))
+
+
+@pytest.mark.parametrize("text", [DB, SHARED], ids=["block", "shared"])
+def test_a_machine_whose_volumes_complete_writes_keeps_them(
+    site: HalfDeadSite, text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.store(STATUS, StorageStatus(Health.DEGRADED))
+    site.start(app=text)
+    silence_probes(site.where("app"), monkeypatch)
+    site.world.run(70)
+    assert site.log() == ["+app"]
+
+
+def test_a_service_that_can_still_write_stops_in_order_when_its_machine_is_given_up(
+    site: HalfDeadSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only the volume of the other service is out of reach."""
+    site.start(db=DB)
+    site.start(tool=DB.replace("data", "other") + "[X-Fleet]\nMachineOf=db.service\n")
+    home = site.where("db")
+    working = site.record("data").stored
+    client = site.storage.clients[home][working].address
+
+    def try_write(port: SimReplicated, volume: Stored, seconds: float) -> None:
+        if volume != working:
+            raise _ProbeTimeout(seconds)
+
+    monkeypatch.setattr(SimReplicated, "try_write", try_write)
+    silence_probes(home, monkeypatch)
+    assert has_moved(site, "db", home, STATED_S["no storage"])
+    assert site.storage.fenced and client not in site.storage.fenced
+
+
+def test_a_shutdown_waits_for_a_unit_whose_volume_completes_writes(
+    site: HalfDeadSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.start(db=f"{DB}\n[Service]\nTimeoutStopSec=10min\n")
+    machine = site.machine(site.where("db"))
+    machine.place.are_hung = True
+    silence_probes(machine.name, monkeypatch)
+    answer = machine.host.machine.ask(ShutDown(900), block=False)
+    site.world.run(SILENT_S + 10)
+    assert not answer.done
 
 
 def test_nothing_moves_when_the_storage_is_down_for_all_even_if_its_status_is_good(site: HalfDeadSite) -> None:
