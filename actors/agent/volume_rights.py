@@ -13,6 +13,7 @@ from brain import commands
 from brain.commands import Operation, PutView
 from brain.store import Item, Store, prefix_end
 from fleet.records import PLACES, VOLUME_OPERATIONS, VOLUMES, PlaceRecord, VolumeOperation, key_of, name_in
+from fleet.storage._links import UNREACHED, Unreached
 from fleet.storage.cluster import CLIENT_KEY
 from fleet.storage.doubts import DOUBTS, PADDING, TESTIMONIES, Testimony, host_doubt
 from fleet.storage.snapshots import SNAPSHOTS
@@ -20,7 +21,7 @@ from fleet.storage.volumes import CLIENTS, REFUSAL_CHARS_MAX, REPLICATED, USAGE,
 
 from .storage_keys import serves_with
 
-PREFIXES = (REPLICATED, CLIENTS, USAGE, SNAPSHOTS, DOUBTS, TESTIMONIES)
+PREFIXES = (REPLICATED, CLIENTS, USAGE, SNAPSHOTS, DOUBTS, TESTIMONIES, UNREACHED)
 _ADDRESS = re.compile(r"[\w.:\[\]-]{1,64}:\d{1,5}/[1-9]\d{0,19}", re.ASCII)
 
 
@@ -41,7 +42,7 @@ def is_client(store: Store, agent: str) -> bool:
 def may_write(store: Store, agent: str, write: Operation) -> bool:
     """Clients record themselves and what they measure, and remove the records of a deleted volume."""
     key = commands.key_of(write)
-    if key in (host_doubt(agent), key_of(TESTIMONIES, agent)):
+    if key in (host_doubt(agent), key_of(TESTIMONIES, agent), key_of(UNREACHED, agent)):
         return commands.name_of(write) != commands.PUT or (is_client(store, agent) and _is_statement(PutView(write)))
     for own, item in _below(store, REPLICATED) if is_client(store, agent) else []:
         record = ReplicatedVolume.load(item.value)
@@ -51,10 +52,12 @@ def may_write(store: Store, agent: str, write: Operation) -> bool:
 
 
 def _is_statement(put: PutView) -> bool:
-    """Whether a write is a doubt or a testimony that ends with the machine's lease."""
+    """Whether a write is a doubt, a testimony or a report of links that ends with the machine's lease."""
     if not put.lease or put.value is None:
         return False
     try:
+        if put.key.startswith(UNREACHED):
+            return put.value == Unreached.load(put.value).dump()
         return put.value == (Testimony.load(put.value).dump() if put.key.startswith(TESTIMONIES) else PADDING)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return False

@@ -27,6 +27,7 @@ from fleet.records import (
     name_in,
 )
 from fleet.storage import distances, judgement, membership, notices, releases, spread
+from fleet.storage._links import UNREACHED, Unreached, broken_link
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, FAILURE, SERVER_SEED, Member, Phase, StorageCluster
 from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS, unit_file
 from fleet.storage.membership import Applicant
@@ -62,7 +63,7 @@ class StorageKeeper(LeaderActor):
     """Writes the storage's record, status and units, and the metadata of its members."""
 
     PREFIXES = (CLUSTER,)
-    WHILE_BUSY = (STATUS, MACHINES, ALIVE, ORDERS, UNITS, PLACES, STATES)
+    WHILE_BUSY = (STATUS, MACHINES, ALIVE, ORDERS, UNITS, PLACES, STATES, UNREACHED)
     OBSERVE_S = 0.5
 
     def __init__(self, machine: str, servers: StorageServers, ports: Ports, raft_ref: Ref, router: Router) -> None:
@@ -163,8 +164,9 @@ class StorageKeeper(LeaderActor):
         try:
             if cluster.is_external:
                 return None, await self.outcome(partial(self._servers.survey_external, cluster, await read_key(self)))
-            alive = [one for one in cluster.members if self._item(ALIVE, one.machine)]
-            return await self._members.tend(alive, await self._is_settled(cluster)), None
+            ends = self._broken_link(cluster)  # Each would take the other's disk to be stuck.
+            able = [one for one in cluster.members if self._item(ALIVE, one.machine) and one not in ends]
+            return await self._members.tend(able, await self._is_settled(cluster)), None
         except Exception as error:  # the status names it
             return None, judgement.unanswered(cluster, self._problems(cluster), str(error))
 
@@ -217,7 +219,14 @@ class StorageKeeper(LeaderActor):
                 item = self._item(STATES, member.machine, unit)
                 if item is not None and (state := StateRecord.load(item.value)).active != "active":
                     found.setdefault(member.machine, state.problem or judgement.not_serving(unit))
+        for member, other in self._broken_link(cluster).items():
+            found.setdefault(member.machine, f"its link to {other.name} is broken")
         return found
+
+    def _broken_link(self, cluster: StorageCluster) -> dict[Member, Member]:
+        alive = [one for one in cluster.members if one.phase is Phase.READY and self._item(ALIVE, one.machine)]
+        reports = {name_in(UNREACHED, key): Unreached.load(item.value) for key, item in self.items(UNREACHED).items()}
+        return broken_link(alive, reports)
 
     # -- deciding ----------------------------------------------------------------------------------
 

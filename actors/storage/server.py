@@ -19,6 +19,7 @@ from kernel.ports import Clock, Slots
 
 from ..operator.command import Command
 from ..store_client import RETRY_S, Mirror, StoreClient
+from ._link_watch import LinkWatch
 from .access import follow_cluster, read_key
 from .ceph_version import awaits_commit
 from .server_requests import CLOCK, ERASE, EXAMINE, ROUND_TRIPS, TEND, DaemonEnded, DaemonFound, PrepareDaemon
@@ -48,6 +49,7 @@ class StorageServer(StoreClient):
         self._leases: dict[Member, tuple[Mirror, Mirror]] = {}  # of the other members, and their stalls
         self._lost: set[Member] = set()
         self._checked: set[Member] = set()  # stalled ones whose disks are being watched
+        self._links: LinkWatch | None = None
 
     def on_start(self) -> None:
         """Go on after a restart of this actor."""
@@ -72,7 +74,17 @@ class StorageServer(StoreClient):
             changed = partial(self._on_lease, member)
             alive = self.mirror(key_of(ALIVE, member.machine), changed, changed, is_single=True)
             self._leases[member] = alive, self.mirror(key_of(STALLS, member.machine), changed, changed, is_single=True)
+        if self._links is None and others:
+            self._links = LinkWatch(self, self._machine, self._servers, self._setup, self._is_alive)
+        elif self._links is not None and not self._serves:
+            self._links.stop()
+            self._links = None
         self.start_task(self._keep_up())
+
+    def _is_alive(self, member: Member) -> bool:
+        """Return whether another member holds its lease.  It is taken to do so until that is known."""
+        mirrors = self._leases.get(member)
+        return mirrors is None or not mirrors[0].ready or bool(mirrors[0].items)
 
     @property
     def _serves(self) -> bool:

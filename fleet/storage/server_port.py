@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
@@ -102,6 +102,17 @@ class StorageServers(Protocol):
 
     def report_loss(self, setup: Setup, lost: Member, done: Done[None]) -> None:
         """Tell the monitors not to wait for another machine.  Daemons that still run rejoin by themselves."""
+
+    def unreached(self, addresses: Sequence[str], done: Done[list[str]]) -> None:
+        """Ping addresses of the private network for a moment; the result has those that do not answer."""
+        done([], None)
+
+    def avoid_link(self, setup: Setup, link: Mapping[Member, Member], done: Done[None]) -> None:
+        """Leave the clients to the other members if this one is an end of ``link``, and restore all that are not.
+
+        ``link`` has the other end for each end, and is empty if no link is broken.
+        """
+        done(None, None)
 
     def check_disk(self, setup: Setup, member: Member, done: Done[bool]) -> None:
         """Whether the OSD of another machine completes a write within a second."""

@@ -29,6 +29,7 @@ class Monitors(Ceph):
 
     def __init__(self, folder: Path) -> None:
         self.weights, self.maps, self.refused, self.is_trimmed = [100, 100, 2000], 0, "", True
+        self.strategy = 1
         self._servers = Servers(folder)
 
     def run(self, prefix: str, /, **arguments: Any) -> bytes:
@@ -36,7 +37,10 @@ class Monitors(Ceph):
             raise Failed(f"ceph {prefix}: refused")
         if prefix == "osd crush reweight":
             self.weights[int(arguments["name"].removeprefix("osd."))] = int(arguments["weight"] * 0x10000)
+        if prefix == "mon set election_strategy":
+            self.strategy = {"connectivity": 3}[arguments["strategy"]]
         report = {
+            "monmap": {"election_strategy": self.strategy},
             "osdmap": {"require_osd_release": "pacific", "removed_snaps_queue": []},
             "osdmap_first_committed": 0,
             "osdmap_last_committed": self.maps,
@@ -77,6 +81,17 @@ def test_unequal_disks_get_equal_weights_while_the_storage_is_created(monitors: 
     """It becomes ready only with three copies of everything."""
     monitors.tend(Phase.CREATING)
     assert monitors.weights == [100, 100, 100]
+
+
+def test_the_monitors_of_an_existing_storage_get_elections_by_connectivity_once(
+    monitors: Monitors, monkeypatch
+) -> None:
+    """Each change of the strategy causes an election."""
+    monitors.tend()
+    assert monitors.strategy == 3
+    monitors.refused = "mon set election_strategy"
+    monkeypatch.setattr(housekeeping, "REST_S", 0.0)
+    assert not monitors.tend()
 
 
 @pytest.mark.parametrize("command", ["config set", "osd crush reweight", "osd require-osd-release"])

@@ -1,6 +1,7 @@
-"""Keeps a monitor whose path drops large packets from disrupting the elections of the others.
+"""Keeps a monitor that cannot join the quorum from disrupting the other monitors, and from holding on to clients.
 
-Its proposals are small and arrive, but the votes for it are large and do not, so it proposes forever.  See
+If its path drops large packets, its proposals arrive, but the votes for it do not, so it proposes forever.  And a
+client takes the first monitor that lets it log in, which needs no quorum.  See
 docs/decisions/storage.md#a-monitor-behind-a-broken-path-is-refused.
 """
 
@@ -21,8 +22,8 @@ from fleet.storage.cluster import MONITOR_PORT, Member, Phase
 from fleet.storage.server_port import Setup
 
 from ...network.check import SMALL_PING_BYTES, ping
-from . import config
-from .firewall import refuse_monitors
+from ._admin_socket import ask_daemon
+from .firewall import admit_clients, refuse_clients, refuse_monitors
 
 logger = logging.getLogger("argosy.storage")
 
@@ -60,6 +61,8 @@ class ElectionWatch:
         self.setup = setup
         self._refused: set[Member] = set()
         self._retry_at = 0.0
+        self._is_electing = False  # at the last check
+        self._refuses_clients = False
         self._is_stopped = threading.Event()
 
     def start(self) -> None:
@@ -80,16 +83,32 @@ class ElectionWatch:
     def check(self) -> None:
         """Renew or end the refusals.  Nothing is sent to other machines while all is well.  It blocks."""
         own = self.setup.member
-        refused: set[Member] = set()
-        is_due = time.monotonic() < self._retry_at if self._refused else own.is_monitor and is_electing(own)
-        if is_due:
-            monitors = [one for one in self.setup.cluster.members if one.is_monitor and one.phase is Phase.READY]
-            others = [one for one in monitors if one.machine != own.machine]
-            with ThreadPoolExecutor(thread_name_prefix="storage-pings") as pool:
-                refused = to_refuse(dict(zip(others, pool.map(_probe, others), strict=True)))
-        if (refused or self._refused) and not self._is_stopped.is_set():
+        was_electing = self._is_electing
+        self._is_electing = own.is_monitor and is_electing(own)
+        is_due = time.monotonic() < self._retry_at if self._refused else self._is_electing
+        others = [one for one in self.setup.cluster.members if one.is_monitor and one.machine != own.machine]
+        ready = [one for one in others if one.phase is Phase.READY and (is_due or self._is_electing)]
+        with ThreadPoolExecutor(thread_name_prefix="storage-pings") as pool:
+            routes = dict(zip(ready, pool.map(_probe, ready), strict=True))
+        if self._is_stopped.is_set():
+            return
+        refused = to_refuse(routes) if is_due else set()
+        if refused or self._refused:
             refuse_monitors([member.address for member in refused])
             self._note(refused)
+        is_left_out = was_electing and self._is_electing and Route.WORKS in routes.values()
+        self._turn_clients_away(others if is_left_out and is_electing(own) else [])
+
+    def _turn_clients_away(self, monitors: list[Member]) -> None:
+        """Send the clients to these other monitors, or with none admit them again."""
+        if monitors:
+            refuse_clients([member.address for member in monitors])
+        elif self._refuses_clients:
+            admit_clients()
+        if bool(monitors) != self._refuses_clients:
+            state = "is in no quorum, so its clients are refused" if monitors else "admits its clients again"
+            logger.info("the storage's monitor on this machine %s", state)
+        self._refuses_clients = bool(monitors)
 
     def _note(self, refused: set[Member]) -> None:
         for member in refused - self._refused:
@@ -106,13 +125,8 @@ class ElectionWatch:
 
 def is_electing(member: Member) -> bool:
     """Return whether this machine's monitor runs, and says that it is in no quorum."""
-    with suppress(OSError, ValueError, KeyError), socket.socket(socket.AF_UNIX) as link:
-        link.settimeout(ANSWER_S)
-        link.connect(str(config.RUN_DIRECTORY / f"ceph-mon.{member.daemon}.asok"))
-        link.sendall(b'{"prefix": "mon_status"}\0')
-        with link.makefile("rb") as answer:
-            length = int.from_bytes(answer.read(4))
-            return json.loads(answer.read(length))["state"] not in ("leader", "peon")
+    with suppress(OSError, ValueError, KeyError):
+        return json.loads(ask_daemon(f"mon.{member.daemon}", "mon_status"))["state"] not in ("leader", "peon")
     return False
 
 
@@ -122,7 +136,7 @@ def _probe(member: Member) -> Route:
     with suppress(OSError):
         if not ping(address, SMALL_PING_BYTES, ANSWER_S):
             return Route.SILENT
-        if ping(address, _mtu(address), ANSWER_S):
+        if ping(address, path_mtu(address), ANSWER_S):
             socket.create_connection((address, MONITOR_PORT), ANSWER_S).close()
             return Route.WORKS
         if ping(address, SMALL_PING_BYTES, ANSWER_S):
@@ -130,7 +144,8 @@ def _probe(member: Member) -> Route:
     return Route.SILENT
 
 
-def _mtu(address: str) -> int:
+def path_mtu(address: str) -> int:
+    """Return the largest packet that this machine's routes send to an address."""
     with socket.socket(type=socket.SOCK_DGRAM) as link:
         link.connect((address, MONITOR_PORT))
         return min(link.getsockopt(socket.IPPROTO_IP, _IP_MTU), _PACKET_BYTES_MAX)

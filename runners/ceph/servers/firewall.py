@@ -14,6 +14,7 @@ TABLE = "argosy-storage"
 CHAIN = "ARGOSY-STORAGE"
 _CALLERS = {CHAIN: "INPUT"}
 _REFUSALS_TABLE = "argosy-storage-monitors"
+_CLIENTS_TABLE = "argosy-storage-clients"
 #: Seconds after which the kernel ends a refusal that is not renewed.
 REFUSAL_S = 30
 
@@ -41,6 +42,29 @@ chain arrive {{
 }}
 """
     transactions.run(script)
+
+
+def refuse_clients(monitors: Sequence[str]) -> None:
+    """Let only the monitors at these addresses reach this machine's one, for :data:`REFUSAL_S`."""
+    script = f"""\
+add table inet {_CLIENTS_TABLE}
+delete table inet {_CLIENTS_TABLE}
+table inet {_CLIENTS_TABLE} {{
+set closed {{
+    type inet_service; timeout {REFUSAL_S}s; elements = {{ {MONITOR_PORT} }}
+}}
+chain arrive {{
+    type filter hook input priority filter;
+    tcp dport @closed ip saddr != {{ {", ".join(monitors)} }} reject with tcp reset
+}}
+}}
+"""
+    transactions.run(script)
+
+
+def admit_clients() -> None:
+    """Undo :func:`refuse_clients`."""
+    Table(_CLIENTS_TABLE).delete()
 
 
 class Firewall:
@@ -73,7 +97,8 @@ chain arrive {{
         set_chains({CHAIN: rules}, _CALLERS)
 
     def remove(self) -> None:
-        """Undo :meth:`apply` and :func:`refuse_monitors`."""
+        """Undo :meth:`apply`, and end all refusals."""
         self._table.delete()
         refuse_monitors([])
+        admit_clients()
         delete_chains(_CALLERS)

@@ -9,6 +9,7 @@ import logging
 import math
 import threading
 import time
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -40,6 +41,8 @@ CHECK_S = 60.0
 RUN_S = 180.0
 REST_S = 600.0
 STEP_S = 3.0
+#: The number of the strategy ``connectivity`` in the map of the monitors.
+_CONNECTIVITY = 3
 
 
 class _Deleted(Struct):
@@ -68,12 +71,17 @@ class _OsdMetadata(Struct):
     ceph_release: str = ""  # empty until it has booted
 
 
+class _MonitorMap(Struct):
+    election_strategy: int
+
+
 class _Report(Struct):
     osdmap: _OsdMap
     osdmap_first_committed: int
     osdmap_last_committed: int
     osd_metadata: list[_OsdMetadata]
     crushmap: _CrushMap
+    monmap: _MonitorMap
 
     @property
     def maps(self) -> int:
@@ -127,10 +135,12 @@ class Housekeeper:
             report = ceph.read(_Report, "report")
         except Failed as error:
             return [str(error)]
-        steps = [partial(_apply_settings, ceph), partial(_even_out, ceph, report.crushmap)]
+        steps: list[Callable[[], object]] = [partial(_apply_settings, ceph), partial(_even_out, ceph, report.crushmap)]
         errors = []
         if can_raise_minimum(survey):
             steps.append(partial(set_write_minimum, ceph, COPIES_MIN))
+        if report.monmap.election_strategy != _CONNECTIVITY:  # Otherwise one broken link causes endless elections.
+            steps.append(partial(ceph.run, "mon set election_strategy", strategy="connectivity"))
         if setup.is_settled:
             steps.append(partial(_raise_release, ceph, report, survey.ceph))
         for step in steps:

@@ -24,7 +24,8 @@ from .config import ADMINISTRATOR
 from .connection import Ceph
 from .files import MemberFiles, servers_folder
 from .housekeeping import set_write_minimum
-from .machine import fail_metadata_server, forget_member
+from .machine import forget_member
+from .metadata import fail_metadata_server
 from .offline import find_staleness, run_tool
 from .survey import OsdMap, Surveyor
 

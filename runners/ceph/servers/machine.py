@@ -8,7 +8,7 @@ import re
 import shutil
 import socket
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -30,7 +30,7 @@ from kernel.errors import Failed
 from ...network.programs import find_program
 from .. import releases
 from ..clients import requirements
-from . import devices, external, memory, round_trips
+from . import _detour, devices, external, memory, round_trips
 from .config import ADMINISTRATOR
 from .connection import Ceph
 from .crush import CrushMap
@@ -38,6 +38,7 @@ from .elections import ElectionWatch
 from .files import MemberFiles, servers_folder
 from .firewall import Firewall
 from .housekeeping import Housekeeper
+from .metadata import fail_metadata_server
 from .survey import Surveyor
 
 logger = logging.getLogger("argosy.storage")
@@ -133,6 +134,14 @@ class Servers:
         if lost.is_monitor:
             fail_metadata_server(self._own(setup), lost)
 
+    def unreached(self, addresses: Sequence[str]) -> list[str]:
+        """Ping other members."""
+        return _detour.unreached(addresses)
+
+    def avoid_link(self, setup: Setup, link: Mapping[Member, Member]) -> None:
+        """Begin, renew or end the detour."""
+        _detour.follow(self._own(setup), setup.member, link)
+
     def check_disk(self, setup: Setup, member: Member) -> bool:
         """Its heartbeats would still be answered while its disk stalls."""
         return self._own(setup).writes(member.number)
@@ -220,11 +229,6 @@ def _bind_problem(address: str, port: int) -> str:
         except OSError as error:
             return f"Ceph cannot listen on {address or f'port {port}'}: {error.strerror}"
     return ""
-
-
-def fail_metadata_server(ceph: Ceph, member: Member) -> None:
-    """Tell the monitors not to wait for a member's metadata server."""
-    ceph.run("mds fail", role_or_gid=member.daemon, yes_i_really_mean_it=True)
 
 
 def _create_pools(ceph: Ceph, cluster: StorageCluster) -> None:

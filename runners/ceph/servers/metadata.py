@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from fleet.storage.cluster import Member
+
 from .connection import Ceph
 
 #: The setting with which a server is chosen before those that lack it.
@@ -71,6 +73,12 @@ class MetadataMap(Struct):
         needed = [system.mdsmap.compat for system in self.filesystems]
         return tuple(server.name for server in self.standbys if not all(map(server.supports, needed)))
 
+    def can_hand_over(self, name: str, but: str) -> bool:
+        """Return whether a server is the active one, and a standby other than ``but`` could take over and stay."""
+        standbys = [server for server in self.standbys if server.name not in (but, *self.outdated)]
+        active = [server for server in self._ranked if server.name == name]
+        return any(standby.is_preferred >= server.is_preferred for server in active for standby in standbys)
+
     def preference_changes(self) -> dict[str, bool]:
         """Return the next step towards preferring exactly the servers that another could replace.
 
@@ -89,6 +97,11 @@ class MetadataMap(Struct):
             return first
         standbys = (server for server in self.standbys if server.name in wanted)
         return {server.name: wanted[server.name] for server in standbys if server.is_preferred != wanted[server.name]}
+
+
+def fail_metadata_server(ceph: Ceph, member: Member) -> None:
+    """Tell the monitors not to wait for a member's metadata server."""
+    ceph.run("mds fail", role_or_gid=member.daemon, yes_i_really_mean_it=True)
 
 
 def prefer_replaceable(ceph: Ceph, file_system: str) -> None:

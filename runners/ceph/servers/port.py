@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -48,6 +48,12 @@ class HostStorageServers(StorageServers):
 
     def report_loss(self, setup: Setup, lost: Member, done: Done[None]) -> None:
         self._call("losses", lambda servers: servers.report_loss(setup, lost), done)
+
+    def unreached(self, addresses: Sequence[str], done: Done[list[str]]) -> None:
+        self._call("links", lambda servers: servers.unreached(addresses), done)
+
+    def avoid_link(self, setup: Setup, link: Mapping[Member, Member], done: Done[None]) -> None:
+        self._call("detours", lambda servers: servers.avoid_link(setup, link), done)
 
     def check_disk(self, setup: Setup, member: Member, done: Done[bool]) -> None:
         self._call("stalls", lambda servers: servers.check_disk(setup, member), done)

@@ -7,6 +7,7 @@ import select
 import subprocess
 import threading
 import time
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
@@ -93,9 +94,14 @@ class DatabaseSites(Sites):
         """Return the number of the database's machine."""
         return int(self.container("shop-db")[0].name.removeprefix("h"))
 
-    def psql(self) -> list[str]:
-        """Return the command of a client outside the cluster, which tries the ingress of each machine that is on."""
-        hosts = ",".join(self.network.public[f"h{number}"] for number in reversed(self._hosts()))
+    def psql(self, attempt: int = 0) -> list[str]:
+        """Return the command of a client outside the cluster, which tries the ingress of each machine that is on.
+
+        Each ``attempt`` begins with another, because one may accept connections without reaching the database.
+        """
+        numbers = deque(reversed(self._hosts()))
+        numbers.rotate(-attempt)
+        hosts = ",".join(self.network.public[f"h{number}"] for number in numbers)
         server = f"host={hosts} user=postgres password=secret sslmode=disable gssencmode=disable"
         return ["psql", "-qAt", "--set=ON_ERROR_STOP=1", server]
 
@@ -169,7 +175,7 @@ class Client:
     def _run(self) -> None:
         pipe = subprocess.PIPE
         while not self._is_stopped.wait(_PAUSE_S):
-            command = self._cluster.network.command("op", *self._cluster.psql())
+            command = self._cluster.network.command("op", *self._cluster.psql(self.failures))
             with subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as psql:
                 while self._insert(psql) and not self._is_stopped.wait(_PAUSE_S):
                     pass

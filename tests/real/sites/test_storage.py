@@ -1,4 +1,4 @@
-"""Real Ceph behind routers, with delay and WireGuard: a site loses power, and a cluster changes its provider."""
+"""Real Ceph behind routers, with WireGuard: a site loses power, a link breaks, and a cluster changes its provider."""
 
 from __future__ import annotations
 
@@ -20,6 +20,12 @@ pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 def monitors(cluster: DatabaseSites, number: int) -> set[str]:
     return {monitor["name"] for monitor in ceph(cluster, number, "mon", "dump")["mons"]}
+
+
+def metadata_server(cluster: DatabaseSites, number: int) -> int:
+    """Return the number of the machine whose metadata server is active, or 0."""
+    servers = ceph(cluster, number, "fs", "dump")["filesystems"][0]["mdsmap"]["info"].values()
+    return next((int(server["name"][1:]) + 1 for server in servers if server["state"] == "up:active"), 0)
 
 
 def sites_of_copies(cluster: DatabaseSites) -> set[str]:
@@ -69,6 +75,37 @@ def test_a_storage_that_is_spread_outlasts_the_site_with_half_of_its_members(tmp
             assert monitors(cluster, 3) == {"s0", "s1", "s2"}
             client.await_commit()
             assert not client.lost()
+
+
+def test_a_broken_link_costs_neither_a_copy_nor_a_monitor(tmp_path: Path) -> None:
+    """The link is that between the database and the active metadata server, unless they share a machine."""
+    with started(DatabaseSites(tmp_path, "abc")) as cluster:
+        cluster.do("storage", "enable", "--size", "2G")
+        cluster.deploy()
+        cluster.await_settled()
+        home = cluster.home()
+        other, third = sorted({1, 2, 3} - {home}, key=lambda number: number != metadata_server(cluster, home))
+
+        def is_avoided() -> bool:
+            quorum = ceph(cluster, home, "quorum_status")
+            disks = ceph(cluster, home, "osd", "dump")["osds"]
+            has_settled = len(quorum["quorum"]) == 3 and quorum["quorum_age"] >= 10
+            primaries = [disk["osd"] + 1 for disk in disks if disk["primary_affinity"]]
+            return has_settled and all(disk["up"] for disk in disks) and primaries == [third]
+
+        with Client(cluster, timeout_s=10).writing() as client:
+            cluster.network.cut_pair(f"h{home}", f"h{other}")
+            wait_until("the detour", is_avoided, look_s=3)
+            wait_until("the third metadata server", lambda: metadata_server(cluster, home) == third, look_s=3)
+            client.await_commit()
+            assert f"h{home}: its link to h{other} is broken" in await_storage(cluster, "degraded")["reason"]
+
+            cluster.network.heal_pair(f"h{home}", f"h{other}")
+            cluster.await_settled()
+            client.await_commit()
+            assert not client.lost()
+        for disk in ceph(cluster, home, "osd", "dump")["osds"]:
+            assert disk["primary_affinity"] == 1 and "nodown" not in disk["state"]
 
 
 def test_a_live_cluster_moves_from_private_addresses_to_a_distant_provider(tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -30,6 +30,8 @@ class SimCeph:
         self.fitness: dict[str, Fitness] = {}  # by machine, unless it is fit
         self.broken: set[str] = set()  # machines whose disks cannot be formatted
         self.frozen: set[str] = set()  # machines whose disks complete no write
+        self.cuts: set[frozenset[str]] = set()  # pairs of machines whose link is broken
+        self.detours: dict[str, str] = {}  # the other end, by each machine that avoids a link
         self.files: set[str] = set()  # machines that have some
         self.reports: list[str] = []  # to the monitors
         self.repair_s = 2.0
@@ -93,6 +95,12 @@ class SimCeph:
                 found[address] = 2 * self._fleet.world.distance_s(source, machine.name)
         return {address: found[address] for address in addresses if address in found}
 
+    def reaches(self, source: str, address: str) -> bool:
+        members = self.setup.cluster.members if self.setup is not None else ()
+        silent = {machine.name for machine in self._fleet.machines if not machine.alive}
+        silent.update(*(cut - {source} for cut in self.cuts if source in cut))
+        return not any(member.address == address and member.machine in silent for member in members)
+
     def _follow(self, cluster: StorageCluster) -> None:
         if cluster.spread is not None:
             self.spread = cluster.spread
@@ -145,6 +153,14 @@ class _Port(StorageServers):
 
     def report_loss(self, setup: Setup, lost: Member, done: Done[None]) -> None:
         self._later(lambda: self._ceph.reports.append(f"{self._name}: {lost.name} lost"), done)
+
+    def unreached(self, addresses: Sequence[str], done: Done[list[str]]) -> None:
+        done([address for address in addresses if not self._ceph.reaches(self._name, address)], None)
+
+    def avoid_link(self, setup: Setup, link: Mapping[Member, Member], done: Done[None]) -> None:
+        known = {self._name, *self._ceph.detours}
+        self._ceph.detours = {end.machine: other.machine for end, other in link.items() if end.machine in known}
+        done(None, None)
 
     def check_disk(self, setup: Setup, member: Member, done: Done[bool]) -> None:
         self._later(lambda: member.name not in self._ceph.frozen, done)
