@@ -30,7 +30,7 @@ cat pgbench_log.* && rm pgbench_log.*
 def commits(lab: Lab) -> list[Row]:
     """PostgreSQL's commits while the three sites of the storage are 0, 2, 10 and 20 ms apart."""
     rows = []
-    with _in_sites(lab, "abc") as cluster:
+    with in_sites(lab, "abc") as cluster:
         for round_trip_ms in ROUND_TRIPS_MS:
             cluster.set_round_trip(round_trip_ms / 1000)
             alone = _commit_times_ms(cluster, 1)
@@ -43,7 +43,7 @@ def commits(lab: Lab) -> list[Row]:
 def power_cuts(lab: Lab) -> list[Row]:
     """Each of three sites loses power in turn, until PostgreSQL commits again; beside the loss of its machine alone."""
     pauses: dict[str, float] = {}
-    with _in_sites(lab, "aabbcc") as cluster, Client(cluster, timeout_s=2).writing() as client:
+    with in_sites(lab, "aabbcc") as cluster, Client(cluster, timeout_s=2).writing() as client:
         cluster.set_round_trip(0.005)
         machine_s = _pause(lab, cluster, client, [cluster.home()])
         left = sorted(set(cluster.layout.values()))
@@ -108,7 +108,8 @@ def _pause(lab: Lab, cluster: DatabaseSites, client: Client, numbers: list[int])
 
 
 @contextmanager
-def _in_sites(lab: Lab, layout: str) -> Iterator[DatabaseSites]:
+def in_sites(lab: Lab, layout: str) -> Iterator[DatabaseSites]:
+    """Start PostgreSQL on a storage that has all machines of this layout as its members."""
     with _folder(lab) as folder, started(DatabaseSites(folder, layout)) as cluster:
         cluster.add(*range(4, len(layout) + 1))
         cluster.do("storage", "enable", "--size", "2G")
