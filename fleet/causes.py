@@ -5,6 +5,7 @@ A failure has a reason, which is a sentence for people, and a cause, by which pr
 
 from __future__ import annotations
 
+import re
 from enum import StrEnum
 
 from .images import names
@@ -48,13 +49,24 @@ class Cause(StrEnum):
 OF_PULLS = (Cause.REGISTRY, Cause.IMAGE_DELETED)
 #: The words in which registries say that they do not have an image.
 _ABSENT = ("manifest unknown", "not found")
+#: The engine's words for an index that lacks the machine's platform.  With the containerd store, "not found" follows.
+_NO_PLATFORM = re.compile(r"no matching manifest for (\S+)|no match for platform")
 
 
 def cause_of_pull(image: str, answer: str) -> Cause:
     """The cause of a failed pull, from the answer of the engine or the registry."""
     has_registry_digest = "@" in image and not names.is_reserved(image)
-    is_absent = any(words in answer for words in _ABSENT)
+    is_absent = any(words in answer for words in _ABSENT) and not _NO_PLATFORM.search(answer)
     return Cause.IMAGE_DELETED if has_registry_digest and is_absent else Cause.REGISTRY
+
+
+def explained(answer: str) -> str:
+    """The engine's answer to a pull, in plain words if the image is not published for the machine's platform."""
+    found = _NO_PLATFORM.search(answer)
+    if found is None:
+        return answer
+    platform = found[1] or "this machine's platform"
+    return f"it is not published for {platform}; choose an image that is ({answer})"
 
 
 #: How the messages of hosts before 0.6.0 read.  These texts must not follow changes of today's messages.

@@ -26,6 +26,8 @@ TAIL_LINES = 30
 LOOK_S = 30.0
 #: The repository in which each build gets a tag that no other command uses.
 _OWN_REPOSITORY = "localhost/argosy-build"
+#: The version of the engine's API from which ``docker save`` takes ``--platform``.
+_SAVES_PLATFORM_SINCE = (1, 48)
 _READ_BYTES = 1024 * 1024
 
 
@@ -130,9 +132,30 @@ def contents(image: str) -> Contents:
 
 
 def save(image: str, path: Path, advance: Callable[[int], None] = lambda size: None) -> None:
-    """Write an image to an archive, and report the size of each part that is written."""
-    failure = f"{image} cannot be saved in {path.parent} (TMPDIR)"
-    command = [program(), "image", "save", "--", image]
+    """Write an image to an archive, and report the size of each part that is written.
+
+    The containerd store fails on an image that was pulled only for another platform, unless it is told that platform.
+    """
+    refusal = _save(image, path, advance)
+    if refusal and (platform := _platform_to_save(image)):
+        refusal = _save(image, path, advance, f"--platform={platform}")
+    if refusal:
+        raise ImageError(f"the engine cannot save {image}: {refusal}")
+
+
+def _platform_to_save(image: str) -> str:
+    """The platform of which the engine has an image; empty if ``docker save`` cannot be given one."""
+    api = re.search(r"^(\d+)\.(\d+)$", _run("version", "--format={{.Client.APIVersion}}").stdout, re.MULTILINE)
+    if api is None or (int(api[1]), int(api[2])) < _SAVES_PLATFORM_SINCE:
+        return ""
+    described = _run("image", "inspect", "--format={{.Os}}/{{.Architecture}}", "--", image)
+    found = re.search(r"^\w+/\w+$", described.stdout, re.MULTILINE)
+    return found[0] if found else ""
+
+
+def _save(image: str, path: Path, advance: Callable[[int], None], *options: str) -> str:
+    """Run ``docker save``, and return its error, which is empty if it has succeeded."""
+    command = [program(), "image", "save", *options, "--", image]
     try:
         with (
             path.open("wb") as archive,
@@ -142,11 +165,12 @@ def save(image: str, path: Path, advance: Callable[[int], None] = lambda size: N
             assert process.stdout is not None
             while part := process.stdout.read(_READ_BYTES):
                 advance(archive.write(part))
-            if process.wait():
-                errors.seek(0)
-                raise ImageError(f"{failure}: {errors.read().strip()}")
+            if not process.wait():
+                return ""
+            errors.seek(0)
+            return errors.read().strip() or f"exit status {process.returncode}"
     except OSError as error:
-        raise ImageError(f"{failure}: {error.strerror}") from None
+        raise ImageError(f"{image} cannot be saved in {path.parent} (TMPDIR): {error.strerror}") from None
 
 
 def add_tag(image: str, name: str) -> None:

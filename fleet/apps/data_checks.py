@@ -16,7 +16,7 @@ from . import storage
 from .rehearsals.data_formats import REINDEX, data_change, library_change
 
 #: The bugfix and LTS series of MySQL, none of which an upgrade may skip.
-_MYSQL_SERIES = [(5, 7), (8, 0), (8, 4)]
+_MYSQL_SERIES = [(5, 7), (8, 0), (8, 4), (9, 7)]
 #: Nor may one skip a major release of MongoDB.  Since 5.0, those are the versions that end in 0.
 _MONGO_EARLY_SERIES = [(4, 2), (4, 4)]
 

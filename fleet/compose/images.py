@@ -163,7 +163,7 @@ def _add_secret_variable(context: Context, text: UnitText, grant: Grant, variabl
 
 def _add_options(context: Context, unit: Unit, build: Build, text: UnitText) -> None:
     if len(build.platforms) > 1 and not unit.service.platform:
-        text.note("platforms", "the image is built only for this computer's platform; set 'platform' to choose another")
+        text.note("platforms", "the image is built only for the machines' platform; set 'platform' to choose another")
     platform = unit.service.platform or (build.platforms[0] if len(build.platforms) == 1 else "")
     origin = "additional_contexts"
     options = {

@@ -17,7 +17,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import NamedTuple
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode, urljoin, urlsplit
 from urllib.request import parse_http_list, parse_keqv_list, proxy_bypass_environment  # type: ignore[attr-defined]
 
 import msgspec
@@ -38,6 +38,8 @@ _STEP_S = 3.0
 _TOTAL_S = 8.0
 #: The largest manifest that registries must accept.
 _BYTES_MAX = 4 * 1024 * 1024
+#: The most redirects that are followed for one manifest.
+_REDIRECTS_MAX = 3
 _CERTIFICATES = Path("/etc/docker/certs.d")
 _HUB = "registry-1.docker.io"
 _MANIFEST_TYPES = (
@@ -96,6 +98,7 @@ class _Answer(NamedTuple):
     status: int
     challenge: str
     body: bytes
+    location: str = ""  # of a redirect
 
 
 def platforms_of(image: str, login: Login | None, settings: EngineSettings) -> dict[str, str]:
@@ -171,7 +174,7 @@ def _is_loopback(host: str) -> bool:
 
 
 class _Client:
-    """The requests to one source.  Redirects are not followed."""
+    """The requests to one source."""
 
     def __init__(self, source: _Source, settings: EngineSettings, deadline: float) -> None:
         self._source = source
@@ -179,8 +182,23 @@ class _Client:
         self._deadline = deadline
 
     def manifest(self, path: str, digest: str) -> _Answer:
-        """Request a manifest, and log in if the registry demands it."""
+        """Request a manifest, and follow its redirects.  Another server never gets the login or a token for it."""
         url = f"{self._source.url}/v2/{path}/manifests/{digest}"
+        answer = self._logged_in(url, path)
+        for _ in range(_REDIRECTS_MAX):
+            if not answer.location:
+                break
+            url = urljoin(url, answer.location)
+            target = urlsplit(url)
+            if target.scheme not in ("https", urlsplit(self._source.url).scheme):
+                raise ValueError("a registry with TLS redirects to a server without it")
+            origin = f"{target.scheme}://{target.netloc}"
+            source = self._source if origin == self._source.url else _Source(origin)
+            answer = _Client(source, self._settings, self._deadline)._logged_in(url, path)
+        return answer
+
+    def _logged_in(self, url: str, path: str) -> _Answer:
+        """Request a manifest, and log in if the server demands it."""
         headers = {"accept": ", ".join(_MANIFEST_TYPES)}
         answer = self._get(url, headers)
         if answer.status != HTTPStatus.UNAUTHORIZED:
@@ -215,7 +233,8 @@ class _Client:
                 while len(body) <= _BYTES_MAX and (data := response.read1(64 * 1024)):
                     body += data
                     self._check_time()
-            return _Answer(response.status, response.headers.get("www-authenticate", ""), body)
+            challenge = response.headers.get("www-authenticate", "")
+            return _Answer(response.status, challenge, body, response.get_redirect_location() or "")
 
     def _check_time(self) -> None:
         if time.monotonic() > self._deadline:

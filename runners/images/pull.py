@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
-from fleet.causes import Cause, cause_of_pull
+from fleet.causes import Cause, cause_of_pull, explained
 from fleet.container.arguments import ImageSource
 from fleet.images import names
 from fleet.workloads import Pulling
@@ -101,7 +101,8 @@ class ImagePull:
                 status = error.status if isinstance(error, Refused) else 0
                 if not left or status == NOT_THERE or any(text in str(error) for text in NOT_THERE_TEXTS):
                     cause = cause_of_pull(source.image, str(error))
-                    raise PullFailed(f"image {image} could not be pulled: {error}", status, cause) from error
+                    text = f"image {image} could not be pulled: {explained(str(error))}"
+                    raise PullFailed(text, status, cause) from error
                 self._progress = PullProgress()
                 self._refusal = str(error)
             await self._unless_cancelled(asyncio.sleep(pause))

@@ -6,12 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from fleet.apps.records import Release
-from fleet.causes import Cause, cause_of_old_message, cause_of_pull
+from fleet.causes import Cause, cause_of_old_message, cause_of_pull, explained
 from fleet.deploy import rollout
 from fleet.deploy.census import Target
 from fleet.records import Move, RolloutPolicy, load_moves
 from fleet.records.rollouts import RolloutFailure, failure_in
 
+NO_PLATFORM = (
+    "no matching manifest for linux/arm64/v8 in the manifest list entries: no match for platform in manifest: not found"
+)
 DIGEST = "sha256:" + "a" * 64
 
 
@@ -20,12 +23,18 @@ DIGEST = "sha256:" + "a" * 64
     [
         (f"r.test/web@{DIGEST}", "manifest unknown", Cause.IMAGE_DELETED),
         (f"r.test/web@{DIGEST}", "toomanyrequests", Cause.REGISTRY),
+        (f"r.test/web@{DIGEST}", NO_PLATFORM, Cause.REGISTRY),
         ("r.test/web:1", "manifest unknown", Cause.REGISTRY),
         (f"argosy.localhost/web@{DIGEST}", "not found", Cause.REGISTRY),
     ],
 )
 def test_only_a_digest_that_its_registry_lacks_is_deleted(image, answer, cause):
     assert cause_of_pull(image, answer) is cause
+
+
+def test_a_missing_platform_is_named():
+    assert explained(NO_PLATFORM).startswith("it is not published for linux/arm64/v8; ")
+    assert explained("manifest unknown") == "manifest unknown"
 
 
 @pytest.mark.parametrize(

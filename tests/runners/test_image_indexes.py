@@ -6,6 +6,7 @@ import base64
 import json
 import socket
 import threading
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from types import SimpleNamespace
 
@@ -37,6 +38,8 @@ class Handler(BaseHTTPRequestHandler):
             status, body = server.answer if given == "Bearer ticket" else (401, b"")
         self.send_response(status)
         self.send_header("WWW-Authenticate", f'Bearer realm="http://{server.name}/token",service="tests"')
+        if status == 307:
+            self.send_header("Location", body.decode())
         self.end_headers()
         self.wfile.write(body)
 
@@ -44,13 +47,19 @@ class Handler(BaseHTTPRequestHandler):
         """The requests are collected instead."""
 
 
-@pytest.fixture
-def registry():
+@contextmanager
+def serving():
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         server.name, server.requests, server.answer = f"127.0.0.1:{server.server_port}", [], (200, INDEX)
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         yield server
         server.shutdown()
+
+
+@pytest.fixture
+def registry():
+    with serving() as server:
+        yield server
 
 
 def read(registry, body=INDEX, networks=("127.0.0.0/8",)):
@@ -72,6 +81,18 @@ def test_an_image_without_an_index_stands_for_itself(registry):
 @pytest.mark.parametrize("answer", [(404, b""), (200, b'{"manifests": []}')])
 def test_a_missing_index_and_one_with_another_digest_tell_nothing(registry, answer):
     registry.answer = answer
+    assert read(registry) == {}
+
+
+def test_a_redirect_is_followed_without_the_login(registry):
+    with serving() as other:
+        registry.answer = (307, f"http://{other.name}/v2/moved".encode())
+        assert read(registry) == PLATFORMS
+    assert [given for _, given in other.requests] == ["", "", "Bearer ticket"]
+
+
+def test_endless_redirects_tell_nothing(registry):
+    registry.answer = (307, b"/v2/again")
     assert read(registry) == {}
 
 

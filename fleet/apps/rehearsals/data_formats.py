@@ -61,9 +61,10 @@ def data_change(
 ) -> str:
     """Why a new image may not fit the data, from the volumes and the :func:`data_format` of both; empty if it does."""
     for name in sorted(old, key=lambda name: name == _DATA_PATH):
-        if old[name] != new.get(name):
+        stated = new.get(name) or new.get(name.replace("_MAJOR", "_VERSION"))  # MYSQL_MAJOR may be "innovation".
+        if old[name] != stated:
             what = "data path" if name == _DATA_PATH else "major version"
-            return f"{tag} changes its {what} from {old[name]} to {new.get(name, 'an unknown one')}"
+            return f"{tag} changes its {what} from {old[name]} to {stated or 'an unknown one'}"
     before, after = (
         sorted({path.rstrip("/") for path in paths if not of_images.is_scratch(path)})
         for paths in (old_paths, new_paths)

@@ -15,8 +15,8 @@ from ..backups.catalog import AppBackup
 from .data_formats import REINDEX
 from .records import DataHold, NewImage, Outcome, Purpose, Rehearsals, Run, Schedule
 
-#: The range of seconds between two searches that only note when a digest appears.
-LOOK_S_MIN = 60.0
+#: The range of seconds between two searches that only note when a digest appears.  Docker Hub counts each one.
+LOOK_S_MIN = 3600.0
 LOOK_S_MAX = 6 * 3600.0
 #: Seconds before a schedule tries the same images again, after an update was held or was inconclusive.
 RETRY_S = 3000.0

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.data_formats import data_change, data_format
-from fleet.apps.rehearsals.records import RUNS_KEPT, NewImage, Outcome, Purpose, Rehearsals, Run, Sponsor
+from fleet.apps.rehearsals.records import RUNS_KEPT, NewImage, Outcome, Purpose, Rehearsals, Run, Schedule, Sponsor
 
 OLD, NEW = (f"sha256:{char * 64}" for char in "ab")
 IMAGE = NewImage("web:1", ("shop-web.service",), f"web:1@{OLD}", f"web:1@{NEW}")
@@ -48,6 +48,7 @@ def test_a_digest_keeps_its_age_through_an_outage_but_not_when_its_tag_moves_bac
         ("postgres:17", "PGDATA=/a", "PGDATA=/b", "data path from /a to /b"),
         ("mariadb", "MARIADB_VERSION=1:11.4.2+maria", "MARIADB_VERSION=1:11.4.3+maria", ""),
         ("mariadb:11", "MARIADB_VERSION=1:11.4.2+maria", "MARIADB_VERSION=1:11.8.1+maria", "from 11.4 to 11.8"),
+        ("mysql", "MYSQL_MAJOR=9.7", "MYSQL_MAJOR=innovation MYSQL_VERSION=26.7.0-1", "from 9.7 to 26.7"),
         ("mysql", "MYSQL_MAJOR=innovation MYSQL_VERSION=9.1.0-1", "MYSQL_VERSION=9.2.0-1", "from 9.1 to 9.2"),
         ("redis", "REDIS_VERSION=7.2.1", "REDIS_VERSION=7.4.0", ""),
         ("couchdb:latest", "", "", "neither the image nor its tag"),
@@ -71,3 +72,9 @@ def test_the_history_is_limited_and_keeps_the_last_result_of_each_purpose():
     for purpose in list(Purpose) * 20:
         record = record.adding(replace(failed, purpose=purpose, outcome=Outcome.CANCELED))
     assert (len(record.runs), record.last(Purpose.DRILL).number, record.runs[-1].number) == (3 * RUNS_KEPT + 1, 1, 61)
+
+
+@pytest.mark.parametrize(("min_age", "pause"), [(600, 3600), (8 * 3600, 2 * 3600), (72 * 3600, 6 * 3600)])
+def test_a_registry_is_asked_at_most_hourly_between_scheduled_runs(min_age: float, pause: float) -> None:
+    schedule = Schedule("weekly", Sponsor("root", True, False), since=0.0, due=1e6, min_age=min_age)
+    assert updates.next_time(Rehearsals(schedules={Purpose.UPDATE: schedule}), Purpose.UPDATE) == pause
