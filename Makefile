@@ -132,7 +132,7 @@ check: $(INSTALLED_TEST)
 reference: $(INSTALLED)
 	$(BIN)/python docs/generate_reference.py
 
-# Write the README's pictures of the console, and those of all its views into .cache/pictures.  As root; 20 minutes.
+# Write the README's pictures of the console, and those of all its views into .cache/pictures.  As root; 35 minutes.
 pictures: $(INSTALLED_TEST)
 	@deploy/debian-packages chromium fonts-inter pngquant haproxy restic iproute2
 	unshare --mount --net $(BIN)/python -m tests.pictures .cache/pictures

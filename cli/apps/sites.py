@@ -107,6 +107,17 @@ def lines(sites: Sequence[Site]) -> list[str]:
     ]
 
 
+def grouped_lines(sites: Sequence[Site]) -> list[str]:
+    """Return the same lines, but only once for the sites that have the same notes."""
+    groups: dict[tuple[str, ...], list[Site]] = {}
+    for site in sorted(sites, key=lambda site: bool(site.dns or site.detail or site.visitors), reverse=True):
+        groups.setdefault((site.dns, site.detail, site.visitors), []).append(site)
+    found = []
+    for *others, last in groups.values():
+        found += [*(show.cell(site.url) for site in others), *lines([last])]
+    return found
+
+
 def brief_lines(name: str, sites: Sequence[Site]) -> list[str]:
     """Return the same lines if they are few, and otherwise one site and a count.  Sites with problems come first."""
     if len(lines(sites)) <= _BRIEF_LINES_MAX:

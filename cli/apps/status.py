@@ -15,8 +15,7 @@ from ..doctor.destinations import with_destinations
 from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import ClientSession
-from . import sites
-from .progress import SERVICE_TABLE
+from . import _summary, sites
 
 APP_TABLE: ColumnsOf[app_verbs.AppRow] = [
     ("APP", lambda row: row.app),
@@ -35,28 +34,48 @@ _SCHEDULE_COLUMNS: ColumnsOf[ScheduleRow] = [
 ]
 
 
-def read_status(session: ClientSession, name: str) -> Answer:
-    """Return an application with its services, sites and units."""
-    reply = session.fetch_reply(app_verbs.STATUS.query(name, sites=True, findings=True))
+def read_status(session: ClientSession, name: str, verbose: bool = False) -> Answer:
+    """Return the status of an application. Unless it is ``verbose``, it only counts the advice."""
+    reply = session.fetch_reply(app_verbs.STATUS.query(name, sites=True, findings=True, requests=True))
     status = reply.value
-    data = dict(reply.plain)
     site_list = sites.checked(session, status.sites)
     sites.note_visitors(session, site_list)
-    parts: list[Table | str] = [Table.of([status], APP_TABLE), "", Table.of(status.services, SERVICE_TABLE), ""]
-    if site_list:
-        parts += [*sites.lines(site_list), ""]
+    data = reply.plain | {"sites": to_builtins(site_list)}
+    if status.findings is not None:
+        status.findings = with_destinations(session, status.findings)
+        data["findings"] = to_builtins(status.findings)
+    parts: list[Table | str] = [*sites.grouped_lines(site_list), *_summary.head_lines(status), ""]
+    if status.services:
+        parts += [_summary.service_table(status), ""]
     if status.maintenance_advice:
         parts += [show.cell(status.maintenance_advice), ""]
     if status.schedules:
         parts += [Table.of(status.schedules, _SCHEDULE_COLUMNS), ""]
-    parts += [Table(to_builtins(status.instances), show.UNIT_USAGE_COLUMNS), ""]
-    if status.findings is not None:
-        findings = with_destinations(session, status.findings)
-        data |= {"findings": to_builtins(findings)}
-        parts += _finding_lines(findings)
-        parts += (show.cell(f"not checked: {reason}") for reason in status.unchecked)
-    parts += survival_lines(status.survival, omits_findings=status.findings is not None)
-    return Answer(data | {"sites": to_builtins(site_list)}, *parts)
+    if units := (status.instances if verbose else _summary.notable_units(status)):
+        parts += [Table(to_builtins(units), show.UNIT_USAGE_COLUMNS), ""]
+    parts += _all_findings(status) if verbose else _failures_first(status)
+    return Answer(data, *parts)
+
+
+def _all_findings(status: app_verbs.AppStatus) -> Iterator[str]:
+    yield from _finding_lines(status.findings or ())
+    yield from (show.cell(f"not checked: {reason}") for reason in status.unchecked)
+    yield from survival_lines(status.survival, omits_findings=status.findings is not None)
+
+
+def _failures_first(status: app_verbs.AppStatus) -> Iterator[str]:
+    """Yield the failures, the verdicts, and one line about everything else."""
+    findings = status.findings or []
+    yield from _finding_lines([finding for finding in findings if not finding.is_advice])
+    yield from _verdict_lines(status.survival)
+    advice = sum(finding.is_advice for finding in findings)
+    if advice:
+        noun = "piece" if advice == 1 else "pieces"
+        yield f"{advice} {noun} of advice: see 'argosy doctor', or add --verbose"
+    elif status.unchecked:
+        yield "Some checks were not made: see 'argosy doctor', or add --verbose"
+    elif any(status.findings is None or not one.is_finding for one in status.survival.all_obstacles):
+        yield "For the remedies of these obstacles, add --verbose"
 
 
 def _finding_lines(findings: Sequence[Problem]) -> Iterator[str]:
@@ -74,17 +93,21 @@ def _finding_lines(findings: Sequence[Problem]) -> Iterator[str]:
 
 def survival_lines(survival: Survival, omits_findings: bool = False) -> Iterator[str]:
     """Yield the lines that say which losses an application survives, after any obstacles."""
+    for obstacle in survival.all_obstacles:
+        if omits_findings and obstacle.is_finding:
+            continue
+        yield f"obstacle: {show.cell(obstacle.reason)}"
+        yield f"  {show.cell(': '.join(filter(None, (obstacle.remedy, obstacle.fix))))}"
+    yield from _verdict_lines(survival)
+
+
+def _verdict_lines(survival: Survival) -> Iterator[str]:
     capacity = (
         "the other machines have enough capacity" if survival.is_capacity_checked else "spare capacity is not checked"
     )
     if survival.is_capacity_checked and not survival.is_memory_checked:
         capacity = "reservations fit on the other machines; memory in use was not checked"
     reasons = "; ".join(survival.reasons) or capacity
-    for obstacle in survival.all_obstacles:
-        if omits_findings and obstacle.is_finding:
-            continue
-        yield f"obstacle: {show.cell(obstacle.reason)}"
-        yield f"  {show.cell(': '.join(filter(None, (obstacle.remedy, obstacle.fix))))}"
     yield show.cell(f"Survives the loss of any one machine: {survival.answer} ({reasons})")
     for level, verdict in survival.wider.items():
         yield show.cell(f"Survives the loss of any one {level}: {verdict.summary}")

@@ -22,7 +22,8 @@ from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
-from ._app_options import adopt_options, as_struct, clone_option, project_options, pull_option
+from ._app_options import adopt_options, as_struct, clone_option, cluster_option, project_options, pull_option
+from ._own_application import application_argument
 from ._site_outages import warn_of_outages
 from .lazy import LazyGroup
 from .options import (
@@ -145,6 +146,7 @@ def app_convert(options: ConvertOptions) -> None:
 @app.command("plan")
 @project_options
 @clone_option
+@cluster_option
 @adopt_options
 @pull_option
 @click.option("--push", is_flag=True, help="Also push built and local images now, so that `deploy` does not have to.")
@@ -174,6 +176,7 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 @app.command("deploy")
 @project_options
 @clone_option
+@cluster_option
 @adopt_options
 @pull_option
 @click.option("--no-snapshot", is_flag=True, help="Do not snapshot replicated volumes before deploying.")
@@ -324,12 +327,16 @@ def app_list(session: ClientSession) -> Answer:
 
 
 @app.command("status")
-@click.argument("name", metavar="APP", shell_complete=complete.applications)
+@application_argument
+@click.option("--verbose", "-v", is_flag=True, help="Also show every unit, and all advice with its remedies.")
 @lists
 @pass_session
-def app_status(session: ClientSession, name: str) -> Answer:
-    """Show an application, its services and their units."""
-    return read_status(session, name)
+def app_status(session: ClientSession, name: str, verbose: bool = False) -> Answer:
+    """Show an application's sites, release, requests and services.
+
+    In the folder of a project, APP defaults to that project.
+    """
+    return read_status(session, name, verbose)
 
 
 @app.command("routes")

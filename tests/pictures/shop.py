@@ -1,4 +1,7 @@
-"""The programs of the application in the pictures: ``shop.py web``, ``db``, ``worker`` or ``migrate RELEASE``."""
+"""The programs of the application in the pictures: ``shop.py web``, ``db``, ``worker`` or ``migrate RELEASE``.
+
+``shop.py visit PORT HOST PAUSE`` plays its visitors.
+"""
 
 import math
 import os
@@ -6,7 +9,9 @@ import random
 import sys
 import threading
 import time
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 MIB = 1024 * 1024
@@ -14,6 +19,8 @@ MIB = 1024 * 1024
 
 class Healthy(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
+        if self.path != "/health":
+            time.sleep(random.lognormvariate(-3.8, 0.7))
         self.send_response(204)
         self.end_headers()
 
@@ -29,7 +36,7 @@ def work(seconds: float) -> None:
 
 
 def web() -> None:
-    server = HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Healthy)
+    server = ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Healthy)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     print(f"listening on port {server.server_port}")
     while True:
@@ -64,5 +71,14 @@ def migrate(release: str) -> None:
         sys.exit("rolled back 0043_orders.sql")
 
 
+def visit(port: str, host: str, pause_s: str) -> None:
+    """Send requests to the ingress on loopback, in waves."""
+    while True:
+        with suppress(OSError, HTTPException), closing(HTTPConnection("127.0.0.1", int(port), timeout=5)) as connection:
+            connection.request("GET", "/", headers={"Host": host})
+            connection.getresponse()
+        time.sleep(random.expovariate(1.6 + math.sin(time.time() / 70 + len(host))) * float(pause_s))
+
+
 if __name__ == "__main__":
-    {"web": web, "db": db, "worker": worker, "migrate": migrate}[sys.argv[1]](*sys.argv[2:])
+    {"web": web, "db": db, "worker": worker, "migrate": migrate, "visit": visit}[sys.argv[1]](*sys.argv[2:])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import subprocess
 from pathlib import Path
 
 from playwright.sync_api import Browser, Page
@@ -10,6 +10,9 @@ from playwright.sync_api import Browser, Page
 from ..browser import open_tab
 from ..waiting import wait_until
 
+IMAGES = Path(__file__).parents[2] / "docs" / "images"
+#: The views that the manual shows: whether each is dark, and its height.
+_OF_MANUAL = {"overview": (False, 490), "unit": (True, 900)}
 WIDE, NARROW = 1360, 390
 #: The address of each view.
 VIEWS = {
@@ -45,14 +48,14 @@ def show(page: Page, view: str) -> None:
     wait_until(f"the view {view}", lambda: page.evaluate(_IS_DRAWN))
 
 
-def take_for_readme(browser: Browser, url: str, folder: Path) -> Iterator[Path]:
-    """The first page in light, and a unit in dark."""
-    for name, is_dark, height in (("overview", False, 684), ("unit", True, 900)):
-        with open_tab(browser, url, width=1200, height=height, dark=is_dark) as tab:
-            page = tab.page
-            show(page, VIEWS[name])
-            page.screenshot(path=(path := folder / f"console-{name}.png"))
-        yield path
+def take_for_manual(browser: Browser, url: str, name: str) -> None:
+    """Write the picture of a view into ``docs/images``."""
+    is_dark, height = _OF_MANUAL[name]
+    path = IMAGES / f"console-{name}.png"
+    with open_tab(browser, url, width=1200, height=height, dark=is_dark) as tab:
+        show(tab.page, VIEWS[name])
+        tab.page.screenshot(path=path)
+    subprocess.run(["pngquant", "--force", "--strip", "--nofs", "--ext", ".png", "128", path], check=True)
 
 
 def take_all(browser: Browser, url: str, folder: Path) -> None:

@@ -9,6 +9,7 @@ from msgspec import Struct
 from fleet.apps.data_search import Copy, Search
 from fleet.apps.records import Change, Checkout, Commit, Provenance, Reading, Window
 from fleet.causes import Cause
+from fleet.figures.values import RequestFigures
 from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
 from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, Since
@@ -90,6 +91,7 @@ class StatusArguments(AppArguments, frozen=True):
     within: float = 0.0
     sites: bool = False  # whether the answer lists them
     findings: bool = False  # likewise
+    requests: bool = False  # likewise, and only together with ``sites``
 
 
 class Site(Struct):
@@ -264,6 +266,9 @@ class AppStatus(AppRow):
     maintenance_steps: list[str] = []  # the same, sentence by sentence
     findings: list[Problem] | None = None  # those of ``doctor``; only on request, with a quorum, and not of a clone
     unchecked: list[str] = []  # why they may be incomplete
+    cluster: str = ""  # the name that an administrator has given to it
+    requests: RequestFigures | None = None  # of the last 15 minutes; only on request, and if an ingress has told
+    request_notices: list[str] = []  # why they may be incomplete
 
 
 class ServiceChange(Struct, frozen=True):

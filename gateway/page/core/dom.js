@@ -1,11 +1,14 @@
 // Describes elements, and changes the document to match a description. Nothing else creates elements from data:
-// strings become text nodes, and a link can only lead to a view of this page.
+// strings become text nodes, and a link can only lead to a view of this page, or with `site` to a web site.
 
 /**
  * An element. Besides attributes it takes `key` (its identity among its siblings), handlers such as `onclick`,
  * `vars` (CSS properties), `value`, and `draw(element)` for an element whose content is made by other code.
  */
 export const h = (tag, attributes, ...children) => ({ [ELEMENT]: true, tag, attributes: attributes ?? {}, children });
+
+/** Whether a URL has the scheme of a web site, and a plain host name. */
+export const isSite = (url) => /^https?:\/\/[\w.-]+(:\d+)?\//.test(url);
 
 const ELEMENT = Symbol("element"); // no JSON can have it
 const SVG = "http://www.w3.org/2000/svg";
@@ -82,6 +85,8 @@ function set(node, name, value) {
   if (name.startsWith("on")) node[name] = value ?? null;
   else if (name === "vars") for (const pair of Object.entries(value ?? {})) node.style.setProperty(...pair);
   else if (value === undefined || value === null || value === false) node.removeAttribute(name);
+  else if (name === "site" && !isSite(value)) throw new Error(`not a link to a site: ${value}`);
+  else if (name === "site") node.setAttribute("href", value);
   else if (name === "href" && !value.startsWith("#/")) throw new Error(`not a link to a view: ${value}`);
   else node.setAttribute(name, value === true ? "" : value);
 }

@@ -13,6 +13,10 @@ export const decimal = (number) => String(Number(number.toFixed(2)));
 /** With a capital letter, unless it begins with a name such as web@1 or m2. */
 export const sentence = (text) => (/^[a-z]+(:? |$)/.test(text) ? text[0].toUpperCase() + text.slice(1) : text);
 
+/** Of events in a second. */
+export const rate = (number) => (number > 0 && number < 1 ? `${rounded(number * 60)}/min` : `${rounded(number)}/s`);
+export const delay = (seconds) => (seconds < 1 ? `${rounded(seconds * 1000)} ms` : `${rounded(seconds)} s`);
+
 export function bytes(number) {
   const power = Math.max(0, Math.min(4, Math.floor(Math.log2(number || 1) / 10)));
   return `${rounded(number / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;

@@ -2,7 +2,7 @@
 
 import { call, isConsole } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { bytes, decimal, moment, now, plural, sentence } from "../core/format.js";
+import { bytes, decimal, delay, moment, now, plural, sentence } from "../core/format.js";
 import { watch } from "../core/queries.js";
 import { bounds } from "../core/range.js";
 import { redraw } from "../core/redraw.js";
@@ -19,10 +19,12 @@ const MARKS = {
   release: "release", rollout: "release", updated: "release",
   restarted: "restart", failed: "restart", moved: "restart",
 };
-const LIMIT_COLOUR = "#8892a6";
+const LIMIT_COLOUR = "#8892a6", ERROR_COLOUR = "#e5534b";
 const CORES = { format: (value) => String(Number(value.toFixed(3))), base: 10, least: 0.04 };
 const BYTES = { format: bytes, base: 1024, least: 4096 };
 const RATE = { format: (value) => `${bytes(value)}/s`, base: 1024, least: 4096 };
+const REQUESTS = { format: (value) => `${Number(value.toPrecision(3))}/s`, base: 10, least: 0.04 };
+const DELAY = { format: delay, base: 10, least: 0.01 };
 const NUMBER = { format: decimal, base: 10, least: 1 };
 
 let pointed = null; // the index of the time under the pointer, in all graphs
@@ -30,10 +32,19 @@ let failure = "";
 
 const line = (name, values, isLimit = false) => ({ name, values: values ?? [], isLimit });
 
-function ofUnits({ series }, { unit }) {
+/** Nothing for an application that has had no requests in the range. */
+function ofRequests(requests) {
+  return requests.requests_per_s?.some(Boolean) ? [
+    ["Requests", REQUESTS, line("all", requests.requests_per_s), { ...line("5xx", requests.errors_per_s), colour: ERROR_COLOUR }],
+    ["Response time", DELAY, line("95% within", requests.p95_s), line("median", requests.median_s)],
+  ] : [];
+}
+
+function ofUnits({ series, requests }, { unit }) {
   const isOne = unit && !isTemplate(unit); // peak and limit are those of a single instance
   const bounded = isOne ? [line("peak", series.memory_peak_bytes), line("limit", series.memory_limit_bytes, true)] : [];
   return [
+    ...ofRequests(requests),
     ["CPU, in cores", CORES, line("used", series.cpu)],
     ["Memory", BYTES, line("used", series.memory_bytes), ...bounded],
     ["Network", RATE, line("in", series.network_in_bytes_per_s), line("out", series.network_out_bytes_per_s)],
@@ -71,9 +82,9 @@ async function load(subject, range) {
   // The newest step may lack some machines yet, and would show a fall that has not happened.
   const times = figures.times.filter((time) => time < now() - SAMPLED_S);
   const cut = (values) => values.slice(0, times.length);
-  const series = Object.fromEntries(Object.entries(figures.series).map(([name, values]) => [name, cut(values)]));
+  const cutAll = (columns = {}) => Object.fromEntries(Object.entries(columns).map(([name, values]) => [name, cut(values)]));
   const disks = figures.disks.map((disk) => ({ ...disk, free_bytes: cut(disk.free_bytes), size_bytes: cut(disk.size_bytes) }));
-  return { times, series, disks, span: [since, until], marks, notices };
+  return { times, series: cutAll(figures.series), requests: cutAll(figures.requests), disks, span: [since, until], marks, notices };
 }
 
 const handlers = {
@@ -94,7 +105,7 @@ function failed(error) {
 
 function graph([title, scale, ...all], { times, span, marks }) {
   const lines = all.filter(({ values }) => values.some((value) => value !== null))
-    .map((one, index) => ({ ...one, colour: one.isLimit ? LIMIT_COLOUR : COLOURS[index] }));
+    .map((one, index) => ({ colour: one.isLimit ? LIMIT_COLOUR : COLOURS[index], ...one }));
   if (!lines.length) return null;
   const reading = ({ values }) => {
     const value = (pointed === null ? values.slice(-3).findLast((one) => one !== null) : values[pointed]) ?? null;

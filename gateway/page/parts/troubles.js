@@ -2,7 +2,7 @@
 
 import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { count, sentence } from "../core/format.js";
+import { count, quoted, sentence } from "../core/format.js";
 import { ask, SELDOM_MS } from "../core/queries.js";
 import { askIfAllowed } from "../core/rights.js";
 import { address } from "../core/route.js";
@@ -18,23 +18,27 @@ const RECENT_EVENTS = 300, RECENT_ROWS = 8, ADVICE_MS = 60000;
 
 export const askTroubles = () => ask("troubles");
 
-/** Troubles are asked for more often than other findings, and are shown above them. */
-const isAdvice = ({ is_trouble }) => !is_trouble;
+/** Troubles are left out, because they are asked for more often than other findings. */
+function sorted(findings) {
+  const others = findings.filter(({ is_trouble }) => !is_trouble);
+  const hasFailed = ({ is_failure, severity }) => is_failure || severity === "critical"; // Hosts before 0.9.0 tell only the latter.
+  return { failures: others.filter(hasFailed), advice: others.filter((finding) => !hasFailed(finding)) };
+}
 
-/** What `argosy doctor` finds besides the troubles, such as missing backups; undefined while that is not known. */
-export function askAdvice() {
+/** What `argosy doctor` finds besides the troubles: `failures`, and `advice`. Both are undefined while they are not known. */
+export function askFindings() {
   const report = may("doctor") ? ask("doctor", {}, ADVICE_MS).value : undefined;
-  if (!report) return undefined;
+  if (!report) return {};
   const { problems, missing = [], order = [] } = report; // Hosts before 0.8.0 send no order.
   const ranks = new Map(order.map((id, rank) => [id, rank]));
   const rankOf = ({ id }) => ranks.get(id) ?? 0;
-  return [...problems, ...missing].filter(isAdvice).sort((first, second) => rankOf(first) - rankOf(second));
+  return sorted([...problems, ...missing].sort((first, second) => rankOf(first) - rankOf(second)));
 }
 
-/** The same for one application, as `advice`, with the reasons why it may be incomplete. */
-export function askAdviceFor(name) {
+/** The same for one application, with the reasons why they may be incomplete. */
+export function askFindingsFor(name) {
   const { findings, unchecked = [] } = askIfAllowed("app.status", { name, findings: true }, SELDOM_MS).value ?? {};
-  return { advice: findings?.filter(isAdvice), unchecked };
+  return { ...(findings && sorted(findings)), unchecked };
 }
 
 function labelOf({ id, severity, is_precaution }) {
@@ -58,7 +62,7 @@ function fixOf({ fix, name, unit, app, machine }) {
   return actions.find((action) => action.command("") === fix);
 }
 
-function card(trouble) {
+function card(trouble, more) {
   const tone = trouble.severity === "critical" ? "bad" : "warn", action = trouble.subject && fixOf(trouble);
   const log = trouble.unit && trouble.subject !== "app" && may("unit.logs")
     && h("a", { class: "button", href: address("units", trouble.unit, { tab: "logs" }) }, "Log");
@@ -72,16 +76,25 @@ function card(trouble) {
         faint(labelOf(trouble), trouble.since && [" · ", ago(trouble.since)])),
       trouble.reason && h("p", null, sentence(trouble.reason)),
       h("div", { class: "fix" }, faint(`${trouble.remedy}${trouble.fix ? ":" : "."}`),
-        trouble.fix && command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log)));
+        trouble.fix && command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log),
+      more));
 }
 
-export const advicePanel = (advice = [], unchecked = []) => advice.length + unchecked.length > 0 && panel("Findings of argosy doctor", [
-  h("ul", { class: "troubles advice" }, advice.map(card)),
-  unchecked.map((why) => h("p", { class: "footnote" }, `Not checked: ${why}`)),
-  h("p", { class: "footnote" }, "In a terminal, argosy doctor also suggests health checks and memory limits, and tests the network."),
-]);
+/** It is folded, so that it does not bury the status. `others`: further cards that count as advice. */
+export function advicePanel(advice = [], unchecked = [], others = []) {
+  const total = advice.length + others.length;
+  const size = [total && `${count(total)} ${total === 1 ? "piece" : "pieces"}`, unchecked.length && "not everything was checked"];
+  return total + unchecked.length > 0 && h("details", { class: "panel folded", key: "advice" },
+    h("summary", null, h("h2", null, "Advice"), faint(size.filter(Boolean).join("; "))),
+    h("ul", { class: "troubles advice" }, advice.map((finding) => card(finding, acceptance(finding)))),
+    others,
+    unchecked.map((why) => h("p", { class: "footnote" }, `Not checked: ${why}`)),
+    h("p", { class: "footnote" }, "In a terminal, argosy doctor also suggests health checks and memory limits, and tests the network."));
+}
 
-export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map(card));
+const acceptance = ({ id }) => h("div", { class: "fix" }, faint("Or accept the risk:"), command(`argosy doctor --accept ${quoted(id)}`));
+
+export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map((trouble) => card(trouble)));
 
 /** The troubles of which `concerns(trouble)` is true, for the head of a view. */
 export function troublesOf(concerns) {

@@ -16,11 +16,14 @@ import { faint, heading, link, loaded, panel, tabs, toolbar, unitLink } from "..
 import { APP_COLUMNS, byUrgency, serverListing, unitTable } from "../parts/listings.js";
 import { logViewer } from "../parts/logs.js";
 import { CERTIFICATE_COLUMNS, FEW_ENDPOINTS, lastBackup, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { siteLinks } from "../parts/sites.js";
 import { badge } from "../parts/states.js";
 import { pagedTable, table } from "../parts/table.js";
 import { pastTrouble, troublesOf } from "../parts/troubles.js";
-import { maintenanceWindow, safety } from "./availability.js";
+import { maintenanceWindow, otherFailures, safety } from "./availability.js";
 import { failedRelease, releaseTable } from "./releases.js";
+
+const SITES_SHOWN = 10;
 
 export function apps() {
   return [
@@ -85,8 +88,10 @@ function widerSurvival(level, verdict) {
 }
 
 function summary(status) {
+  const commit = status.releases?.find(({ release }) => release === status.release)?.commit;
   return [
     status.release ? `Release ${status.release}` : "No release is live",
+    commit && `Commit ${commit.hash.slice(0, 8)}${commit.is_dirty ? "-dirty" : ""} ${commit.subject}`,
     `${count(status.healthy)} of ${plural(status.units, "unit")} healthy`,
     typeof status.memory_bytes === "number" && `${(status.cpu ?? 0).toFixed(3)} cores, ${bytes(status.memory_bytes)}`,
     status.detail && (status.clone_of || ["degraded", "stopped", "unknown"].includes(status.state)) && sentence(status.detail),
@@ -106,18 +111,19 @@ export function app({ name, query }) {
     status?.maintenance && maintenanceWindow(status),
     mayRead && status && newest.reason && failedRelease(status),
     troublesOf((trouble) => trouble.app === name && !(mayRead && trouble.kind === "release-failed")),
+    status?.release > 0 && mayRead && otherFailures(name),
     mayRead ? loaded(asked, services) : units(),
-    status?.release > 0 && status.survival && safety(name, status.survival),
     status && graphs({ app: name }, range),
     pastTrouble("Problems in this range", { app: name }, range),
     mayRead && status && resources(status),
     mayRead && status && may("app.rehearsals") && rehearsals(name),
+    status?.release > 0 && status.survival && safety(name, status.survival),
   ];
   return [
     heading(name, {
       above: [link(address("apps"), "Applications")],
       state: status && badge(status.state, asked.isStale ? "off" : undefined),
-      about: status && summary(status),
+      about: status && [mayRead && siteLinks(name, SITES_SHOWN), summary(status)],
       actions: newest && [
         newest.state === "deploying" ? actionButton(rollBackApp(name)) : earlier && actionButton(rollBackApp(name, earlier.release)),
         status.release > 0 && actionButton(restartApp(name)),

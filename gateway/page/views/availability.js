@@ -6,7 +6,7 @@ import { command } from "../parts/copy.js";
 import { actionButton } from "../parts/dialog.js";
 import { icon } from "../parts/icons.js";
 import { ago, faint, panel } from "../parts/layout.js";
-import { advicePanel, askAdviceFor } from "../parts/troubles.js";
+import { advicePanel, askFindingsFor, troubleList } from "../parts/troubles.js";
 
 /** A sentence in which each quoted command can be copied. */
 const withCommands = (text) => text.split(/'(argosy [^']*)'/).map((part, at) => (at % 2 ? command(part) : part && h("span", null, part)));
@@ -23,16 +23,22 @@ export function maintenanceWindow({ app, releases, maintenance, maintenance_advi
     h("div", { class: "fix" }, actionButton(endMaintenance(app, maintenance.migration)))));
 }
 
-/** The findings of an application, and the obstacles that are none, because they are chosen or uncertain. */
-export function safety(name, { obstacles = [], sites, providers }) {
-  const { advice, unchecked } = askAdviceFor(name);
-  const all = [...obstacles, ...(sites?.obstacles ?? []), ...(providers?.obstacles ?? [])];
-  const unlisted = all.filter(({ is_certain, is_chosen }) => !advice || !is_certain || is_chosen);
-  return [advicePanel(advice, unchecked), failoverObstacles(unlisted)];
+/** The failures of an application that only `argosy doctor` finds. */
+export function otherFailures(name) {
+  const { failures = [] } = askFindingsFor(name);
+  return failures.length > 0 && panel("", troubleList(failures));
 }
 
-function failoverObstacles(obstacles) {
-  return obstacles.length > 0 && panel("Obstacles to failover", obstacles.map(({ reason, remedy, fix, is_certain }) => card("warn",
-    h("div", { class: "summary" }, h("h3", null, reason), !is_certain && faint("Argosy cannot tell whether this matters")),
-    h("div", { class: "fix" }, faint(`${remedy}${fix ? ":" : "."}`), fix && command(fix)))));
+/** The advice for an application, with the obstacles that are no findings, because they are chosen or uncertain. */
+export function safety(name, { obstacles = [], sites, providers }) {
+  const { advice, unchecked } = askFindingsFor(name);
+  const all = [...obstacles, ...(sites?.obstacles ?? []), ...(providers?.obstacles ?? [])];
+  const unlisted = all.filter(({ is_certain, is_chosen }) => !advice || !is_certain || is_chosen);
+  return advicePanel(advice, unchecked, unlisted.map(obstacleCard));
+}
+
+function obstacleCard({ reason, remedy, fix, is_certain }) {
+  return card("warn",
+    h("div", { class: "summary" }, h("h3", null, reason), faint(is_certain ? "obstacle to failover" : "Argosy cannot tell whether this matters")),
+    h("div", { class: "fix" }, faint(`${remedy}${fix ? ":" : "."}`), fix && command(fix)));
 }

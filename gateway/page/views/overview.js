@@ -1,5 +1,6 @@
-// The first page: what is wrong, what was wrong, and the state of everything else.
+// The first page: what has failed, the applications, the state of everything else, and advice.
 
+import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { count, plural, sentence } from "../core/format.js";
 import { ask } from "../core/queries.js";
@@ -8,24 +9,24 @@ import { askCluster } from "../parts/connection.js";
 import { icon } from "../parts/icons.js";
 import { appLink, at, heading, joined, link, loaded, machineLink, mono, notice, panel, unitLink } from "../parts/layout.js";
 import { APP_COLUMNS, byUrgency, machineTable } from "../parts/listings.js";
+import { REQUEST_COLUMNS, siteLinks } from "../parts/sites.js";
 import { badge, toneOf } from "../parts/states.js";
 import { table } from "../parts/table.js";
-import { advicePanel, askAdvice, askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
+import { advicePanel, askFindings, askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
 
-const ROWS = 8;
+const ROWS = 8, SITES_SHOWN = 2;
 const SUBJECT_LINKS = { release: appLink, rollout: unitLink, restart: unitLink, drain: machineLink, update: machineLink };
 const LAST_DAY = { since: "24h", until: "" };
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
-function trouble(query, advice) {
-  const risks = advice?.length ? `; argosy doctor finds ${plural(advice.length, "risk")}, listed below` : "";
-  const calm = advice?.length === 0 ? "Nothing is wrong" : `Nothing has failed${risks}`;
+function trouble(query, { failures = [], advice }) {
+  const calm = advice?.length === 0 ? "Nothing is wrong" : "Nothing has failed";
   return panel("", loaded(query, ({ troubles, omitted, unchecked }) => {
     const reasons = [...new Set(Object.values(unchecked))], more = sum(Object.values(omitted));
-    const isCalm = !troubles.length && !reasons.length;
+    const isCalm = !troubles.length && !failures.length && !reasons.length;
     return [
       isCalm && h("div", { class: "calm ok" }, icon("ok"), query.isStale ? "Nothing had failed when the cluster last responded" : calm),
-      troubleList(troubles),
+      troubleList([...troubles, ...failures]),
       more > 0 && notice("warn", `${count(more)} more of the same kinds are not listed.`),
       reasons.map((why) => notice("warn", `Not everything could be checked: ${why}`)),
     ];
@@ -84,26 +85,36 @@ function underWay() {
   ]));
 }
 
+/** The first applications, with their sites and requests. A host's own page may show neither. */
+function applications(rows) {
+  const [[title, name], state, healthy, release, detail] = APP_COLUMNS, shown = byUrgency(rows).slice(0, ROWS);
+  const columns = may("app.status") ? [
+    [title, (row) => [name(row), siteLinks(row.app, SITES_SHOWN)], "name"],
+    state, [healthy[0], healthy[1], "number wide"], release, ...REQUEST_COLUMNS, shown.some((row) => row.detail) && detail,
+  ] : APP_COLUMNS;
+  return table(shown, (row) => row.app, columns);
+}
+
 export function overview() {
-  const troubles = askTroubles(), cluster = askCluster(), advice = askAdvice();
+  const troubles = askTroubles(), cluster = askCluster(), findings = askFindings();
   const apps = ask("app.list", {}, 5000), machines = ask("machine.page", { limit: ROWS }), units = ask("unit.page", { limit: 1 }, 5000);
   const current = troubles.value?.troubles ?? [];
   const isPast = (event) => !current.some(({ unit, name, since, reason }) =>
     [unit, name].includes(event.unit || event.app || event.machine)
     && (event.time >= (since ?? 0) - 60 || event.text.includes(reason)));
+  const failed = current.length + (findings.failures?.length ?? 0);
   return [
-    heading("Overview", { about: current.length > 0 && `${plural(current.length, "problem")} ${current.length > 1 ? "need" : "needs"} attention` }),
-    trouble(troubles, advice),
+    heading("Overview", { about: failed > 0 && `${plural(failed, "problem")} ${failed > 1 ? "need" : "needs"} attention` }),
+    trouble(troubles, findings),
+    apps.value?.length > 0 && panel("Applications", loaded(apps, applications), link(address("apps"), "All applications")),
+    underWay(),
     h("div", { class: "tiles" },
       tile("apps", "Applications", apps, (rows) => share(tally(rows.map(({ state }) => state)), "running")),
       tile("units", "Units", units, ({ counts, pending }) => (pending ? { figure: "…", of: "counting", counts: {} } : share(counts, "active"))),
       tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
-    underWay(),
-    advicePanel(advice),
-    pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),
-    apps.value?.length > 0 && panel("Applications",
-      loaded(apps, (rows) => table(byUrgency(rows).slice(0, ROWS), (row) => row.app, APP_COLUMNS)), link(address("apps"), "All applications")),
     panel("Machines", loaded(machines, ({ rows }) => machineTable(rows, cluster.value?.leader)), link(address("machines"), "All machines")),
+    pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),
+    advicePanel(findings.advice),
   ];
 }

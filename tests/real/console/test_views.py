@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -179,6 +180,36 @@ def test_graphs_and_earlier_trouble_say_that_events_are_missing(browser: Browser
         page.unroute_all(behavior="ignoreErrors")
 
 
+@needs_haproxy
+def test_a_site_is_a_link_with_its_requests_above_the_folded_advice(browser: Browser, url: str, shop: Cluster) -> None:
+    (folder := shop.home / "kiosk").mkdir()
+    server = f"{sys.executable} -m http.server --bind 127.0.0.1 --directory {folder} ${{PORT}}"
+    keys = f"{STAYS}\nPort=http\nRoute=kiosk.test,tls=none"
+    (folder / "web.service").write_text(f"[Service]\nExecStart={server}\n[X-Argosy]\n{keys}\n")
+    shop.ok("ingress", "enable")
+    shop.ok("app", "deploy", str(folder))
+
+    def is_timed() -> object:
+        get(ports(shop)[0], "kiosk.test/")
+        requests = shop.ask("app.status", name="kiosk", sites=True, requests=True)["requests"]
+        return requests and requests["p95_s"]
+
+    wait_until("the response times", is_timed, look_s=0.5)
+    assert re.search(r"\nRequests in 15 min: .* errors, median .* within ", shop.ok("app", "status", "kiosk"))
+    with open_tab(browser, url, width=NARROW) as tab:
+        page = tab.page
+        for view, graph in (("", ".bars path[d^=M]"), ("apps/kiosk?since=15m", "figure:has-text('Response time')")):
+            show(page, view)
+            link = page.locator(".sites a")
+            expect(link).to_have_attribute("href", f"http://kiosk.test:{ports(shop)[0]}/")
+            expect(page.locator(graph).first).to_be_attached()
+            expect(page.locator(".advice h3").first).to_be_attached()
+            expect(page.locator(".advice")).to_be_hidden()
+            assert page.evaluate("document.documentElement.scrollWidth") == NARROW
+    shop.ok("app", "remove", "kiosk")
+    shop.ok("ingress", "disable")
+
+
 def test_an_application_shows_its_verdicts_on_sites_and_providers(browser: Browser, url: str) -> None:
     obstacle = Obstacle(ObstacleKind.DOWNLOAD, "web", "an image is missing", "Wait for the spare", is_certain=False)
     providers = DomainSurvival("unknown", reasons=(obstacle.reason,), obstacles=(obstacle,))
@@ -197,6 +228,8 @@ def test_an_application_shows_its_verdicts_on_sites_and_providers(browser: Brows
         page.goto(f"{url}#/apps/shop")
         summary = page.get_by_text("Survives the loss of any one site: yes")
         expect(summary).to_contain_text("any one provider: unknown (an image is missing)")
+        expect(page.get_by_text(obstacle.remedy)).to_be_hidden()
+        page.get_by_role("heading", name="Advice").click()
         expect(page.get_by_text(obstacle.remedy)).to_be_visible()
         page.unroute_all(behavior="ignoreErrors")
 
@@ -286,7 +319,7 @@ def test_the_findings_are_those_of_the_commands_in_their_order(browser: Browser,
     }
     for view, findings in views.items():
         with open_tab(browser, url + view) as tab:
-            summaries = [finding["summary"] for finding in findings if not finding["is_trouble"]]
+            summaries = [finding["summary"] for finding in findings if not finding["is_failure"]]
             expect(tab.page.locator(".advice h3")).to_have_text(summaries, ignore_case=True)
 
 
@@ -299,7 +332,7 @@ def _has_green(page: Page) -> bool:
 def test_nothing_is_green_without_a_connection(browser: Browser, url: str) -> None:
     with open_tab(browser, url) as tab:
         page = tab.page
-        expect(page.get_by_text("Nothing has failed; argosy doctor finds")).to_be_visible()
+        expect(page.get_by_text("Nothing has failed")).to_be_visible()
         expect(page.locator(".advice")).to_contain_text("has no health check")
         wait_until("green", lambda: _has_green(page))
         page.context.set_offline(True)

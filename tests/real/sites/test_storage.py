@@ -49,7 +49,7 @@ def test_a_storage_that_is_spread_outlasts_the_site_with_half_of_its_members(tmp
             assert "each synced write" in cluster.do("storage", "enable", "--machine", "h4")
             cluster.await_settled()
             assert "aab" in sites_of_copies(cluster)
-            assert "2 of its 3 monitors" in cluster.do("app", "status", "shop")
+            assert "2 of its 3 monitors" in cluster.do("app", "status", "shop", "--verbose")
 
             cluster.do("storage", "spread", "sites")
             cluster.await_settled()

@@ -182,6 +182,8 @@ def test_the_commands_of_the_readme_find_all_servers_equipped(story: Story) -> N
     assert story.type(readme("--storage")).count("belongs to a cluster already") == len(PRIVATE)
     wait_until(
         "the README's verdict",
-        lambda: story.type(readme("app status")).splitlines()[-1] in README.read_text(),
+        lambda: (
+            "Survives" + story.type(readme("app status")).split("Survives")[1].splitlines()[0] in README.read_text()
+        ),
         look_s=5.0,
     )

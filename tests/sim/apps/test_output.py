@@ -56,7 +56,7 @@ def test_sites_are_shown_with_what_keeps_a_browser_from_them(tmp_path: Path) -> 
         assert "also points at 2001:db8::9;" in status and "also points at 198.51.100.9;" in status
         shell.dns["plain.test"] = {ingress}
         s.wait(lambda: s.rows().get("acme/shop.test"), 600)
-        assert "\nhttp://plain.test/api\nhttps://shop.test/\n\n" in shell.ok("app", "status", "shop")
+        assert shell.ok("app", "status", "shop").startswith("http://plain.test/api\nhttps://shop.test/\nshop: running")
 
 
 def test_letsencrypt_is_a_name_for_its_directory_and_its_terms_are_printed() -> None:

@@ -115,7 +115,7 @@ def test_clients_start_near_their_data_and_follow_it_once_it_has_settled(start):
     sites.ok("volume", "move", "shop.rows", second)
     sites.world.run(SETTLED_S / 2)
     assert sites.hosts("shop-app") == {first}
-    assert "runs 10 ms away from the data" in sites.run("app", "status", "shop").output
+    assert "runs 10 ms away from the data" in sites.run("app", "status", "shop", "--verbose").output
     assert sites.world.run_until(lambda: first not in sites.hosts("shop-app"), 3 * FOLLOW_S)
     assert sites.hosts("shop-app") == {second}  # One replica serves while the other moves.
     sites.world.run(FOLLOW_S)

@@ -72,7 +72,7 @@ class Pool(Yard):
         self.world.run(5)
 
     def verdict(self, name):
-        return self.ok("app", "status", name).partition("Survives the loss of any one machine: ")[2]
+        return self.ok("app", "status", name, "--verbose").partition("Survives the loss of any one machine: ")[2]
 
 
 class Meter:

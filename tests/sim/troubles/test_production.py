@@ -184,7 +184,7 @@ def test_app_status_shows_the_findings_of_its_application_in_the_order_of_doctor
     port = by_id["obstacle/published-port/shop-web.service"]
     assert port in report["missing"]
     assert port["fix"] == "argosy app deploy . --file compose.yaml --env-file .env --route web=tcp:8080"
-    status = site.ok("app", "status", "shop")
+    status = site.ok("app", "status", "shop", "--verbose")
     print(status)
     assert status.count(f"obstacle: {port['summary']}") == 1 and "missing: nobody gets alerts" in status
 
@@ -202,7 +202,7 @@ def test_machines_without_docker_are_an_obstacle_that_leaves_the_exit_status_alo
         site.ok("app", "deploy", ".", cwd=shop)
         fix = "argosy machine add --docker USER@HOST_OF_m2 USER@HOST_OF_m3"
         assert fix in site.ok("doctor", "--skip=backups", "--skip=health-checks")
-        assert fix in site.ok("app", "status", "shop")
+        assert fix in site.ok("app", "status", "shop", "--verbose")
 
 
 def deploy_with(site: Site, shop: Path, **services: dict[str, object]) -> None:

@@ -30,7 +30,7 @@ def start(tmp_path):
 
 
 def status(user):
-    return user.insist("app", "status", SHOP).output
+    return user.insist("app", "status", SHOP, "--verbose").output
 
 
 def test_three_sites_survive_a_loss_and_their_two_providers_do_not(start):
