@@ -272,6 +272,7 @@ class Machine(StoreClient):
             problems=problems.texts,
             cannot_write=problems.cannot_write,
             network=network,
+            lacks_programs=network_state is not None and network_state.lacks_programs,
             shuts_down=self._shutdown.has_begun,
             engine=record.engine or self._engine.has_answered or self._engine.is_slow,
             engine_is_slow=self._engine.is_slow,

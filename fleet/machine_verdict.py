@@ -38,6 +38,8 @@ class MachineVerdict(NamedTuple):
     is_quarantined: bool = False
     #: Its broken paths to voters, to other machines and to instances. This is also known without its lease.
     reach: Reach = INTACT
+    #: A program of its private network fails, so it is the last choice for units.
+    lacks_programs: bool = False
 
     @property
     def is_ingress_silent(self) -> bool:
@@ -52,6 +54,7 @@ class MachineVerdict(NamedTuple):
             "supervise": self.is_stalled,
             "write": self.cannot_write,
             "start-containers": self.lacks_engine,
+            "change-network": self.lacks_programs,
             "reach-storage": self.lacks_storage,
             "reach-machines": self.reach.is_avoided,
             "reach-instances": bool(self.reach.better_ingresses),
@@ -78,6 +81,7 @@ def judge(
         is_quarantined=bool(orders.quarantine),
         ingress_answers=probe.is_answered if needs_probe and probe is not None else None,
         reach=reach,
+        lacks_programs=record.lacks_programs,
     )
 
 

@@ -442,6 +442,13 @@ class Processes(Runner, Protocol):
     def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
         """Run one check; ``done(passed, detail)`` follows."""
 
+    def try_programs(self, done: Callable[[str | None], None]) -> None:
+        """Start the installed programs that a host seldom runs.
+
+        ``done`` gets the reason of a failure, an empty string if all work, or None if the machine has no such programs.
+        """
+        done(None)
+
     def read_environment(self, pattern: str) -> dict[str, bytes]:
         """The contents of all files that match an EnvironmentFile=, by path and in order; raises ``OSError``."""
 
@@ -522,6 +529,21 @@ class Containers(Runner, Protocol):
     def try_start(self, done: Callable[[str], None]) -> None:
         """Run a throwaway container without a registry; ``done`` gets the reason of a failure, or an empty string."""
         done("this runner has no throwaway container")
+
+    def start_throwaway(self, name: str, run: ContainerRun, done: Callable[[str], None]) -> None:
+        """Start a container of no unit as that of a unit is started, and answer HTTP on its port.
+
+        ``done`` is as for :meth:`try_start`.  The container stays until it is removed, even after a failure.
+        """
+        self.try_start(done)
+
+    def reach_throwaway(self, name: str, done: Callable[[str], None]) -> None:
+        """Let that container look up its service and connect to it; ``done`` is as for :meth:`try_start`."""
+        done("")
+
+    def remove_throwaway(self, name: str, done: Callable[[], None]) -> None:
+        """Remove that container, if it exists and the engine answers."""
+        done()
 
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         """Find the devices that containers can get; ``done`` gets None if the engine does not answer."""

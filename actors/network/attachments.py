@@ -54,6 +54,8 @@ class Attach:
     """Ask: admit a container.  Answers its address once it may start; raises ``NetworkError`` until then."""
 
     wanted: Attachment
+    #: The container belongs to no unit, and is admitted only by a newly loaded table.
+    is_throwaway: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +117,7 @@ class Attachments(StoreClient):
         self._virtual = VirtualAddresses({})
         self._sweep: Timer | None = None
         self._is_large = False
+        self._throwaways: set[str] = set()  # those that are attached; only their :class:`Detach` releases them
         self._lingering: dict[str, Timer] = {}  # by unit
         #: the last holder of each free address, in the order of their release
         self._released = {address: bridge.saved.holders.get(address, "") for address in bridge.saved.released}
@@ -174,6 +177,11 @@ class Attachments(StoreClient):
         attachment = replace(message.wanted, address=self._address_for(message.wanted))
         if timer := self._lingering.pop(attachment.unit, None):
             timer.cancel()
+        if message.is_throwaway and attachment.unit not in self._throwaways:
+            self._throwaways.add(attachment.unit)
+            self._admitted.pop(attachment.unit, None)
+            self._table = None
+            self._begin("rules")
         if self._attached.get(attachment.unit) != attachment:
             self._attached[attachment.unit] = attachment
             self._changed()
@@ -225,6 +233,7 @@ class Attachments(StoreClient):
     @handles(Detach)
     def _on_detach(self, message: Detach) -> None:
         unit = message.unit
+        self._throwaways.discard(unit)
         if not self._is_large or unit not in self._admitted:
             self._release(unit)
         elif unit not in self._lingering:
@@ -242,7 +251,7 @@ class Attachments(StoreClient):
     def _forget_departed(self) -> None:
         """Detach the units that left or stopped while nobody could tell this actor."""
         self._sweep = None
-        for unit in sorted(self._attached.keys() - set(self._containers.existing())):
+        for unit in sorted(self._attached.keys() - self._throwaways - set(self._containers.existing())):
             self._on_detach(Detach(unit))
         for unit in self._attached:
             for supervisor in supervisors_of(self.system, unit):

@@ -9,6 +9,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from dataclasses import replace as changed
 from functools import lru_cache, partial
 from typing import TypeVar
 
@@ -18,7 +19,7 @@ from brain import commands
 from brain.store import Item
 from fleet.monitoring.listener import MetricsPort
 from fleet.network.plan import Applied, Plan
-from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, TableLost
+from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, ProgramFailed, TableLost
 from fleet.network.ranges import default_configs, subnets_of
 from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import refusal
@@ -50,7 +51,10 @@ NOT_ENABLED = "the cluster has no private network; 'argosy network enable' adds 
 
 @dataclass(frozen=True, slots=True)
 class Reconcile:
-    """Ask the actor to apply its plan now.  Answer: what is still wrong afterwards; empty for nothing."""
+    """Ask the actor to apply its plan now, and to run every program for that.
+
+    The answer is what is still wrong afterwards, or an empty string.
+    """
 
 
 @lru_cache(2)
@@ -192,6 +196,8 @@ class NetworkManager(StoreClient):
             askers = self._askers
             self._askers = []
             try:
+                if askers:
+                    await self._call(self._overlay.retest_programs)
                 self._problem = await self._pass()
             except NetworkError as error:
                 self._problem = str(error)
@@ -245,11 +251,14 @@ class NetworkManager(StoreClient):
         try:
             applied = await self._call(partial(self._overlay.apply, plan))
         except NetworkError as error:
-            if self._network.state.subnet != plan.subnet:  # else the kernel still has what it had
+            if self._network.state.subnet == plan.subnet:  # The kernel still has what it had.
+                self._publish(changed(self._network.state, lacks_programs=isinstance(error, ProgramFailed)))
+            else:
                 self._publish(NetworkState(True, plan.config, reason=str(error), is_coming=False))
             return Applied(problem=str(error))
         self._plan = plan
-        self._publish(NetworkState(True, plan.config, plan.subnet, "", applied.engine_problem, is_coming=False))
+        ready = NetworkState(True, plan.config, plan.subnet, "", applied.engine_problem, is_coming=False)
+        self._publish(changed(ready, lacks_programs=applied.lacks_programs))
         self.system.problems.report(_ENGINE_RULES, applied.engine_rules)
         if applied.repaired:
             logger.warning("network: restored what something else had changed: %s", ", ".join(applied.repaired))

@@ -12,12 +12,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 
 from msgspec.structs import replace
 
 from brain.store import Item
 from fleet.cluster.leases import FleetSize
+from fleet.network import _throwaway
 from fleet.network.attachments import Attached
 from fleet.network.names_port import Demand
 from fleet.network.names_table import Change, Client, NetworkNames, Scope, Service
@@ -60,6 +62,13 @@ READ_S = 3.0
 TRANSLATION = "services"
 
 
+@dataclass(frozen=True, slots=True)
+class ThrowawayService:
+    """Tell: put the service of a probe into a newly loaded table.  None removes it."""
+
+    entry: Service | None
+
+
 class ServiceNames(StoreClient):
     """The services and networks that this machine uses."""
 
@@ -86,6 +95,7 @@ class ServiceNames(StoreClient):
         self._last = LastInstances(self, self._on_any_change)
         self._is_due = self._is_applying = False
         self._updates = 0
+        self._throwaway: Service | None = None
         self._virtual = VirtualAddresses({})
         self._is_large: bool | None = None  # None until the size of the fleet is known
         self._sealed = self._sealed_networks()
@@ -174,6 +184,13 @@ class ServiceNames(StoreClient):
     @handles(ForeignChange)
     def _on_foreign_change(self, _: ForeignChange) -> None:
         if self._translator is not None and self._translator.has_pools:
+            self._on_table_lost(TableLost(TABLE))
+
+    @handles(ThrowawayService)
+    def _on_throwaway(self, message: ThrowawayService) -> None:
+        self._throwaway = message.entry
+        self._follow(_throwaway.NAME)
+        if message.entry is not None:
             self._on_table_lost(TableLost(TABLE))
 
     def _serve(self) -> None:
@@ -331,6 +348,8 @@ class ServiceNames(StoreClient):
             with suppress(NotRead):
                 service = self._services[name].entry(name, self._state.config, self._every)
                 service = self._last.complete(name, self._table.services.get(name), service)
+                if service is None and name == _throwaway.NAME:
+                    service = self._throwaway
                 if service is None:
                     self._seek(name)
                 else:

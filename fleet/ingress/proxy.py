@@ -184,5 +184,9 @@ class Proxy(Protocol):
     def drawn_hosts(self, proxy: OwnProxy, done: Done) -> None:
         """Connect to an instance of a ``tls:`` route; the result lists the foreign hosts whose requests it takes."""
 
+    def try_route(self, server: Server | None, done: Done) -> None:
+        """Start a second proxy of the installed program on loopback, and send a request through it to this server."""
+        done(None, None)
+
     def remove(self) -> None:
         """Delete the files, and with them the keys."""

@@ -40,6 +40,7 @@ class Applied(Record, frozen=True):
     lost_tables: tuple[str, ...] = ()  # of other actors
     engine_rules: str = ""  # a problem of the machine: what is wrong with the engine's own firewall rules
     has_foreign_change: bool = False  # another program has changed some table of nftables
+    lacks_programs: bool = False  # as in NetworkState
 
 
 class Survey(Record, frozen=True):

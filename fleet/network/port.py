@@ -24,6 +24,10 @@ class NetworkError(ArgosyError):
     """The machine's network could not be read or changed; the message gives the cause, and a remedy if there is one."""
 
 
+class ProgramFailed(NetworkError):
+    """A program that configures the network is missing, cannot be started, or has ended with an error."""
+
+
 @dataclass(frozen=True, slots=True)
 class NetworkState:
     """The private network on this machine.  It is published on the host whenever it changes."""
@@ -40,6 +44,8 @@ class NetworkState:
     engine_problem: str = ""
     #: whether a subnet is expected soon, so that a unit which can run without one should wait for it all the same
     is_coming: bool = True
+    #: whether one of its programs fails; what they have set up may still work, but a change may not
+    lacks_programs: bool = False
 
     @property
     def is_ready(self) -> bool:
@@ -87,6 +93,10 @@ class Overlay(Protocol):
 
     def apply(self, plan: Plan) -> Applied:
         """Change what differs from the plan in the kernel and the engine, and save the plan."""
+
+    def retest_programs(self) -> None:
+        """Let the next :meth:`apply` run every program and load the rules again, even if nothing has changed."""
+        return
 
     def remove(self) -> None:
         """Undo the saved plan."""

@@ -77,6 +77,7 @@ class MachineRecord(Record, frozen=True):
     ingress_http: str = ""  # [ADDRESS]:PORT on which its ingress would serve HTTP; empty before 0.7.0
     exposed_listeners: tuple[str, ...] = ()  # where other machines reach its API without a client certificate
     closes_keys: bool = False  # its configuration has open-keys = false
+    lacks_programs: bool = False  # a program of its private network fails, so other machines are preferred
 
 
 class AliveRecord(Record, frozen=True):

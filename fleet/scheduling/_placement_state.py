@@ -117,6 +117,8 @@ class Candidate:
     broken_tunnels: tuple[str, ...] = ()
     #: Whether it is the worse connected end of such a tunnel, so that networked containers prefer other machines.
     lacks_tunnels: bool = False
+    #: Whether a program of its private network fails. It then counts as quarantined.
+    lacks_programs: bool = False
 
     @property
     def facts(self) -> dict[str, str]:

@@ -82,7 +82,7 @@ EXPLANATIONS = {
     BY_VOLUMES: "it had the volumes of the unit or of its application",
     BY_RULES: "the other machines that were tried refused the unit",
     BY_PACKING: "it was the fullest, and the unit has Placement=pack",
-    "is_quarantined": "an update had failed, or was being tested, on the next best one",
+    "is_quarantined": "an update or a program had failed, or was being tested, on the next best one",
     "has_failed": "the unit or its pull had failed on the next best one",
     "is_avoided": "the next best one was lost repeatedly, had a slow engine or a broken tunnel, or was about to reboot",
     "missed_affinity": "it met more of the unit's affinities",

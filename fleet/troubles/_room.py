@@ -73,7 +73,8 @@ class Room(NamedTuple):
         for unit, machine in trial.targets.items():
             candidate = self.state.machines[machine]
             if unit in self.services and candidate.is_quarantined:
-                reason = f"{when}, {unit} would move to {candidate.name}, which is in quarantine"
+                fault = "cannot run a program of the network" if candidate.lacks_programs else "is in quarantine"
+                reason = f"{when}, {unit} would move to {candidate.name}, which {fault}"
                 remedy = "Repair that machine. To see what has failed"
                 yield Obstacle(ObstacleKind.CAPACITY, unit, reason, remedy, argosy("doctor"), is_certain=False)
 

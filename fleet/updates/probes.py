@@ -27,6 +27,7 @@ class MachineProbe(StrEnum):
     STORAGE = "storage"
     BLOCK_VOLUME = "block-volume"
     SHARED_VOLUME = "shared-volume"
+    PROGRAMS = "programs"
 
 
 #: A daemon that crashes soon after each start would pass a single probe.

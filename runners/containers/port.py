@@ -11,14 +11,15 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from fleet import workloads
 from fleet.container import pods
-from fleet.container.arguments import ImageSource
+from fleet.container.arguments import ContainerRun, ImageSource
 from fleet.container.host_names import Naming
 from fleet.images.names import local_name
 from fleet.records._sides import other_side
@@ -30,6 +31,7 @@ from ..images.port import HostImages
 from ..images.pull import ImagePull
 from ..units.kept_logs import remove_unit_folder
 from ..units.labels import unit_name
+from ._throwaway_service import ThrowawayService
 from .bridge import MachineBridge
 from .devices import DeviceSurvey
 from .engine import PULL_SILENCE_S_MAX, ContainerState, Engine, EngineUnavailable, Refused
@@ -46,6 +48,7 @@ from .throwaway import run_throwaway
 
 logger = logging.getLogger("argosy.containers")
 
+T = TypeVar("T")
 #: Seconds between two checks whether the guard holds its lock.
 GUARD_CHECK_S = 5.0
 #: Seconds between two looks at the guard's process.
@@ -97,6 +100,7 @@ class Containers(workloads.Containers):
         self._had_any = False  # units, at the previous sweep or since
         self._fetches: dict[tuple[str, str], asyncio.Task[str]] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._throwaways: dict[str, ThrowawayService] = {}
 
     def folder(self, unit: str) -> Path:
         """Where the record and the log of a unit are."""
@@ -227,6 +231,24 @@ class Containers(workloads.Containers):
         run = self._calls.stream(partial(run_throwaway, self.engine, f"{self._context.prefix}.probe"))
         run.add_done_callback(lambda ended: done(str(ended.exception() or ended.result())))
 
+    def start_throwaway(self, name: str, run: ContainerRun, done: Callable[[str], None]) -> None:
+        self._had_any = True
+        self._throwaways[name] = ThrowawayService(self._context, name)
+        self._run_step(name, self._throwaways[name].start(run), done)
+
+    def reach_throwaway(self, name: str, done: Callable[[str], None]) -> None:
+        self._run_step(name, self._throwaways[name].reach(), done)
+
+    def remove_throwaway(self, name: str, done: Callable[[], None]) -> None:
+        throwaway = self._throwaways.pop(name, None) or ThrowawayService(self._context, name)
+        self._run_step(name, throwaway.remove(), lambda _: done())
+
+    def _run_step(self, name: str, step: Coroutine[object, object, T], done: Callable[[T], None]) -> None:
+        async def run() -> None:
+            done(await step)
+
+        self._tasks[name] = self._loop.create_task(run())
+
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         async def ask() -> None:
             try:
@@ -274,5 +296,5 @@ class Containers(workloads.Containers):
         unit = owner_of(seen) or seen.labels.get(HOLDS, "")
         handle = self._open_handles().get(unit)
         if handle is None:
-            return unit not in known
+            return unit not in known and unit not in self._throwaways
         return seen.running and not handle.owns(seen)

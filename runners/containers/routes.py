@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 from fleet.container.arguments import Networking
 from fleet.network.port import NetworkError
@@ -12,20 +14,27 @@ from ..network.programs import run_program
 from .channels import enter_network
 from .engine import ContainerState
 
+T = TypeVar("T")
+
+
+def in_network_of(container: ContainerState, work: Callable[[], T]) -> T:
+    """Do something in the network namespace of a running container, or raise ``NetworkError``.  It blocks."""
+
+    def inside() -> T:
+        if not enter_network(container.pid, container.id):
+            raise NetworkError("its network namespace cannot be entered")
+        return work()
+
+    with ThreadPoolExecutor(1, "argosy-namespace") as thread:  # the thread stays in the namespace, and so must end
+        return thread.submit(inside).result()
+
 
 def add_routes(container: ContainerState, wanted: Networking) -> str:
     """Add the routes to a running container; returns a warning if that fails.  It blocks."""
     gateway = bridge_address(wanted.address)
     script = "".join(f"route replace {addresses} via {gateway}\n" for addresses in wanted.routes)
-
-    def add() -> None:
-        if not enter_network(container.pid, container.id):
-            raise NetworkError("its network namespace cannot be entered")
-        run_program(("ip", "-batch", "-"), script)
-
     try:
-        with ThreadPoolExecutor(1, "argosy-routes") as thread:  # the thread stays in the namespace, and so must end
-            thread.submit(add).result()
+        in_network_of(container, lambda: run_program(("ip", "-batch", "-"), script))
     except (FileNotFoundError, ProcessLookupError):
         return ""  # the container has ended already
     except (OSError, NetworkError) as error:

@@ -19,8 +19,9 @@ NAME = "ingress"
 class Files:
     """Writes the files of one machine's HAProxy.  Methods block, and raise ``OSError``."""
 
-    def __init__(self, credentials: Credentials) -> None:
-        self.directory = credentials.folder(NAME)
+    def __init__(self, credentials: Credentials, name: str = NAME) -> None:
+        self.directory = credentials.folder(name)
+        self._name = name
         self._credentials = credentials
         self._is_usable: dict[str, bool] = {}  # by the name of a certificate's file
 
@@ -33,7 +34,7 @@ class Files:
         if self.exist():
             return
         self._is_usable = {}
-        self._credentials.write(NAME, "", "", [])
+        self._credentials.write(self._name, "", "", [])
         self.directory.chmod(0o700)
         (self.directory / haproxy.JAIL).mkdir()
         (self.directory / haproxy.JAIL).chmod(0o711)
@@ -41,7 +42,7 @@ class Files:
 
     def remove(self) -> None:
         """Delete the directory."""
-        self._credentials.drop(NAME)
+        self._credentials.drop(self._name)
 
     def write(self, name: str, content: bytes) -> None:
         """Replace one file."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import zip_longest
 from pathlib import Path
 
@@ -13,11 +13,11 @@ from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress import haproxy, listeners, request_log, response_times
 from fleet.ingress.address import Address
 from fleet.ingress.coalescing import OwnProxy
-from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Traffic, Wanted
+from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Server, Statistics, Traffic, Wanted
 
 from ..machine.firewall import firewall_kind
 from ..units.credentials import Credentials
-from . import coalescing, logged_requests, requirements
+from . import _throwaway, coalescing, logged_requests, requirements
 from .control import BACKENDS, FRONTENDS, SERVERS, Control, NotRunning
 from .driver import Driver
 from .files import Files
@@ -30,7 +30,8 @@ class HaproxyPort(Proxy):
     """``base`` is the machine's directory."""
 
     def __init__(self, base: Path, http: Address, https: Address) -> None:
-        self._files = Files(Credentials(base))
+        self._credentials = Credentials(base)
+        self._files = Files(self._credentials)
         self._addresses = http, https
         self._changes = ThreadPoolExecutor(1, "ingress")
         self._readings = ThreadPoolExecutor(1, "ingress-statistics")  # they must not delay a change
@@ -75,6 +76,10 @@ class HaproxyPort(Proxy):
         threading.Thread(
             target=_run, args=(lambda: coalescing.drawn_hosts(proxy), done), name="own-proxy", daemon=True
         ).start()
+
+    def try_route(self, server: Server | None, done: Done) -> None:
+        work = partial(_throwaway.try_route, self._credentials, server)
+        threading.Thread(target=_run, args=(work, done), name="ingress-self-test", daemon=True).start()
 
     def remove(self) -> None:
         self._changes.submit(self._remove)

@@ -50,6 +50,8 @@ class Transactions:
     """Runs this process's changes of the rules one at a time, so that those of other programs stand out."""
 
     def __init__(self) -> None:
+        #: The number of scripts that could not be applied.
+        self.failures = 0
         self._lock = threading.Lock()
         self._generation: int | None = None
         self._has_foreign = False
@@ -60,7 +62,11 @@ class Transactions:
         """Apply a script as one transaction, and return the program's output."""
         with self._lock:
             self._account(own=0)
-            output = run_program(argv, script)
+            try:
+                output = run_program(argv, script)
+            except NetworkError:
+                self.failures += 1
+                raise
             self._account(own=1)
             self._longest_chars = max(self._longest_chars, len(script))
             return output
@@ -128,14 +134,19 @@ class Table:
         self._script = ""
         self._listing = ""  # as nft printed it after it was loaded
 
-    def load(self, script: str) -> bool:
-        """Replace the table unless it is as this script left it; returns whether it was replaced."""
+    def load(self, script: str, force: bool = False) -> bool:
+        """Replace the table unless it is as this script left it, and return whether it differed.
+
+        With ``force``, it is replaced in any case.
+        """
+        differs = True
         with contextlib.suppress(NetworkError):  # the table is gone
-            if script == self._script and self._list() == self._listing:
-                return False
-        transactions.run(script)
-        self._script, self._listing = script, self._list()
-        return True
+            differs = script != self._script or self._list() != self._listing
+        if differs or force:
+            transactions.run(script)
+            self._listing = self._list()
+            self._script = script
+        return differs
 
     def _list(self) -> str:
         return run_program(["nft", "list", "table", "inet", self._name])
@@ -145,10 +156,11 @@ class Table:
         transactions.run(DELETE_TABLE.replace(TABLE, self._name))
 
 
-def set_chains(wanted: dict[str, list[str]], callers: Mapping[str, str] = CALLERS) -> bool:
+def set_chains(wanted: dict[str, list[str]], callers: Mapping[str, str] = CALLERS, force: bool = False) -> bool:
     """Set Argosy's chains of iptables, and the jumps to them; returns whether anything had to change.
 
     The engine keeps its chain for users when it restarts, and adopts one that exists when it first starts.
+    With ``force``, chains that are in order are written again.
     """
     if not find_program("iptables"):
         return False  # then nothing else has such rules either
@@ -163,6 +175,8 @@ def set_chains(wanted: dict[str, list[str]], callers: Mapping[str, str] = CALLER
             lines.append(f"-I {caller} -j {chain}")
     if lines:
         _restore(lines)
+    elif force:
+        _restore([line for chain in callers for line in (f":{chain} - [0:0]", *wanted[chain])])
     return bool(lines)
 
 

@@ -21,7 +21,7 @@ from fleet.network import rules
 from fleet.network.check import Finding, Target
 from fleet.network.keepalives import kept_open
 from fleet.network.plan import VXLAN_INTERFACE, Applied, Plan, Survey, container_mtu, path_mtu
-from fleet.network.port import NetworkError, Overlay
+from fleet.network.port import NetworkError, Overlay, ProgramFailed
 from fleet.network.ranges import bridge_address, collision
 from fleet.network.records import BRIDGE, Mode, NetworkConfig, PeerRecord
 from kernel.atomic_file import write_atomically
@@ -45,7 +45,7 @@ from .links import (
     set_routes,
 )
 from .probe import Probe
-from .programs import missing_programs
+from .programs import find_program, installation_of, missing_programs, run_program
 from .vxlan import configure_vxlan
 from .wireguard import WireGuard, missing_wireguard
 from .worker import Worker
@@ -55,6 +55,8 @@ T = TypeVar("T")
 CHECKS_MAX = 4
 #: Where a lock for each network namespace is kept.
 _LOCKS = Path("/run/argosy-network")
+#: The programs that run only when rules change, when an instance is lost, or after a boot.
+_OCCASIONAL = ("nft", "iptables", "iptables-restore", "conntrack", "modprobe", "wireguard-go")
 
 
 class HostOverlay(Overlay):
@@ -84,6 +86,7 @@ class HostOverlay(Overlay):
         self._saved: Plan | None = None
         self._last: tuple[Plan, Applied] | None = None  # of the last pass
         self._verified: object = None  # what the rules depended on when they were last found in order
+        self._tested: object = None  # the installation of the programs when they last all worked
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         self._worker.call(work, done)
@@ -133,12 +136,15 @@ class HostOverlay(Overlay):
         loaded = self._tables.copy()
         generation = firewall.generation()
         firewall_state = generation, plan, underlay.name, loaded, self._last and self._last[1].engine_problem
-        may_differ = generation is None or firewall_state != self._verified  # listing the rules takes ten programs
+        installation = installation_of(*_OCCASIONAL), firewall.transactions.failures
+        is_test = installation != self._tested
+        # Listing the rules takes ten programs.
+        may_differ = is_test or generation is None or firewall_state != self._verified
         changed = {
-            "rules": may_differ and self._table.load(rules.table_script(plan, underlay.name, tunnel)),
+            "rules": may_differ and self._table.load(rules.table_script(plan, underlay.name, tunnel), is_test),
             "bridge": set_bridge(links.get(BRIDGE), plan.bridge_address, container_mtu(underlay.mtu)),
         }
-        problems = [overlap] if overlap else []
+        problems: list[Exception] = [NetworkError(overlap)] if overlap else []
         driver = ""
         engine_problem = ""
         engine_rules = ""
@@ -155,7 +161,10 @@ class HostOverlay(Overlay):
         if has_tunnel and tunnel == self._wireguard.name and tunnel not in links:
             self._wireguard.greet(plan)
         with _noted(problems):
-            changed["iptables"] = may_differ and firewall.set_chains(rules.iptables_rules(plan))
+            changed["iptables"] = may_differ and firewall.set_chains(rules.iptables_rules(plan), force=is_test)
+        if is_test:
+            with _noted(problems):
+                _start_other_programs(driver)
         try:
             changed["engine"] = self._engine.ensure(plan, underlay.name, container_mtu(underlay.mtu))
             changed["engine"] |= firewall.enable_forwarding()
@@ -163,26 +172,33 @@ class HostOverlay(Overlay):
         except EngineUnavailable as error:
             engine_problem = str(error)
         except (NetworkError, OSError) as error:
-            problems.append(engine_problem := str(error))
+            engine_problem = str(error)
+            problems.append(error)
         if self._last is not None and self._last[1].engine_problem:
             changed["engine"] = False  # it has just started
         was_in_order = self._last is not None and self._last[0] == plan and not self._last[1].problem
         repaired = tuple(part for part, has_changed in changed.items() if has_changed and was_in_order)
         lost = tuple(sorted(firewall.lost_tables(loaded))) if loaded and may_differ else ()
         self._verified = None if problems or engine_rules or lost else firewall_state
+        lacks_programs = any(isinstance(problem, ProgramFailed) for problem in problems)
+        self._tested = None if lacks_programs else installation
         has_foreign = firewall.transactions.take_foreign(time.monotonic())
         applied = Applied(
             driver=driver,
             mtu=mtu,
-            problem=next(iter(problems), ""),
+            problem=str(problems[0]) if problems else "",
             engine_problem=engine_problem,
             repaired=repaired,
             lost_tables=lost,
             engine_rules=engine_rules,
             has_foreign_change=has_foreign,
+            lacks_programs=lacks_programs,
         )
         self._last = plan, applied
         return applied
+
+    def retest_programs(self) -> None:
+        self._tested = None
 
     def _claim_namespace(self) -> None:
         """Two hosts on one machine would undo each other's changes."""
@@ -267,6 +283,13 @@ class HostOverlay(Overlay):
         self._checker.close()
 
 
+def _start_other_programs(driver: str) -> None:
+    """Start the installed programs for which a pass has no work, so that a fault shows before they are needed."""
+    for name in ("conntrack", "modprobe", *([driver] if driver == "wireguard-go" else [])):
+        if find_program(name):
+            run_program([name, "--version"])
+
+
 def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool:
     """``link``: the interface towards other machines; empty while it is broken."""
     config = plan.config
@@ -298,9 +321,9 @@ def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool
 
 
 @contextlib.contextmanager
-def _noted(problems: list[str]) -> Iterator[None]:
+def _noted(problems: list[Exception]) -> Iterator[None]:
     """Note why a step fails, and go on with the next."""
     try:
         yield
     except (NetworkError, OSError) as error:
-        problems.append(str(error))
+        problems.append(error)

@@ -25,6 +25,7 @@ from fleet.workloads import Event, Handle, Instance, LogFilter, LogPage, Probe, 
 from kernel.errors import CodedError
 
 from ..fence import LeaseFile
+from ..machine import programs
 from ..machine.interfaces import reserve_port
 from ..units import _two_logs, logs
 from ..units.credentials import Credentials
@@ -95,6 +96,9 @@ class Processes(workloads.Processes):
         task = self._loop.create_task(run())
         self._probes.add(task)
         task.add_done_callback(self._probes.discard)
+
+    def try_programs(self, done: Callable[[str | None], None]) -> None:
+        self._in_thread(done, programs.first_failure)
 
     def _processes_of(self, instance: Instance) -> list[int] | None:
         return proc.processes_of(self.folder(instance.unit), instance.container, instance.pid)

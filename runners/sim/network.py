@@ -9,7 +9,7 @@ from typing import TypeVar
 from fleet.network.attachments import Bridge, SavedAttachments
 from fleet.network.check import Finding, Result, Step, Target
 from fleet.network.plan import ETHERNET_MTU, Applied, Plan, Survey, path_mtu
-from fleet.network.port import Done, MachineNetwork, NetworkError, NetworkState, Overlay
+from fleet.network.port import Done, MachineNetwork, NetworkError, NetworkState, Overlay, ProgramFailed
 from fleet.network.ranges import Route, collision
 from fleet.network.records import NetworkConfig, PeerRecord
 
@@ -23,6 +23,8 @@ class SimOverlay(Overlay):
         self.peer = peer
         self.founds = False
         self.missing = ""
+        #: the failure of a program that runs only when it is tested
+        self.dormant_fault = ""
         self.routes: list[Route] = []
         self.containers = 0
         self.plan: Plan | None = None
@@ -30,6 +32,7 @@ class SimOverlay(Overlay):
         self.checked: list[str] = []  # the names of the targets
         #: whether the tunnel to the peer with a subnet works
         self.hears: Callable[[str], bool] = lambda subnet: True
+        self._is_test = False
         self._received = Counter[str]()
         self._scripts = scripts
 
@@ -58,11 +61,17 @@ class SimOverlay(Overlay):
 
     def apply(self, plan: Plan) -> Applied:
         if self.missing:
-            raise NetworkError(self.missing)
+            raise ProgramFailed(self.missing)
+        if self._is_test and self.dormant_fault:
+            raise ProgramFailed(self.dormant_fault)
+        self._is_test = False
         self.plan = plan
         self.passes += 1
         lost = tuple(table for table, scripts in self._scripts.items() if not scripts)
         return Applied("kernel", path_mtu(plan.config, ETHERNET_MTU), lost_tables=lost)
+
+    def retest_programs(self) -> None:
+        self._is_test = True
 
     def remove(self) -> None:
         self.plan = None

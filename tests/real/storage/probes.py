@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from ..engine import BUSYBOX
 from ..network.machine import Machine
 from ..network.site import Site
 
@@ -31,10 +32,11 @@ def failures(site: Site, machine: Machine, *probes: str) -> dict[str, str]:
 
 @contextmanager
 def broken(machine: Machine, program: str) -> Iterator[None]:
-    """Let a program fail on this machine, whose mounts are its own."""
+    """Let a program crash on this machine, whose mounts are its own."""
+    machine.ok("sh", "-c", "printf '#!/bin/sh\\nkill -SEGV $$\\n' | install /dev/stdin /run/crash")
     path = machine.ok("sh", "-c", f"PATH=$PATH:/usr/sbin; realpath $(command -v {program})").strip()
-    machine.ok("mount", "--bind", "/bin/false", path)
+    machine.ok("mount", "--bind", "/run/crash", path)
     try:
         yield
     finally:
-        machine.ok("umount", "--lazy", path)
+        machine.ok(str(BUSYBOX), "umount", "-l", path)

@@ -6,12 +6,15 @@ Each probe returns its failure, an empty string if it has passed, or None if it 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
 
 from fleet.ingress.address import Address
 from fleet.ingress.front import FRONT, Front
+from fleet.ingress.proxy import Proxy, ProxyError, Server
 from fleet.ingress.records import UNIT as INGRESS_UNIT
+from fleet.network._throwaway import PORT
 from fleet.network.check import Result, Step, Target
 from fleet.network.port import NetworkError
 from fleet.network.records import CONFIG, SUBNETS, SubnetRecord
@@ -24,6 +27,7 @@ from kernel.errors import Failed
 from kernel.replicated import Kind, StorageError
 
 from ....local.store import StoreAccess
+from ....network._throwaway import Throwaway
 from ....storage.link import Link
 from ....storage.messages import MOUNTER, Connect
 from ....storage.scratch import try_scratch_volume
@@ -46,7 +50,7 @@ async def probe_here(call: Call, args: ProbeArguments) -> ProbeResult:
     call.host.running_probes.add(args.probe)
     try:
         failure = await _Probes(call, args.suspect).run(args.probe)
-    except (Failed, NetworkError, StorageError, OSError) as error:
+    except (Failed, NetworkError, ProxyError, StorageError, OSError) as error:
         failure = str(error)
     finally:
         call.host.running_probes.discard(args.probe)
@@ -71,6 +75,7 @@ class _Probes:
             MachineProbe.STORAGE: self._storage,
             MachineProbe.BLOCK_VOLUME: partial(self._volume, "block"),
             MachineProbe.SHARED_VOLUME: partial(self._volume, "shared"),
+            MachineProbe.PROGRAMS: self._programs,
         }
         return await methods[probe]()
 
@@ -78,6 +83,11 @@ class _Probes:
         containers = self._ports.containers
         if containers is None or (self._suspect and not (await self._record()).engine):
             return None
+        throwaway = Throwaway(self._call.actor, self._ports, self._machine, MachineProbe.CONTAINER)
+        if throwaway.is_possible:
+            async with throwaway.running():
+                await throwaway.reach_by_name()
+            return ""
         failure: str = await self._call.actor.outcome(lambda done: containers.try_start(lambda why: done(why, None)))
         network = self._ports.network
         return failure or (network.state.engine_problem if network is not None else "")
@@ -117,9 +127,28 @@ class _Probes:
         if not address.host or ip_address(address.host).is_unspecified:
             address = Address("::1" if ":" in address.host else "127.0.0.1", address.port)
         front = await self._read(Front, FRONT) or Front()
-        if await self._call.actor.outcome(partial(self._ports.providers.probe, address, front.proxy_protocol)):
-            return ""
-        return f"HAProxy does not answer at {address.host}, port {address.port}"
+        if not await self._call.actor.outcome(partial(self._ports.providers.probe, address, front.proxy_protocol)):
+            return f"HAProxy does not answer at {address.host}, port {address.port}"
+        if self._ports.proxy is not None:
+            await self._try_route(self._ports.proxy)
+        return ""
+
+    async def _try_route(self, proxy: Proxy) -> None:
+        """Reach a container through the installed HAProxy.  If none starts, that is another probe's finding."""
+        throwaway = Throwaway(self._call.actor, self._ports, self._machine, MachineProbe.INGRESS)
+        if throwaway.is_possible:
+            with suppress(NetworkError):
+                async with throwaway.running() as address:
+                    await self._call.actor.outcome(partial(proxy.try_route, Server("throwaway", address, PORT)))
+                    return
+        await self._call.actor.outcome(partial(proxy.try_route, None))
+
+    async def _programs(self) -> str | None:
+        processes = self._ports.processes
+        failure: str | None = await self._call.actor.outcome(
+            lambda done: processes.try_programs(lambda why: done(why, None))
+        )
+        return failure
 
     async def _storage(self) -> str | None:
         """Pass if the daemons run, and the monitors confirm that they serve."""
