@@ -11,7 +11,7 @@ import socket
 import time
 from collections.abc import Mapping
 from urllib.parse import urlsplit
-from urllib.request import proxy_bypass_environment
+from urllib.request import proxy_bypass_environment  # type: ignore[attr-defined]
 
 #: The variables that name a proxy, in either case.
 _VARIABLES = ("http_proxy", "https_proxy", "no_proxy")
