@@ -50,6 +50,7 @@ from .commands.deployment import (
 from .commands.image import image_digests, image_hosts, image_listings, image_pushes, image_volumes, images
 from .commands.kv import formats, keys, store
 from .commands.machine import (
+    _exposure,
     brake,
     cluster,
     drains,
@@ -155,6 +156,7 @@ from .verbs import settings as settings_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
 from .verbs import trouble as trouble_verbs
+from .verbs._exposure import EXPOSURE
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
 
@@ -318,6 +320,7 @@ _ROWS = (
     _define(machine.CANCEL_REBOOTS, ADMINISTER, reboots.cancel),
     _define(machine.UPDATES, LOOK, reboots.show_updates),
     _define(machine.SELF_TEST_HERE, ADMINISTER, probes.probe_here, is_logged=False),
+    _define(EXPOSURE, ADMINISTER, _exposure.show, is_logged=False),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
     _define(retirement_verbs.PLAN, ADMINISTER, retirement_planning.plan, is_logged=False),
     _define(retirement_verbs.RETIRE, ADMINISTER, retirement.retire),

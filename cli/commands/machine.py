@@ -18,6 +18,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from ._costs import warn_of_costs
+from ._exposure import fetch_advice
 from ._site_outages import warn_of_outages
 from .lazy import LazyGroup
 from .options import answers, lists, no_block_option, pass_session
@@ -145,6 +146,8 @@ def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = F
     no longer survive. The machine stops its units when it learns of its removal, and keeps their data.
 
     A drained machine that is running hands over its vote first. If it still has volumes, use `machine retire`.
+
+    With --force, it also lists the secrets that a stolen machine may know, and how to replace them.
     """
     found = session.fetch(machine_verbs.SHOW.query(machine=name))  # the name may be a prefix of an id
     removed = f"{found.name} ({found.id}): removed"
@@ -157,9 +160,11 @@ def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = F
     if force or found.state not in ("ready", "draining", "quarantined"):  # Otherwise the removal is refused.
         warn_of_costs(session, without=found.id)
     _warn_of_lost_volumes(session, found.name, force, yes)
+    advice = fetch_advice(session, found.id, found.name) if force else []
     session.call(machine_verbs.REMOVE(machine=found.id, force=force))
     click.echo(removed)
-    warn(_what_may_run(found))
+    for line in (_what_may_run(found), *advice):
+        warn(line)
 
 
 def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: bool) -> None:
