@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from . import _accepted_advice
 from .call import Call, Definition, Right
 from .commands import blobs, names
 from .commands.app import (
@@ -51,6 +52,7 @@ from .commands.image import image_digests, image_hosts, image_listings, image_pu
 from .commands.kv import formats, keys, store
 from .commands.machine import (
     _exposure,
+    _name,
     brake,
     cluster,
     drains,
@@ -338,6 +340,7 @@ _ROWS = (
     _define(trouble_verbs.LIST, LOOK, troubles.list_troubles),
     _define(trouble_verbs.LIST_HERE, ADMINISTER, troubles.list_here, is_logged=False),
     _define(trouble_verbs.DOCTOR, LOOK, doctor.check),
+    _define(trouble_verbs.ACCEPT, ADMINISTER, _accepted_advice.change),
     _define(distance_verbs.ROUND_TRIPS_HERE, ADMINISTER, distances.measure_here, is_logged=False),
     _define(distance_verbs.FOLLOW_HERE, ADMINISTER, following.follow_data, is_logged=False),
     _define(trouble_verbs.CLOCK_HERE, ADMINISTER, doctor.clock_here, is_logged=False),
@@ -427,6 +430,8 @@ _ROWS = (
     _define(cluster_verbs.STATUS, LOOK, cluster.show_status),
     _define(cluster_verbs.OPERATIONS, LOOK, operations.list_operations),
     _define(cluster_verbs.RAFT_STATUS, LOOK, cluster.show_raft),
+    _define(cluster_verbs.NAME, LOOK, _name.show),
+    _define(cluster_verbs.RENAME, ADMINISTER, _name.rename),
     _define(cluster_verbs.STALL_GRACE, ADMINISTER, stalls.stall_grace, only_shows=lambda args: args.grace_s is None),
     _define(cluster_verbs.RELEASE_BRAKE, ADMINISTER, brake.release),
     _define(cluster_verbs.COSTS, ADMINISTER, _costs.of_change, is_logged=False),

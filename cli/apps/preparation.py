@@ -9,7 +9,7 @@ from actors.operator.verbs.app import DeployArguments
 from fleet.apps.project import Note, Project
 
 from ..session import ClientSession
-from . import loading
+from . import _cluster_name, loading
 from .data import search_of
 from .folder import Units
 from .options import DeployOptions, PlanOptions, ReleaseOptions
@@ -62,5 +62,6 @@ def _load(session: ClientSession, options: ReleaseOptions, maintenance: bool = F
         adopt_routes=options.adopt_routes,
         changes=options.changes(),
     )
+    _cluster_name.confirm(session, project.cluster, options.cluster, options.as_json)
     session.check(app_verbs.DEPLOY([], project.name, search=search_of(project, {}, adoption), maintenance=maintenance))
     return target, project, units

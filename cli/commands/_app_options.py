@@ -24,6 +24,13 @@ clone_option = click.option(
 )
 
 
+cluster_option = click.option(
+    "--cluster",
+    metavar="NAME",
+    help="Fail unless the cluster has this name, instead of the one in the Compose file; 'any' accepts every cluster.",
+)
+
+
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the argument PATH, and the options that select and adjust a project, to a command that reads one."""
     text = "The application's name; default: the project's name."

@@ -22,7 +22,7 @@ from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
-from ._app_options import adopt_options, as_struct, clone_option, project_options, pull_option
+from ._app_options import adopt_options, as_struct, clone_option, cluster_option, project_options, pull_option
 from ._own_application import application_argument
 from ._site_outages import warn_of_outages
 from .lazy import LazyGroup
@@ -146,6 +146,7 @@ def app_convert(options: ConvertOptions) -> None:
 @app.command("plan")
 @project_options
 @clone_option
+@cluster_option
 @adopt_options
 @pull_option
 @click.option("--push", is_flag=True, help="Also push built and local images now, so that `deploy` does not have to.")
@@ -175,6 +176,7 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 @app.command("deploy")
 @project_options
 @clone_option
+@cluster_option
 @adopt_options
 @pull_option
 @click.option("--no-snapshot", is_flag=True, help="Do not snapshot replicated volumes before deploying.")

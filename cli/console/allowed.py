@@ -36,6 +36,7 @@ VIEWS = frozenset(
         app.STATUS,
         certificate.LIST,
         cluster.EVENTS,
+        cluster.NAME,
         cluster.OPERATIONS,
         cluster.STATUS,
         deploy.ROLLOUTS,

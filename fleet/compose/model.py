@@ -366,6 +366,7 @@ class ProjectExtension(Struct):
     """``x-argosy`` at the top."""
 
     kind: str = ""
+    cluster: str = ""
 
 
 class Model(Struct):

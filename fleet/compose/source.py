@@ -16,7 +16,7 @@ from ..apps.records import PARTS_MAX
 from ..container.private_keys import Access as Access  # noqa: PLC0414 - it is a part of Disk's interface
 from ..version import VERSION, is_older
 from . import keys
-from .model import EXTENSION, Model, VolumeExtension
+from .model import EXTENSION, Model, ProjectExtension, VolumeExtension
 from .report import Place, Report
 
 #: The most services of a project.
@@ -121,11 +121,12 @@ def read(source: Source, report: Report) -> Model:
                 extension = source.mount_extensions.get((name, str(mount.get("target"))))
                 _extend(mount, extension, ("services", name, "volumes"), report)
         own = document.get(EXTENSION, {})
-        if not isinstance(own, dict) or not all(key == "kind" and isinstance(own[key], str) for key in own):
-            why = (
-                "at the top level it accepts only 'kind: stack|compose'; other settings belong in a service or a volume"
-            )
-            report.refuse((EXTENSION,), why)
+        known = ProjectExtension.__struct_fields__
+        if not isinstance(own, dict) or not all(key in known and isinstance(own[key], str) for key in own):
+            accepted = "at the top level it accepts only 'kind: stack|compose' and 'cluster: NAME'"
+            report.refuse((EXTENSION,), f"{accepted}; other settings belong in a service or a volume")
+        elif own.get("cluster") == "":
+            report.refuse((EXTENSION, "cluster"), "is empty, perhaps because a variable is not set")
         keys.check(document, report)
         keys.check_extensions(source.written, report)
         for name, service in services.items():

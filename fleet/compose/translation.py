@@ -117,6 +117,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         reading=reading,
         build_variables=context.build_variables,
         build_caches=context.build_caches,
+        cluster=context.model.extension.cluster,
         dropped_choices=tuple(context.dropped_choices),
         shared_networks=tuple(networks.shared.values()),
     )

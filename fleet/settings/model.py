@@ -41,13 +41,15 @@ class _Section(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=Tr
 
 
 class ClusterSettings(_Section, frozen=True):
-    """The settings of ``cluster voters``, ``cluster stall-grace``, ``cluster history`` and ``lock set-max``."""
+    """The settings of the commands below ``cluster``, of ``lock set-max`` and of ``doctor --accept``."""
 
     voters: int | None = None
     stall_grace: Annotated[float, Meta(ge=0, le=GRACE_S_MAX, extra=_DURATION)] | None = None
     history_revisions: Annotated[int, Meta(ge=1_000, le=1_000_000)] | None = None
     history_age: Annotated[int, Meta(ge=60, le=2**40, extra=_DURATION)] | None = None
     reboot_locks: dict[str, Annotated[int, Meta(ge=0, le=1_000)]] = {}
+    name: str | None = None
+    accepted_advice: _Texts | None = None
 
 
 class MachineSettings(_Section, frozen=True):

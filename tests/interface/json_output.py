@@ -157,6 +157,8 @@ image prune
 cluster status
 cluster voters
 cluster stall-grace 60
+cluster name production
+cluster name --remove
 cluster metrics on --allow 192.0.2.7
 cluster metrics off
 cluster apply settings.yaml

@@ -51,6 +51,18 @@ class TransferArguments(Arguments, frozen=True):
     to: str = ""
 
 
+class RenameArguments(Arguments, frozen=True):
+    """An empty ``name`` removes the cluster's name."""
+
+    name: str
+
+
+class GivenName(Struct, frozen=True):
+    """The name that an administrator has given to the cluster. It is empty if there is none."""
+
+    name: str
+
+
 class StallGraceArguments(Arguments, frozen=True):
     """``grace_s``: the new grace period of stalled machines; without it, the command only shows it."""
 
@@ -210,6 +222,8 @@ VERSION = Verb("version", Arguments)
 STATUS = Verb("cluster.status", Arguments).answering(_status)
 OPERATIONS = Verb("cluster.operations", Arguments).answering(_operations)
 RAFT_STATUS = Verb("raft.status", Arguments)
+NAME = Verb("cluster.name", Arguments).answering(GivenName)
+RENAME = Verb("cluster.rename", RenameArguments).answering(GivenName)
 STALL_GRACE = Verb("cluster.stall-grace", StallGraceArguments).answering(StallGrace)
 VOTERS = Verb("cluster.voters", VotersArguments).answering(VoterList)
 COSTS = Verb("cluster.costs", CostsArguments).answering(list[str])

@@ -34,9 +34,17 @@ class OwnProxyArguments(Arguments, frozen=True):
     proxy: OwnProxy
 
 
+class AcceptArguments(Arguments, frozen=True):
+    """The ids of advice to accept, and of accepted advice that is to be given again."""
+
+    accept: tuple[str, ...] = ()
+    withdraw: tuple[str, ...] = ()
+
+
 LIST = Verb("troubles", TroublesArguments)
 LIST_HERE = Verb("host.troubles", TroublesArguments)
 DOCTOR = Verb("doctor", Arguments)
+ACCEPT = Verb("doctor.accept", AcceptArguments).answering(list[str])
 CLOCK_HERE = Verb("host.clock", Arguments)
 PROBE_HERE = Verb("host.probe", ProbeArguments)
 OWN_PROXY_HERE = Verb("host.own-proxy", OwnProxyArguments).answering(list[str])

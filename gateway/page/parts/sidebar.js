@@ -1,12 +1,15 @@
 // The links to the sections, who the user is, and whether the page is live.
 
-import { isConsole, session } from "../core/api.js";
+import { isConsole, may, session } from "../core/api.js";
 import { h } from "../core/dom.js";
+import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
 import { toggleTheme } from "../core/theme.js";
 import { copy } from "./copy.js";
 import { icon } from "./icons.js";
 import { askTroubles } from "./troubles.js";
+
+const NAME_MS = 60000;
 
 function troubleCount() {
   const troubles = askTroubles().value?.troubles ?? [];
@@ -14,8 +17,10 @@ function troubleCount() {
   return troubles.length > 0 && h("span", { class: `count ${tone}`, title: "Problems" }, troubles.length);
 }
 
-/** The name of the context, unless its file has none of its own. */
+/** The cluster's own name, or else that of the context, unless its file has none of its own. */
 function clusterName() {
+  const given = may("cluster.name") && ask("cluster.name", {}, NAME_MS).value?.name;
+  if (given) return given;
   const name = session.context?.split("/").at(-1).replace(/\.toml$/, "");
   return name && !["context", "default"].includes(name) ? name : session.cluster && `cluster ${session.cluster.slice(0, 8)}`;
 }

@@ -48,6 +48,7 @@ def test_a_snapshot_is_saved_and_restored_elsewhere(cluster: Cluster, tmp_path: 
     cluster.await_whole()
     written = fill(cluster, "saved")
     index = cluster.http(1, "GET", "/v2/keys/saved?quorum=true").index
+    cluster.ok("cluster", "name", "production")
     file = tmp_path / "backup.snap"
     assert str(file) in cluster.ok("cluster", "snapshot", "save", str(file))
     assert file.stat().st_mode & 0o077 == 0
@@ -75,6 +76,8 @@ def test_a_snapshot_is_saved_and_restored_elsewhere(cluster: Cluster, tmp_path: 
             assert gone.json()["errorCode"] == 401
             put = request(4001 + offset, "PUT", "/v2/keys/saved/more", {"value": "1"})
             assert put.json()["node"]["modifiedIndex"] > index + 900_000
+            named = run_argosy(tmp_path, "--context", str(home / "context.toml"), "cluster", "name")
+            assert named.stdout == "production\n"
 
 
 def test_a_restored_backup_brings_its_services_back(cluster: Cluster, tmp_path: Path) -> None:

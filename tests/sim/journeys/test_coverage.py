@@ -69,6 +69,7 @@ EXEMPTIONS = {
     "It handles a single volume, whatever the application's releases are; see storage/test_operations.py.": (
         "volume backup, volume move, volume restore"
     ),
+    "It changes only which deployments a client refuses; see apps/test_cluster_names.py.": "cluster name",
     "It gives up data on purpose.": "volume forget",
 }
 

@@ -42,6 +42,7 @@ from fleet.volumes.backup_policy import Policy as BackupPolicy
 #: What follows ``/_argosy/``, and the keys directly below ``ingress/``, ``network/``, ``notify/`` and ``storage/``.
 KEYS = {
     "exported": """
+        accepted-advice name
         electorate metrics stall-grace orders locks update-policy apps app-releases app-rehearsals
         ingress network notify storage config front floating steering targets heartbeat cluster volumes
     """,
@@ -102,6 +103,8 @@ OPTIONS = {
     "app update": (model.UpdateSettings, "name compares", "check"),
     "app backup": (model.BackupSettings, "name daily weekly monthly dump_s verify tests", "take_over"),
     "cluster backup": (model.BackupSettings, "daily weekly monthly", "take_over"),
+    "cluster name": (model.ClusterSettings, "remove", ""),
+    "doctor": (model.ClusterSettings, "accept no_accept", "skip"),
     "cluster voters": (model.ClusterSettings, "size", ""),
     "cluster stall-grace": (model.ClusterSettings, "duration", ""),
     "cluster metrics": (model.MetricsSettings, "choice", ""),
@@ -125,7 +128,7 @@ OPTIONS = {
         "name removed_routes omitted included healed unhealed closed_ports opened_ports adopt_path",
         """
         path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
-        maintenance tests allow_incompatible_data allow_shared_data adopt_again verbose
+        maintenance tests allow_incompatible_data allow_shared_data cluster adopt_again verbose
         """,
     ),
 }
@@ -135,6 +138,7 @@ VERBS = {
         app.backup app.deploy app.keep app.maintenance app.order app.update app.verify cluster.backup cluster.history
         cluster.stall-grace cluster.voters ingress.dns.disable ingress.dns.enable ingress.enable-with-provider
         lock.set-max machine.metadata network.enable notify.add release.policy storage.configure storage.connect
+        cluster.rename doctor.accept
         heartbeat.set cluster.metrics storage.enable unit.destroy volume.localize volume.replicate volume.resize
     """,
     "moves data, so it first says how much": "storage.spread",

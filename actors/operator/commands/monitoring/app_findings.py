@@ -6,9 +6,11 @@ from contextlib import suppress
 
 from kernel.errors import ArgosyError
 
+from ...arguments import Arguments
 from ...call import Call
 from ...verbs.app import AppStatus, StatusArguments
 from ..app import apps
+from ..machine import _name
 from .doctor import check_application
 from .figures import recent_requests
 
@@ -18,6 +20,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     status = await apps.show_status(call, args)
     if not args.since:
         with suppress(ArgosyError):  # The rest of the status is useful even if this host cannot read its store.
+            status.cluster = (await _name.show(call, Arguments())).name
             if args.requests and status.sites:
                 status.requests = await recent_requests(call, args.name, status.request_notices)
     if args.findings and not status.clone_of and not call.fleet.is_outdated:

@@ -6,6 +6,7 @@ from msgspec import convert
 from msgspec.structs import asdict, replace
 
 from brain import locks, retention
+from fleet.cluster._name import check_name
 from fleet.cluster.voters import VOTERS_ACCEPTED
 from fleet.monitoring.listener import MetricsConfig
 from fleet.network.records import NetworkConfig
@@ -14,6 +15,7 @@ from fleet.notify.records import SECRETS_PREFIX, TARGETS_MAX
 from fleet.notify.services import service_of
 from fleet.settings import model
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, StorageCluster
+from fleet.troubles import _acceptance
 from fleet.updates import policy
 from kernel.errors import BadRequest, Failed
 
@@ -26,6 +28,7 @@ from ...verbs import network as network_verbs
 from ...verbs import notify as notify_verbs
 from ...verbs import release as release_verbs
 from ...verbs import storage as storage_verbs
+from ...verbs import trouble as trouble_verbs
 from ...verbs.settings import Risk
 from ..machine import machines
 from ..monitoring import metrics_listener
@@ -35,7 +38,9 @@ from .planner import Planner, differences, mentioned, merged
 
 
 async def plan_cluster(planner: Planner, current: model.ClusterSettings, wanted: model.ClusterSettings) -> None:
-    """Plan the number of voters, the grace period, the store's history and the sizes of the reboot locks."""
+    """Plan the section ``cluster``."""
+    _plan_name(planner, current, wanted)
+    _plan_accepted_advice(planner, current, wanted)
     if changes := differences(current, wanted, "voters"):
         if wanted.voters not in VOTERS_ACCEPTED:
             raise BadRequest(f"voters: expected one of {', '.join(map(str, VOTERS_ACCEPTED))}")
@@ -59,6 +64,26 @@ async def plan_cluster(planner: Planner, current: model.ClusterSettings, wanted:
             raise BadRequest(str(error)) from None
         if slots != (before := current.reboot_locks.get(group, 1)):
             planner.step([f"reboot-locks.{group}: {before} -> {slots}"], lock_verbs.SET_MAX(max=slots, group=group))
+
+
+def _plan_name(planner: Planner, current: model.ClusterSettings, wanted: model.ClusterSettings) -> None:
+    """Refuse a file that names another cluster, since it would make this one accept the other's deployments."""
+    if wanted.name is None or wanted.name == current.name:
+        return
+    check_name(wanted.name)
+    if current.name:
+        remedy = f"choose another with --context, or rename this one with 'argosy cluster name {wanted.name}'"
+        raise Failed(f"the file is for the cluster {wanted.name}, but this is {current.name}; {remedy}")
+    planner.step([f"name: {wanted.name}"], cluster_verbs.RENAME(wanted.name))
+
+
+def _plan_accepted_advice(planner: Planner, current: model.ClusterSettings, wanted: model.ClusterSettings) -> None:
+    if wanted.accepted_advice is None:
+        return
+    ids = _acceptance.checked(wanted.accepted_advice).ids
+    if changes := differences(current, replace(wanted, accepted_advice=ids), "accepted_advice"):
+        withdrawn = tuple(one for one in current.accepted_advice or () if one not in ids)
+        planner.step(changes.values(), trouble_verbs.ACCEPT(ids, withdrawn))
 
 
 async def plan_machine(planner: Planner, name: str, machine: str | None, wanted: model.MachineSettings) -> None:

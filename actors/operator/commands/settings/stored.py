@@ -14,6 +14,7 @@ from fleet.apps.clones.records import CLONES
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Phase, release_key
 from fleet.apps.rehearsals.records import REHEARSALS, Probe, Purpose, Rehearsals
+from fleet.cluster._name import CLUSTER_NAME, ClusterName
 from fleet.cluster.grace import GRACE, GracePeriod
 from fleet.ingress import records as ingress_records
 from fleet.ingress.floating import FLOATING, Floating
@@ -44,6 +45,7 @@ from fleet.steering.records import DNS_SECRET, DNS_SETTINGS, ELECTION, TOKEN_SEC
 from fleet.storage import cluster as storage
 from fleet.storage.daemons import ROLE_KEY
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from fleet.troubles._acceptance import ACCEPTED, AcceptedAdvice
 from fleet.updates.policy import Policy
 from fleet.volumes import backup_policy, host_paths
 from fleet.volumes.backup_timers import calendar_of
@@ -57,6 +59,8 @@ SHELL = ("/bin/sh", "-c")
 _KEYS = (
     ELECTORATE,
     GRACE,
+    CLUSTER_NAME,
+    ACCEPTED,
     METRICS,
     UPDATE_POLICY,
     network_records.CONFIG,
@@ -131,6 +135,8 @@ class StoredSettings:
     def _cluster(self) -> model.ClusterSettings:
         voters = self._find(VoterCount, ELECTORATE)
         grace = self._find(GracePeriod, GRACE)
+        given = self._find(ClusterName, CLUSTER_NAME)
+        accepted = self._find(AcceptedAdvice, ACCEPTED)
         prefix = locks.LOCKS_PREFIX
         groups = (locks.load(self._values[key_of(prefix, name)], name) for name in self._names[prefix])
         return model.ClusterSettings(
@@ -139,6 +145,8 @@ class StoredSettings:
             history_revisions=self._history.revisions if self._history is not None else None,
             history_age=self._history.age_ms // 1000 if self._history is not None else None,
             reboot_locks={group.group: group.max for group in groups if group.max != 1},
+            name=given.name if given is not None else None,
+            accepted_advice=accepted.ids if accepted is not None else None,
         )
 
     def _machines(self) -> dict[str, model.MachineSettings]:
