@@ -94,7 +94,7 @@ DISK_STALL_S = 1.0
 #: A leader transfers leadership when a write to its disk takes longer than this many seconds. Until then, entries are
 #: committed with the followers' disks alone, and an election would only make matters worse if those are slow too.
 _HAND_OVER_S = 10.0
-#: Seconds that the leader has to answer a request that a follower forwards.
+#: Seconds in which a leader must answer a request that a follower forwards.
 RELAY_S = 6.0
 #: Seconds that a quorum has to confirm the leader before a backup is made.
 SAVE_S = 5.0
@@ -110,6 +110,10 @@ class _Pump:
 
 
 _PUMP = _Pump()
+
+
+class _Superseded(Exception):
+    """Another leader was elected before the one that had been asked answered."""
 
 
 class RaftPeer(Actor):
@@ -158,6 +162,8 @@ class RaftPeer(Actor):
         self._published: tuple[str, int] | None = None
         #: The last known leader. It is kept during elections, so that a re-election is not counted as a change.
         self._last_leader = ""
+        #: The answers that the leader owes to forwarded requests which its successor can serve just as well.
+        self._repeatable: dict[Promise, None] = {}
 
     # -- starting ---------------------------------------------------------------------------
 
@@ -425,6 +431,9 @@ class RaftPeer(Actor):
         self.proposals.new_term()
         self.reads.new_term()
         self.snapshots.new_term()
+        if raft.leader:
+            for answer in list(self._repeatable):
+                answer.fail(_Superseded())
         self.kick()
         if replica.leads and replica.quarantine:
             self._on_transfer(TransferLeadership())
@@ -547,16 +556,14 @@ class RaftPeer(Actor):
     @handles(KeepAlive)
     async def _on_keep_alive(self, message: KeepAlive) -> Any:
         """Renew leases and reply with their TTLs. Only the leader tracks their expiry, so a follower forwards this."""
-        if not self.replica.leads:
-            return await self._ask_leader(message)
-        return await self.expiry.keep_alive(message.leases)
+        ttls = await self._forward_unless_leading(message)
+        return ttls if ttls is not None else await self.expiry.keep_alive(message.leases)
 
     @handles(TimeToLive)
     async def _on_time_to_live(self, message: TimeToLive) -> Any:
         """Reply with a lease's remaining and granted time in milliseconds. A follower forwards this to the leader."""
-        if not self.replica.leads:
-            return await self._ask_leader(message)
-        return self.expiry.time_to_live(message.lease)
+        times = await self._forward_unless_leading(message)
+        return times if times is not None else self.expiry.time_to_live(message.lease)
 
     @handles(Silent)
     def _on_silent(self, message: Silent) -> set[int]:
@@ -568,7 +575,33 @@ class RaftPeer(Actor):
         """Reply with the leases that may belong to earlier boots, so that the scheduler can detect a cold start."""
         return self.expiry.unrenewed()
 
-    async def _ask_leader(self, message: Any) -> Any:
+    async def _forward_unless_leading(self, message: KeepAlive | TimeToLive) -> Any:
+        """Return the leader's reply to a request that may be repeated, or None as soon as this peer leads.
+
+        A leader that has lost power resets no connection. So the request goes to each new leader at once, because
+        waiting for the old one would use up the time that a machine has left before its fence.
+        """
+        deadline = self.now() + RELAY_S
+        while not self.replica.leads:
+            answer = Promise()
+            self._repeatable[answer] = None
+            self.start_task(self._relay(message, max(deadline - self.now(), 0.0), answer))
+            try:
+                return await answer
+            except _Superseded:
+                continue
+            finally:
+                del self._repeatable[answer]
+        return None
+
+    async def _relay(self, message: KeepAlive | TimeToLive, seconds: float, answer: Promise) -> None:
+        """Settle a promise with the leader's reply, unless it is settled by then."""
+        try:
+            answer.reply(await self._ask_leader(message, seconds))
+        except ReplicaError as error:
+            answer.fail(error)
+
+    async def _ask_leader(self, message: Any, seconds: float = RELAY_S) -> Any:
         """Forward a request to the leader and return its reply.
 
         Raises :class:`ReplicaError`, with the leader's own code if that is in ``REFUSALS``. Any other failure,
@@ -578,7 +611,7 @@ class RaftPeer(Actor):
         if not leader:
             raise ReplicaError(NO_LEADER, "no leader is known")
         try:
-            return await self.ask(self.peer(leader), message, RELAY_S)
+            return await self.ask(self.peer(leader), message, seconds)
         except Exception as error:
             if isinstance(error, RemoteError) and error.code in REFUSALS:
                 raise ReplicaError(error.code, str(error)) from None

@@ -84,6 +84,7 @@ class Effort:
     faults: range = range(100)  # the seeds of faults under replicated storage
     releases: tuple[int, int, int] = (20, 5, 5)  # of Django: good ones, those that exit, and those that stay unhealthy
     edits: int = 3  # interleaved turns of the other rows with Django
+    leader_losses: int = 500  # silent ones, in the simulator
     cut_s: float = 180.0  # of each link between two members of the storage
 
 
@@ -98,7 +99,7 @@ QUICK = Effort(
     churn=8_000, replacements=5, backups=3,
     leader_kills=5, absences_s=(15.0,), updated_fleet=(100, 10_000), faults=range(4),
     compose_fleet=(10, 300, 5), cores_compose=(100, 1_000, 5), cores_plain=(100, 10_000), replicas=100,
-    ingresses=30, cores_day=(12, 60, 12), releases=(2, 1, 1), edits=1, cut_s=30.0,
+    ingresses=30, cores_day=(12, 60, 12), releases=(2, 1, 1), edits=1, leader_losses=20, cut_s=30.0,
 )  # fmt: skip
 
 

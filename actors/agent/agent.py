@@ -50,6 +50,7 @@ from ..replica.messages import (
     Unwatch,
     Watch,
 )
+from ._roll_call import RollCall
 from .errors import NotAllowed, UnknownAgent
 from .followers import FollowedRange, Followers, event_from_wire
 from .messages import (
@@ -84,8 +85,10 @@ _RESTING_S = 2.0
 _DECAY = 0.9
 #: Seconds for which a machine whose lease rests waits for a follower's answer to anything but a renewal.
 _RESTING_WAIT_S = 20.0
-#: Followers that such a machine tries without getting an answer, before it also chooses the leader.
+#: Followers that an agent tries without getting an answer, before it also chooses the leader.
 _SPARING_CHOICES = 2
+#: The share of the lease after which a renewal counts as late. The voters have as long to answer the roll call.
+_LATE_SHARE = 1 / 16
 #: Seconds that a request for events may wait, and that its answer may take beyond that.
 FOLLOW_S = 600.0
 FOLLOW_GRACE_S = 3.0
@@ -165,6 +168,7 @@ class Agent(Actor):
         self._lease_s = LEASE_S  # longer in a large fleet, where voters get more time in proportion
         self._has_failed_over = False  # and the new voter has not answered yet
         self._unanswered_choices = 0  # of voters, since the last answer
+        self._roll_call = RollCall(self, self._status_of)
         self._is_resting = False  # the machine's lease
         self._read_pause_s = 0.0  # 0 while reads are answered
         self._next_read_at = 0.0
@@ -206,11 +210,12 @@ class Agent(Actor):
     def _choose(self) -> None:
         """Switch to another voter, chosen at random so that agents spread over all of them.
 
-        In a large fleet, every request waits for the leader.  So an agent whose lease rests spares it, for as
-        long as it gets answers from followers.
+        It passes over voters that are known to be silent.  It also spares the leader, for as long as it gets answers
+        from followers: every request waits for the leader, so that may be why the last voter has failed.
         """
         others = sorted(set(self._voters.addresses) - {self._voters.asked}) or sorted(self._voters.addresses)
-        if self._is_resting and self._unanswered_choices < _SPARING_CHOICES:
+        others = self._roll_call.answering(others) or others
+        if self._unanswered_choices < _SPARING_CHOICES:
             others = [voter for voter in others if voter != self._spared_leader] or others
         self._unanswered_choices += 1
         self._status_due = 0.0
@@ -226,6 +231,16 @@ class Agent(Actor):
             self._status_paused_until = 0.0
         self._voters.failovers += 1
         self._choose()
+
+    async def _call_roll(self) -> None:
+        """Find the silent voters while a renewal is late, and leave one that was chosen before that was known."""
+        if self._is_resting or self._roll_call.is_current:
+            return
+        self._roll_call.begin(self._voters.addresses, self._lease_s)
+        await self.sleep(self._lease_s * _LATE_SHARE)
+        answering = self._roll_call.answering(self._voters.addresses)
+        if self._unanswered_choices and answering and self._voters.asked not in answering:
+            self._fail_over()
 
     def _probe(self) -> None:
         """Leave a voter that has lost power.  The renewals of a large fleet are too rare to notice that in time."""
@@ -405,7 +420,7 @@ class Agent(Actor):
             self._move_watches()
 
     async def _status_of(self, voter: str, seconds: float) -> VoterStatus | None:
-        """Ask a voter other than the chosen one.  Return None if it does not answer in time."""
+        """Ask a voter without choosing it.  Return None if it does not answer in time."""
         try:
             return convert(await self.ask(self._router.ref(voter, "desk"), AgentStatus(), seconds), VoterStatus)
         except Exception as error:
@@ -435,7 +450,12 @@ class Agent(Actor):
     @handles(KeepAlive)
     async def _on_keep_alive(self, message: KeepAlive) -> dict[str, int]:
         patience = VOTER_S_MAX if self._is_resting else self._lease_s * RENEW_SHARE
+        late_at = self.now() + self._lease_s * _LATE_SHARE
+        roll_call = self.after(late_at - self.now(), self._call_roll)
         milliseconds: dict[str, int] = await self._ask(message, patience)
+        roll_call.cancel()
+        if self.now() < late_at:
+            self._roll_call.end()
         self._lease_s = max(milliseconds.values(), default=0) / 1000 or self._lease_s
         return milliseconds
 

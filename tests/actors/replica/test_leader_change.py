@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from actors.replica.messages import KeepAlive, Propose, Query, Save, SnapshotChunk, TransferLeadership
+from actors.replica.messages import KeepAlive, Propose, Query, Save, SnapshotChunk, TimeToLive, TransferLeadership
 from actors.replica.snapshots import BACKUPS_MAX
 from actors.replica.state import PeerSettings
 from brain.raft import Kind, Message
@@ -32,6 +32,23 @@ def test_requests_do_not_wait_for_a_paused_leader() -> None:
         cluster.until(lambda: all(future.done for future in waiting), "no answers")
         assert [future.error for future in waiting] == [None] * 4
         assert cluster.world.now - elected < 0.3
+
+
+def test_renewals_do_not_wait_for_a_silent_leader() -> None:
+    """One follower passes them on to the next leader, and the other one is that leader."""
+    cluster = Cluster("abc")
+    with cluster.world:
+        old = cluster.leader()
+        cluster.ref(old).ask(Propose(["lease_grant", 77, 4000], 5.0), block=False)
+        cluster.world.run(1)
+        followers = [name for name in "abc" if name != old]
+        cluster.machines[old].crash(is_silent=True)
+        renewals = [cluster.ref(name).ask(KeepAlive([77]), block=False) for name in followers]
+        lookups = [cluster.ref(name).ask(TimeToLive(77), block=False) for name in followers]
+        cluster.until(lambda: any(map(cluster.leads, followers)), "nobody took over")
+        cluster.world.run(0.3)
+        assert [renewal.get(timeout=0) for renewal in renewals] == [{"77": 4000}] * 2
+        assert [lookup.get(timeout=0)[1] for lookup in lookups] == [4000] * 2
 
 
 def test_a_quarantined_peer_that_is_elected_transfers_leadership() -> None:

@@ -134,7 +134,12 @@ KNOWN = {
     ),
     # About one loss in five does it, so forty make the outcome independent of the timing.
     "an agent asks the dead leader for its lease until its exclusive service is stopped": Known(
-        "links", ordinary(28, "exclusive", agents=2), [LoseLeaders(times=40)], Rule.BYSTANDERS, "office-mailer"
+        "links",
+        ordinary(28, "exclusive", agents=2),
+        [LoseLeaders(times=40)],
+        Rule.BYSTANDERS,
+        "office-mailer",
+        is_fixed=True,
     ),
 }
 
