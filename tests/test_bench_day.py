@@ -26,7 +26,7 @@ def test_a_tiny_fleet_meets_the_goals_of_the_day_and_a_lost_lease_is_counted(tmp
         fleet.start()
         steps = dict(day.day(fleet, size, 100))
         steps["safety"] |= {"cpu_s": 0.0, "peak_gib": 0.0}
-        assert [row.met for row in day_rows(steps)] == [True, True, True], steps
+        assert [row.met for row in day_rows(steps)] == [True, True, True, True], steps
         assert steps["site-lost"]["lost"] > 0
         assert steps["cold-start"]["starts"] == size.containers
         assert fleet.scrapes > len(fleet.hosts)
@@ -38,7 +38,13 @@ def test_a_tiny_fleet_meets_the_goals_of_the_day_and_a_lost_lease_is_counted(tmp
         fleet.cut_power([agent])
         assert fleet.lapses() == 1
 
+        stops = fleet.stops
+        fleet.cut_power(fleet.voters[:2])
+        fleet.timeline.run(30.0)
+        assert fleet.stops - stops == fleet.fenced_stops == 1, "only the exclusive backend stops without a quorum"
+
 
 def test_a_slow_recovery_and_the_steps_that_were_not_reached_miss_their_goals():
     rows = day_rows({"site-lost": {"running_s": 181.0}})
-    assert [(row.argosy, row.met) for row in rows] == [("181.0 s", False), ("not reached", False), ("failed", False)]
+    assert [row.argosy for row in rows] == ["181.0 s", "not reached", "not reached", "failed"]
+    assert not any(row.met for row in rows)

@@ -56,6 +56,8 @@ def _totals(fleet: SitedFleet) -> Figures:
     """Return the counts since the day began."""
     return {
         "lapses": fleet.lapses(),
+        "stops": fleet.stops,
+        "fenced_stops": fleet.fenced_stops,
         "doubled": fleet.ledger.doubled,
         "term": fleet.leader.replica.raft.term,
         "alerts": fleet.alerts,

@@ -54,6 +54,8 @@ class Ledger(ProcessLedger):
     def ended(self, unit: str, machine: str) -> None:
         if self.homes.get(unit) == machine:
             del self.homes[unit]
+            if self.on_end is not None:
+                self.on_end(unit, machine)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +118,11 @@ class Host:
     def _environment(self) -> Environment:
         dispatcher = self.loop.dispatcher
         return Environment("cluster", self.ports, dispatcher, dispatcher, None, self._around.failures.append)
+
+    @property
+    def is_fenced(self) -> bool:
+        """Whether the lease's deadline for exclusive units has passed."""
+        return self._machine.world.now >= self._workloads.stop_at
 
     def power_off(self, is_silent: bool) -> None:
         """End the host and its units at once."""

@@ -177,7 +177,12 @@ def day_rows(steps: Run) -> list[Row]:
         cold.argosy = f"{figures['returned_percent']:.1f} %"
         cold.met = figures["returned_percent"] >= _RETURNED_PERCENT
         cold.note = f"all run {figures['running_s']:,.0f} s after the power has returned"
-    return [site, cold, *large_rows(steps, {})]
+    stops = Row("containers that stopped on healthy machines", NOT_REACHED, goal="0", met=False)
+    if figures := steps.get("safety"):
+        stops.argosy = f"{figures['stops']:,.0f}"
+        stops.met = not figures["stops"]
+        stops.note = f"{figures['fenced_stops']:,.0f} of them by the fence; the run's log names each one"
+    return [site, cold, stops, *large_rows(steps, {})]
 
 
 def predictions(lab: Lab, real: Result) -> list[Row]:

@@ -38,6 +38,9 @@ class SitedFleet(Fleet):
     deployments_max = 100
     #: The pages of metrics that hosts have rendered.
     scrapes = 0
+    #: The containers that have stopped on machines with power, and those of them that the fence has stopped.
+    stops = 0
+    fenced_stops = 0
     #: The leases that healthy machines had lost before their power was cut.
     _earlier_lapses = 0
 
@@ -46,6 +49,7 @@ class SitedFleet(Fleet):
         for number, host in enumerate(self.hosts):
             host.identity.metadata[SITE_LABEL] = _SITES[number % len(_SITES)]
         super().start()
+        self.ledger.on_end = self._note_stop
         self.ask("notify.add", url="json://127.0.0.1/alerts")
         for number, host in enumerate(self.hosts):
             self._plan_scrape(host, share=number / len(self.hosts))
@@ -100,6 +104,16 @@ class SitedFleet(Fleet):
     def lapses(self) -> int:
         """Return the number of boots in which a machine has lost its first lease while it had power."""
         return self._earlier_lapses + super().lapses()
+
+    def _note_stop(self, unit: str, machine: str) -> None:
+        """Count a container that has stopped although its machine has power, and say which one and why."""
+        host = next(host for host in self.hosts if host.name == machine)
+        if not host.is_alive:
+            return
+        self.stops += 1
+        self.fenced_stops += host.is_fenced
+        why = "its machine has not renewed its lease in time" if host.is_fenced else "its machine was told to stop it"
+        self.say(f"{unit} has stopped on {machine} at {self.timeline.now:.1f} s: {why}")
 
     def cut_power(self, hosts: list[Host]) -> None:
         """Lose machines that will return, and remember which of them had lost their leases before."""
