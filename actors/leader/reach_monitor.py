@@ -56,8 +56,8 @@ T = TypeVar("T")
 _POLL_S = 5.0
 #: Seconds between two looks for silent members.
 _MEMBERS_POLL_S = 2.0
-#: Seconds between two probes of the links between voters, while all members answer the leader.
-_LINKS_POLL_S = 10.0
+#: Seconds between two probes of the links between voters, while all members answer the leader and no link is suspect.
+_LINKS_POLL_S = 4.0
 _ANSWER_S = 2.0
 #: Seconds that a voter has to probe the members.
 _PROBES_S = 10.0
@@ -229,7 +229,7 @@ class ReachMonitor(LeaderActor):
         if not heard.issuperset(members):
             unheard = await self._probe(status, members)
             self._links.note(status.voters, unheard)
-        elif self.now() >= self._links_probed_at + _LINKS_POLL_S:
+        elif self._links.is_in_doubt or self.now() >= self._links_probed_at + _LINKS_POLL_S:
             self._links_probed_at = self.now()
             has_links = len(status.voters) > 2 and not status.external  # The leader is one end of any other link.
             self._links.note(status.voters, await self._probe(status, status.voters) if has_links else {})

@@ -17,6 +17,11 @@ class Debouncer:
         self._to_clear = to_clear
         self._contradictions: dict[Pair, int] = {}
 
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the latest observation of a pair contradicts what is confirmed."""
+        return bool(self._contradictions)
+
     def observe(self, pair: Pair, holds: bool) -> None:
         """Note one observation."""
         count = self._contradictions.pop(pair, 0) + 1

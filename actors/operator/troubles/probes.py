@@ -28,11 +28,11 @@ class Probe(NamedTuple):
     clock: Reading | None = None
 
 
-async def probe_all(call: Call, machines: Iterable[str]) -> dict[str, Probe]:
-    """Probe machines by their ids, all at once."""
+async def probe_all(call: Call, machines: Iterable[str], rounds: int = ROUNDS) -> dict[str, Probe]:
+    """Probe machines by their ids, all at once, and read each clock so many times."""
 
     async def run(machine: str, result: Promise) -> None:
-        result.reply(await _probe(call, machine))
+        result.reply(await _probe(call, machine, rounds))
 
     results = {machine: Promise() for machine in machines}
     for machine, result in results.items():
@@ -40,7 +40,7 @@ async def probe_all(call: Call, machines: Iterable[str]) -> dict[str, Probe]:
     return {machine: await result for machine, result in results.items()}
 
 
-async def _probe(call: Call, machine: str) -> Probe:
+async def _probe(call: Call, machine: str, rounds: int) -> Probe:
     if machine == call.host.machine:
         return Probe(True, Reading(0.0, 0.0))
     if not await _answers(call, machine):
@@ -49,7 +49,7 @@ async def _probe(call: Call, machine: str) -> Probe:
             return Probe(False)
     clock = call.host.ports.clock
     readings = []
-    for _ in range(ROUNDS):
+    for _ in range(rounds):
         sent = clock.wall()
         began = clock.monotonic()
         (answer,) = await call.on_all([(machine, trouble_verbs.CLOCK_HERE())], ANSWER_S)

@@ -341,5 +341,5 @@ def clock_here(call: Call, _: Arguments) -> float:
 
 async def probe_here(call: Call, args: ProbeArguments) -> list[str]:
     """Those of some machines that do not answer this host."""
-    probes = await probe_all(call, args.machines[:MEMBERS_MAX])
+    probes = await probe_all(call, args.machines[:MEMBERS_MAX], rounds=0)
     return [machine for machine, probe in probes.items() if not probe.answers]
