@@ -9,6 +9,7 @@ from ...steps.base import flags
 from ..admin import Admin
 from ..model import OFFICE, QUEUE, SHOP, STAGING, PoolModel
 from ..projects import AILS, SERVICES, URLS
+from ..site import PoolSite
 from .base import ApplicationStep, PoolStep
 from .machines import require_brief_outages
 
@@ -70,6 +71,12 @@ class FailRelease(ApplicationStep, frozen=True):
         outcome = user.enter(*user.prepare_release(self.application, AILS))
         require(outcome.status, Rule.STATUS, "a release that never became healthy has succeeded")
         user.counts["failed"] += 1
+        # The command does not wait until the failed version, which gets no requests, has stopped.
+        user.wait(lambda: "; ".join(f"{unit} still runs the failed version" for unit in self._ailing(user.site)))
+
+    def _ailing(self, site: PoolSite) -> list[str]:
+        containers = site.containers.running(self.application)
+        return [found.unit for found in containers if AILS in found.image and found.machine not in site.impaired]
 
 
 class HangJob(ApplicationStep, frozen=True):

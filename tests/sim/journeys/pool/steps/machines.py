@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from brain.store import prefix_end
+from fleet.ingress.records import SERVING
 from fleet.troubles.survival import ObstacleKind
 
 from ...rules import Rule, require
@@ -17,6 +19,8 @@ from .losses import FAILOVER_S, SLOW_PULL_S, spares_quorum
 _REBOOT_S = 300
 #: Virtual seconds of a run of the nightly job that a retirement meets.
 _JOB_S = 50
+#: Virtual seconds within which a machine that has returned to service runs the ingress.
+_INGRESS_S = 10
 
 
 class Add(PoolStep, frozen=True):
@@ -182,6 +186,8 @@ class Retire(MachineStep, frozen=True):
         site = user.site
         model = user.model
         machine = user.machine_of(self.target)
+        # A machine that was undrained a moment ago has yet to start its ingress, without which the command refuses.
+        site.world.run_until(lambda: _count_ingresses(user) > 1, _INGRESS_S)
         has_room = all(user.judge.can_spare(machine, name, moves_data=True) for name in user.pool.applications)
         may_refuse = not has_room or model.members == [machine] or model.drained - {machine}
         site.avoided = machine
@@ -200,6 +206,11 @@ class Retire(MachineStep, frozen=True):
         user.note(f"{machine} is switched off")
         site.world.run(5)
         user.outlast_volume_work()
+
+
+def _count_ingresses(user: Admin) -> int:
+    leader = user.site.fleet.leader()
+    return len(leader.host.raft.view.store.range(SERVING, prefix_end(SERVING))) if leader else 0
 
 
 class RetireDuringJob(FleetStep, frozen=True):
