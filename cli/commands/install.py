@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
+from fleet.cluster.sites import is_vague, site_of
 from fleet.cluster.user_data import Invitation
 from fleet.ingress.records import IngressConfig
 from fleet.ingress.settings import check_settings
+from fleet.troubles.report import some
 
 from ..doctor import entrances
 from ..output import show
@@ -114,4 +117,18 @@ def machine_add(
     table = Table.of(rows, show.MACHINE_TABLE)
     hint = "'argosy storage enable' makes machines keep copies; 'argosy storage status' lists them" if storage else ""
     warnings = problems + (entrances.warnings(session) if ingress else [])
+    if len(machines.value) > 1:
+        warnings += _label_requests(machines.value)
     return Answer(data, table, warnings=warnings[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)
+
+
+def _label_requests(machines: Sequence[machine_verbs.MachineRow]) -> list[str]:
+    """Ask for ``site`` labels if the provider does not tell its machines where they are."""
+    vague = [machine for machine in machines if is_vague(machine.metadata)]
+    if not vague:
+        return []
+    return [
+        f"{some(machine.name for machine in vague)}: the provider does not say which data centre a machine is in, so "
+        f"all count as site {some({site_of(machine.metadata) for machine in vague})}; label each with its location "
+        f"before you enable the storage: argosy machine metadata {vague[0].name} site=LOCATION"
+    ]

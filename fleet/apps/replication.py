@@ -25,10 +25,6 @@ _SLOWER = (
     "replicated volumes survive the loss of a machine, and synced writes to them are several times slower; "
     "'x-argosy: {storage: local}' in a new volume (VolumeStorage=NAME local) keeps it on one machine"
 )
-_UNSYNCED = (
-    "as on a local disk, a power cut can lose the last seconds of writes that a program has not synced, such as "
-    "uploads or SQLite's commits; 'x-argosy: {sync: true}' in a volume loses none, and makes small writes far slower"
-)
 
 
 @dataclass(slots=True)
@@ -142,7 +138,7 @@ class Replicator:
         result.records |= new
         result.notes.append(_SLOWER)
         if any(not one.sync and not choices.holds_database(name, self._users[name]) for name, one in new.items()):
-            result.notes.append(_UNSYNCED)
+            result.notes.append(choices.UNSYNCED)
 
     def _describe(self, volume: str, record: ReplicatedVolume, verb: str) -> None:
         result = self._result

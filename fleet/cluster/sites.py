@@ -8,6 +8,10 @@ SITE_LABEL = "site"
 PROVIDER_LABEL = "provider"
 #: Cloud machines get these labels by themselves.  Together they name the site of a machine without the label ``site``.
 CLOUD_LABELS = (PROVIDER_LABEL, "region", "zone")
+#: What cloud-init calls the clouds of many providers, so these names say nothing about the provider.
+_DATA_SOURCES = ("configdrive", "openstack")
+#: Providers whose region, according to cloud-init, is a whole country.
+_WITHOUT_LOCATIONS = ("vultr",)
 #: Machines without any of the labels form one site.
 UNLABELLED = ""
 #: Two sites are near each other if a round trip between them takes no longer.
@@ -21,7 +25,16 @@ def site_of(labels: Mapping[str, str]) -> str:
 
 def provider_of(labels: Mapping[str, str]) -> str:
     """Return the name of a machine's provider, or an empty string if it is unknown."""
-    return labels.get(PROVIDER_LABEL, "")
+    provider = labels.get(PROVIDER_LABEL, "")
+    return "" if provider in _DATA_SOURCES else provider
+
+
+def is_vague(labels: Mapping[str, str]) -> bool:
+    """Return whether a cloud machine would get the same labels in another data centre."""
+    provider = labels.get(PROVIDER_LABEL, "")
+    if labels.get(SITE_LABEL) or not provider:
+        return False
+    return provider in (*_DATA_SOURCES, *_WITHOUT_LOCATIONS) or site_of(labels) == provider
 
 
 def describe_site(site: str) -> str:

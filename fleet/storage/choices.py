@@ -20,6 +20,11 @@ from .volumes import ReplicatedVolume, new_volume
 
 #: The folders of servers that sync each commit themselves.  MongoDB, Redis and SQLite do not, or not always.
 _SYNCS_ITSELF = re.compile(r"(/var/lib/(postgresql|mysql)|/bitnami/(postgresql|mysql|mariadb))(/.*)?")
+#: What users are told when a volume that holds no such database becomes replicated without ``sync``.
+UNSYNCED = (
+    "as on a local disk, a power cut can lose the last seconds of writes that a program has not synced, such as "
+    "uploads or SQLite's commits; 'x-argosy: {sync: true}' in a volume loses none, and makes small writes far slower"
+)
 
 Users = Mapping[str, Sequence[UnitSpec]]
 
@@ -92,6 +97,11 @@ def for_conversion(
         raise BadRequest(f"{volume} holds a database, which two servers could then open; leave out --shared")
     choice = choose(volume, users, None if is_shared else cluster)
     return replace(choice, kind="shared" if is_shared else choice.kind, size=size or choice.size)
+
+
+def warnings_of(choice: StorageChoice | None, volume: str, users: Sequence[UnitSpec]) -> tuple[str, ...]:
+    """Return what a volume can still lose after its conversion. ``choice`` is None if it stays local."""
+    return () if choice is None or choice.sync or holds_database(volume, users) else (UNSYNCED,)
 
 
 def for_new(volume: str, users: Users, cluster: StorageCluster | None = None) -> StorageChoice | None:

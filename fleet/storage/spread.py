@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
-from ..cluster.sites import provider_of, site_of
+from ..cluster.sites import PROVIDER_LABEL, provider_of, site_of
 from ..sizes import format_size
 from .cluster import COPIES, Member, Phase, Spread, StorageCluster
 from .server_port import Survey
@@ -22,7 +22,7 @@ _BACKFILL_SHARE = 0.9
 def domain_of(spread: Spread | None, labels: Mapping[str, str]) -> str:
     """Return the failure domain that a machine's labels name."""
     if spread is Spread.PROVIDERS:
-        return provider_of(labels)
+        return labels.get(PROVIDER_LABEL, "")  # Any name counts, because existing members may have it.
     return site_of(labels) if spread is Spread.SITES else ""
 
 

@@ -195,7 +195,7 @@ class OperationRow(Struct):
     cleaning: bool = False
     starting: tuple[str, ...] = ()
     failing: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()  # about units that may run twice
+    warnings: tuple[str, ...] = ()  # about units that may run twice, and writes that may be lost
     is_waiting: bool = False  # for the other volumes of its application
     kept_as: str = ""  # the snapshot that keeps what a restore replaces
     rate: int = 0  # bytes per second

@@ -6,7 +6,11 @@ import json
 
 import pytest
 
+from actors.operator.verbs.machine import MachineRow
+from cli.commands.install import _label_requests
 from fleet.cluster.cloud import labels
+from fleet.cluster.failure_domains import Level, Location, domains_of
+from fleet.cluster.sites import is_vague
 
 
 def test_what_cloud_init_knows_becomes_labels() -> None:
@@ -45,3 +49,27 @@ def test_another_document_is_refused() -> None:
     for document in (b"", b"{}", b'{"v1": {"region": 5}}'):
         with pytest.raises(ValueError, match=r"truncated|v1|\$\.v1\.region"):
             labels(document)
+
+
+def test_the_names_of_data_sources_name_sites_but_no_providers() -> None:
+    locations = {name: Location.of({"provider": name}) for name in ("configdrive", "hetzner", "openstack")}
+    assert [(domain.level, domain.name) for domain in domains_of(locations)] == [
+        (Level.SITE, name) for name in locations
+    ]
+
+
+@pytest.mark.parametrize(
+    ("metadata", "expected"),
+    [
+        ({"provider": "hetzner"}, True),
+        ({"provider": "openstack", "zone": "nova"}, True),
+        ({"provider": "vultr", "region": "us"}, True),
+        ({"provider": "hetzner", "site": "hel1"}, False),
+        ({"provider": "aws", "region": "eu-west-1", "zone": "eu-west-1b"}, False),
+        ({}, False),
+    ],
+)
+def test_machine_add_asks_for_a_site_label_if_the_cloud_names_no_location(metadata, expected) -> None:
+    assert is_vague(metadata) is expected
+    requests = _label_requests([MachineRow("1", "alpha", "", metadata, "ready")])
+    assert any(text.endswith("argosy machine metadata alpha site=LOCATION") for text in requests) is expected

@@ -349,3 +349,13 @@ def test_a_restored_backup_from_before_the_conversion_keeps_the_volume(shop: Sit
     shop.shell.ask(RELEASE.name, {"name": "shop", "contents": saved})
     shop.stage.wait(lambda: len(shop.mounted) == 2)
     assert shop.mounted == [VOLUME, VOLUME]
+
+
+def test_a_conversion_says_what_a_program_that_does_not_sync_can_still_lose(shop: Site) -> None:
+    shop.start(web=MOUNT, other="files:/uploads", db="rows:/var/lib/postgresql/data")
+    shop.stage.enable()
+    shop.shell.ok("storage", "configure", "--no-sync")
+    for name, is_warned in ((PATH, True), ("shop.files", True), ("shop.rows", False)):
+        result = shop.shell.run("volume", "replicate", name)
+        assert result.exit_code == 0, result.output
+        assert ("sync: true" in result.stderr) is is_warned

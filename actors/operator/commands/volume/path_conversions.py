@@ -124,7 +124,8 @@ async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
     conversion = _describe_conversion(application, volume, machine, specs)
     data = DataRestores(undoes=0, operations=[operation], transaction=(guards, writes), conversion=conversion)
     await app_releases.begin_converted(call, application, files, new, data)
-    return await volume_operations.show(call, OperationArguments(operation.id))
+    row = await volume_operations.show(call, OperationArguments(operation.id))
+    return replace(row, warnings=row.warnings + choices.warnings_of(operation.creates, volume, users[volume]))
 
 
 def _describe_conversion(application: str, volume: str, machine: str, specs: list[UnitSpec]) -> PathConversion:

@@ -85,7 +85,8 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
     choice = choices.for_conversion(volume, users[volume], ledger.cluster, args.shared, args.size)
     draft = replace(draft_operation(call, "restore", volume, home, home), conversion="replicate")
     require_mounter(fleet, home)
-    return await begin_operation(call, conversions.creating(draft, choice))
+    row = await begin_operation(call, conversions.creating(draft, choice))
+    return replace(row, warnings=row.warnings + choices.warnings_of(choice, volume, users[volume]))
 
 
 def _refuse_direct_access(volume: str, specs: list[UnitSpec]) -> None:
