@@ -230,8 +230,9 @@ class Notifier(LeaderActor):
             if term != self.term:
                 return
             change = self._damper.observe(troubles, reported, now, wall, departures) or change
-            notice = commands.put(notice_key(change.notice.number), change.notice.dump())
-            changes += [notice, commands.put(REPORTED, change.reported.dump())]
+            if change.notice.groups:
+                changes.append(commands.put(notice_key(change.notice.number), change.notice.dump()))
+            changes.append(commands.put(REPORTED, change.reported.dump()))
         # A trouble whose end is being reported does not wait, and neither does one whose beginning is.
         known = {*reported.open, *(change.reported.open if change else ())}
         waiting = Waiting(self._damper.waiting(known, now, wall).since, excused)

@@ -9,8 +9,9 @@ from pathlib import Path
 import click
 import msgspec
 
-from fleet.troubles.report import Check, Outcome, Problem, Report, by_fix
-from fleet.troubles.trouble import Severity
+from fleet.troubles._incidents import has_own_remedy
+from fleet.troubles.report import Check, Outcome, Problem, Report, by_fix, by_incident
+from fleet.troubles.trouble import Incident, Severity
 
 from ..doctor import local
 from ..doctor.destinations import with_destinations
@@ -75,8 +76,14 @@ def _is_emergency(report: Report) -> bool:
 
 def _lines(report: Report) -> Iterator[tuple[str, str]]:
     """The lines for people, each with its style."""
-    for alike in by_fix(report.findings):
-        yield from _problems(alike)
+    incidents = by_incident(report)
+    explained = {problem.id for problems in incidents.values() for problem in problems}
+    blocks = {
+        alike[0].id: _problems(alike) for alike in by_fix(one for one in report.findings if one.id not in explained)
+    }
+    blocks |= {problems[0].id: _incident(incident, problems) for incident, problems in incidents.items()}
+    for finding in report.findings:
+        yield from blocks.get(finding.id, ())
     yield from ((f"note: {text}", "") for texts in report.notes.values() for text in texts)
     by_reason: dict[str, list[str]] = {}
     for gap in report.unchecked:
@@ -89,7 +96,7 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
             names += report.not_enabled
         if names:
             yield f"{label}: {', '.join(names)}", style
-    count = len(report.problems)
+    count = len(report.problems) - len(explained) + len(incidents)
     noun = "problem" if count == 1 else "problems"
     found = f"{count or 'no'} {noun}"
     if report.unchecked:
@@ -100,6 +107,24 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
             f"; {len(missing)} {'precaution is' if len(missing) == 1 else 'precautions are'} missing for production"
         )
     yield found, "bold"
+
+
+def _incident(incident: Incident, consequences: list[Problem]) -> Iterator[tuple[str, str]]:
+    """A cause and its remedy, with the problems that follow from it. The worst of those comes first."""
+    severity = consequences[0].severity
+    yield f"{severity}: {incident.summary}", _STYLES[severity]
+    yield f"  {incident.reason}", ""
+    if incident.details:
+        yield f"  see: {incident.details}", "dim"
+    yield f"  {incident.remedy}:", ""
+    yield f"    {incident.fix}", "cyan"
+    yield "  Consequences:", ""
+    for problem in consequences:
+        yield f"  - {problem.summary}", ""
+        if has_own_remedy(problem.id):
+            yield f"    {problem.reason}. {problem.remedy}:", ""
+            yield f"      {problem.fix}", "cyan"
+    yield "", ""
 
 
 def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:

@@ -17,6 +17,7 @@ from actors.operator.verbs import notify as notify_verbs
 from actors.operator.verbs import trouble as trouble_verbs
 from fleet.network.check import Result
 from fleet.troubles import advice
+from fleet.troubles._incidents import network_finding_id
 from fleet.troubles.machines import RESTART_HOST
 from fleet.troubles.report import Check, Findings, Problem, Report, some
 from fleet.troubles.trouble import Severity, argosy
@@ -201,7 +202,7 @@ def _broken(row: dict[str, str]) -> Problem:
     where = f"from {machine} to {peer}" if peer else f"on {machine}"
     return Problem(
         check=Check.PRIVATE_NETWORK,
-        id=f"private-network/{machine}/{peer}/{row['step']}",
+        id=network_finding_id(machine, peer, row["step"]),
         severity=Severity.CRITICAL,
         machine=machine,
         summary=f"the private network is broken {where} ({row['step']})",

@@ -7,7 +7,7 @@ starts again under a new leader.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from itertools import groupby, islice
 from typing import NamedTuple
 
@@ -16,11 +16,12 @@ from msgspec.structs import replace
 from .._output import withheld
 from ..ingress.claims import family
 from ..records import MachineRecord
+from ..troubles._incidents import has_own_remedy
 from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
 from ..troubles.planned import OUTAGES
-from ..troubles.trouble import Kind, Subject, Trouble, Troubles
+from ..troubles.trouble import Incident, Kind, Severity, Subject, Trouble, Troubles, by_consequence
 from ..version import REPORTS_OUTAGES, lacking
-from .messages import NOUNS, SITE_DOWN, one_line
+from .messages import INCIDENT, NOUNS, SITE_DOWN, one_line
 from .records import Entry, Group, Notice, Open, Reported, Waiting
 
 #: Seconds that a trouble must last before it is reported, unless its kind has a longer delay.
@@ -36,6 +37,8 @@ PAUSE_S = 30.0
 #: In a group: the troubles that are described, and the characters of all names.
 ENTRIES_MAX = 3
 NAMES_CHARS_MAX = 1500
+#: The most consequences that are listed below an incident.
+CONSEQUENCES_MAX = 10
 #: The most open troubles of a kind (others wait), and the most ended ones that are remembered.
 OPEN_MAX = 200
 ENDED_MAX = 500
@@ -60,7 +63,7 @@ _KINDS_OF_0_6 = frozenset(
 
 
 class Change(NamedTuple):
-    """A notice, and the state that includes it."""
+    """A notice, and the state that includes it.  A notice without groups has no news, and is not sent."""
 
     notice: Notice
     reported: Reported
@@ -77,6 +80,8 @@ class _Seen(NamedTuple):
     trouble: Open
     entry: Entry
     owner: str = ""  # the application, or the unit that belongs to none
+    incident: Incident | None = None
+    is_urgent: bool = False  # it is news even if its incident has been reported
 
 
 def known_kinds(machines: Collection[MachineRecord]) -> frozenset[str]:
@@ -145,7 +150,8 @@ class Damper:
             due[key] = min(due[key], deadline)
         if any(now < at <= deadline for at in due.values()):
             return None
-        return _change(reported, present, [key for key, at in due.items() if at <= now], wall, departures.removed)
+        ripe = [key for key, at in due.items() if at <= now]
+        return _change(reported, present, ripe, wall, departures.removed, {one.id for one in troubles.incidents})
 
     def _note(
         self, troubles: Troubles, present: dict[str, _Seen], reported: Reported, now: float, moved: frozenset[str]
@@ -160,10 +166,13 @@ class Damper:
         lasting = {_matter(seen.trouble) for seen in present.values()}
         # A reported outage does not end because somebody begins to work on it.
         lasting |= {_matter(_seen(one).trouble) for one in troubles.troubles if one.is_planned}
+        incidents = {incident.id for incident in troubles.incidents}
         for key, one in reported.open.items():
             is_hidden = (
                 one.kind not in (Kind.MACHINE_LOST, Kind.UNIT_UNPLACED) and one.machine in lost and key not in moved
             )
+            # The end of an outage is news. Other consequences end together with their incident.
+            is_hidden |= one.incident in incidents and one.kind not in OUTAGES
             is_known = one.kind not in NOUNS or troubles.is_complete(Kind(one.kind))
             if key not in self._last_seen or is_hidden or not is_known or _matter(one) in lasting:
                 self._last_seen[key] = now
@@ -175,12 +184,14 @@ def _related(present: dict[str, _Seen], due: dict[str, float], deadline: float) 
     ripe = [seen for key, seen in waiting.items() if due[key] <= deadline]
     owners = {seen.owner for seen in ripe}
     has_common_cause = any(seen.trouble.kind in _COMMON_CAUSES for seen in ripe)
+    incidents = {seen.incident for seen in ripe if seen.incident is not None}
     has_outage = any(seen.trouble.kind in OUTAGES for seen in ripe)
     return [
         key
         for key, seen in waiting.items()
         if (seen.trouble.kind in OUTAGES and (has_common_cause or seen.owner in owners))
         or (seen.trouble.kind in _COMMON_CAUSES and has_outage)
+        or seen.incident in incidents
     ]
 
 
@@ -192,6 +203,7 @@ def _matter(trouble: Open) -> tuple[str, str]:
 def _present(troubles: Troubles) -> dict[str, _Seen]:
     """By id.  A kind with too many to list counts as one trouble, since the listed ones are an arbitrary part."""
     present: dict[str, _Seen] = {}
+    incidents = by_consequence(troubles.incidents)
     for kind, (_, plural) in NOUNS.items():
         listed = [one for one in troubles.troubles if one.kind == kind and not one.is_planned]
         if listed and (more := troubles.omitted.get(Kind(kind), 0)):
@@ -201,8 +213,17 @@ def _present(troubles: Troubles) -> dict[str, _Seen]:
             entry = Entry(summary, f"they include {some}", details="argosy doctor")
             present[f"many/{kind}"] = _Seen(Open(kind, "", summary, count=count), entry)
         else:
-            present |= {one.id: _seen(one) for one in listed}
+            present |= {one.id: _below(incidents.get(one.id), one) for one in listed}
     return present
+
+
+def _below(incident: Incident | None, trouble: Trouble) -> _Seen:
+    seen = _seen(trouble)
+    if incident is None:
+        return seen
+    opened = replace(seen.trouble, incident=incident.id, incident_summary=one_line(incident.summary))
+    blocks_writes = trouble.kind is Kind.STORAGE and trouble.severity is Severity.CRITICAL
+    return seen._replace(trouble=opened, incident=incident, is_urgent=trouble.kind in OUTAGES or blocks_writes)
 
 
 def _seen(trouble: Trouble) -> _Seen:
@@ -224,24 +245,83 @@ def _seen(trouble: Trouble) -> _Seen:
 
 
 def _change(
-    reported: Reported, present: dict[str, _Seen], ripe: list[str], wall: float, removed: frozenset[str]
+    reported: Reported,
+    present: dict[str, _Seen],
+    ripe: list[str],
+    wall: float,
+    removed: frozenset[str],
+    incidents: Collection[str],
 ) -> Change:
     begun = {key: present[key] for key in ripe if key in present}
     ended = {key: _Seen(one, Entry(one.summary)) for key in ripe if (one := reported.open.get(key)) is not None}
     recent = {key: at for key, at in reported.ended.items() if abs(wall - at) < FLAP_S}
     for key in begun.keys() & recent.keys():
-        trouble, entry, _ = begun[key]
-        begun[key] = _Seen(replace(trouble, is_flapping=True), replace(entry, is_flapping=True))
+        seen = begun[key]
+        trouble = replace(seen.trouble, is_flapping=True)
+        begun[key] = seen._replace(trouble=trouble, entry=replace(seen.entry, is_flapping=True))
     recent = {key: at for key, at in recent.items() if key not in begun} | dict.fromkeys(ended, wall)
     matters = {_matter(seen.trouble) for seen in begun.values()}
     replaced = {key for key, one in reported.open.items() if key not in present and _matter(one) in matters}
     still = {key: one for key, one in reported.open.items() if key not in ended and key not in replaced}
-    number = reported.number + 1
     resolved = {key: seen for key, seen in ended.items() if key not in removed}
     machines = {ended[key].trouble.machine for key in ended.keys() & removed}
-    notice = Notice(number, wall, (*_groups(begun, False), *_groups(resolved, True), *_removals(machines)))
+    over = {seen.trouble.incident: seen.trouble.incident_summary for seen in resolved.values()}
+    over = {incident: summary for incident, summary in over.items() if incident and incident not in incidents}
+    groups = (
+        *_incident_groups(begun, {one.incident_summary for one in still.values()}),
+        *_groups({key: seen for key, seen in begun.items() if seen.incident is None}, False),
+        *(_end_of_incident(incident, summary, still.values()) for incident, summary in over.items()),
+        *_groups({key: seen for key, seen in resolved.items() if seen.trouble.incident not in over}, True),
+        *_removals(machines),
+    )
+    still |= {key: replace(one, incident="", incident_summary="") for key, one in still.items() if one.incident in over}
+    still |= {key: seen.trouble for key, seen in begun.items()}
+    number = reported.number + 1 if groups else reported.number
     newest = dict(sorted(recent.items(), key=lambda pair: pair[1])[-ENDED_MAX:])
-    return Change(notice, Reported(number, wall, still | {key: seen.trouble for key, seen in begun.items()}, newest))
+    return Change(Notice(number, wall, groups), Reported(number, wall if groups else reported.at, still, newest))
+
+
+def _incident_groups(begun: dict[str, _Seen], told: Collection[str]) -> list[Group]:
+    """Announce each incident with its consequences, unless its summary is ``told`` and none of them is urgent."""
+    incidents: dict[Incident, dict[str, _Seen]] = {}
+    for key, seen in begun.items():
+        if seen.incident is not None:
+            incidents.setdefault(seen.incident, {})[key] = seen
+    groups = []
+    for incident, members in incidents.items():
+        if one_line(incident.summary) in told and not any(seen.is_urgent for seen in members.values()):
+            continue
+        outages = {key: seen for key, seen in members.items() if seen.trouble.is_site}
+        groups += [replace(group, entries=()) for group in _groups(outages, False)]  # for the title
+        groups.append(Group(INCIDENT, False, 1, (_entry_of(incident, outages | members),), ()))
+    return groups
+
+
+def _entry_of(incident: Incident, members: dict[str, _Seen]) -> Entry:
+    consequences = [
+        f"{seen.entry.summary}: {seen.entry.reason}. {seen.entry.remedy}" if has_own_remedy(key) else seen.entry.summary
+        for key, seen in members.items()
+    ]
+    sites = dict.fromkeys(seen.trouble.name if seen.trouble.is_site else seen.entry.sites for seen in members.values())
+    return Entry(
+        summary=one_line(incident.summary),
+        reason=one_line(incident.reason),
+        remedy=one_line(f"{incident.remedy}: {incident.fix}"),
+        details=one_line(incident.details) or "argosy doctor",
+        is_flapping=all(seen.entry.is_flapping for seen in members.values()),
+        sites=one_line(", ".join(filter(None, sites))),
+        consequences=_first(consequences),
+    )
+
+
+def _end_of_incident(incident: str, summary: str, still: Iterable[Open]) -> Group:
+    remaining = [one.summary for one in still if one.incident == incident]
+    return Group(INCIDENT, True, 1, (Entry(summary, consequences=_first(remaining)),), ())
+
+
+def _first(consequences: list[str]) -> tuple[str, ...]:
+    more = len(consequences) - CONSEQUENCES_MAX
+    return (*map(one_line, consequences[:CONSEQUENCES_MAX]), *([f"{more} more problems"] if more > 0 else []))
 
 
 def _removals(machines: set[str]) -> list[Group]:

@@ -25,6 +25,8 @@ UPDATE_STOPPED = "update-stopped"
 _NEWS = {UPDATE_LIVE: ("updated", "updates"), UPDATE_STOPPED: ("stopped update of", "stopped updates")}
 #: The group of the routes that are down.  It comes first, so that even a message that is cut names the sites.
 SITE_DOWN = "site-down"
+#: The group of one common cause, whose entry lists the troubles that follow from it.
+INCIDENT = "incident"
 _HEADINGS = NOUNS | _NEWS | {SITE_DOWN: ("outage of", "sites down")}
 #: The most characters of a title, and of one text in a notice.
 TITLE_CHARS_MAX = 140
@@ -85,7 +87,9 @@ def _heading(group: Group, cluster: str) -> str:
     if group.is_removed:
         one = "removed machine"
         several = "removed machines"
-    if group.count != 1 or not group.names:
+    if group.kind == INCIDENT:
+        text = " ".join(_NOT_IN_TITLE.sub("?", word.rstrip(",")) for word in group.entries[0].summary.split())
+    elif group.count != 1 or not group.names:
         text = f"{group.count} {several}"
     else:
         text = f"{one} {_CLUSTER if group.names[0] == cluster else _NOT_IN_TITLE.sub('?', group.names[0])}"
@@ -105,9 +109,11 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
             # The first command only shows something.  A reason or a remedy may name one that replaces data.
             labelled = {"Sites": entry.sites, "Details": entry.details, "Reason": entry.reason, "Remedy": entry.remedy}
             yield from (f"{label}: {text}" for label, text in labelled.items() if text)
+            yield from (f"{'Remains' if group.has_ended else 'Consequence'}: {text}" for text in entry.consequences)
             if entry.is_flapping:
                 yield "This problem has recurred, so it is reported as resolved only after 15 minutes without it."
-        if others := [_CLUSTER if name == cluster else name for name in group.names[len(group.entries) :]]:
+        others = [_CLUSTER if name == cluster else name for name in group.names[len(group.entries) :]]
+        if others and group.entries:
             unnamed = group.count - len(group.names)
             yield ""
             yield f"Likewise: {', '.join(others)}" + (f", and {unnamed} more" if unnamed else "")

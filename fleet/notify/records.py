@@ -53,6 +53,7 @@ class Entry(Record, frozen=True, omit_defaults=True):
     details: str = ""
     is_flapping: bool = False
     sites: str = ""
+    consequences: tuple[str, ...] = ()  # of an incident; at its end, those that remain
 
 
 class Group(Record, frozen=True):
@@ -85,6 +86,9 @@ class Open(Record, frozen=True, omit_defaults=True):
     is_flapping: bool = False
     unit: str = ""  # of a failed backup; hosts before 0.6.0 drop it
     is_site: bool = False  # a route that is down
+    #: The id and the summary of the incident below which it was reported.  Leaders before 0.9.0 drop them.
+    incident: str = ""
+    incident_summary: str = ""
 
 
 class Reported(Record, frozen=True, omit_defaults=True):

@@ -20,6 +20,8 @@ WORK_S = 900.0
 NOTIFIED_S = WORK_S + 180.0
 #: Seconds for which the storage may lack a drained machine's copies, and for which it may then repair them.
 DEGRADED_S = 3600.0
+#: Seconds for which writes may wait while the storage regroups, because a member leaves or returns as planned.
+REGROUP_S = 60.0
 #: Seconds for which a drained machine may be off. No excuse is longer.
 SERVICE_S = 86_400.0
 

@@ -15,9 +15,10 @@ from ..apps import maintenance
 from ..apps.records import AppRecord, Change, Contents, Phase, Stage
 from ..ingress.claims import family
 from ..records import Orders, RolloutPhase, RolloutRecord
+from ..storage.daemons import STORAGE_UNITS
 from ..storage.status import Health, StorageStatus
 from ..updates import rounds
-from .excuses import DEGRADED_S, MOVE_S, SERVICE_S, WORK_S, Excuse, excused
+from .excuses import DEGRADED_S, MOVE_S, REGROUP_S, SERVICE_S, WORK_S, Excuse, excused
 from .held_applications import is_held
 from .trouble import Kind, Subject, Trouble, id_of
 
@@ -73,6 +74,10 @@ class Work:
     volumes: Mapping[str, Sequence[Excuse]] = field(default_factory=dict)
     #: When the round of reboots began, or last finished a turn.
     round_since: float = 0.0
+    #: Since when the storage has accepted no writes.
+    blocked_since: float | None = None
+    #: The names of the storage's new members. They have no copies yet, and so none that could be missing.
+    joining_members: Collection[str] = ()
 
 
 def marked(troubles: Sequence[Trouble], work: Work) -> list[Trouble]:
@@ -128,6 +133,11 @@ class _Judge:
             yield from self._of_absence(trouble.name, SERVICE_S, WORK_S)
         elif trouble.id == id_of(Kind.STORAGE, "copies"):
             yield from self._of_missing_copies()
+        elif trouble.id == id_of(Kind.STORAGE, "writes"):
+            yield from self._of_blocked_writes()
+        elif trouble.kind in _CRASHES and trouble.unit in STORAGE_UNITS and trouble.count == 1:
+            # If the daemon does not recover, the round halts, and that alert names the update.
+            yield from self._of_turn(trouble.machine)
         elif is_held(trouble):
             yield Excuse(trouble.since or 0.0, WORK_S)
         elif trouble.kind in OUTAGES:
@@ -154,18 +164,33 @@ class _Judge:
             yield Excuse(orders.drain.since, by_hand_s)
         elif orders.drain is not None:  # The updater stops the last units at the deadline.
             yield Excuse(orders.drain.deadline, by_updater_s)
-        turn = orders.turn
+        yield from self._of_turn(machine)
+
+    def _of_turn(self, machine: str) -> Iterator[Excuse]:
+        turn = self._away.get(machine, Orders()).turn
         if turn is not None and turn.deadline and not turn.is_over:
             limit_s = rounds.RETURN_S if turn.boot_id else rounds.INSTALL_S
             yield Excuse(turn.deadline - limit_s, limit_s)
+
+    def _of_blocked_writes(self) -> Iterator[Excuse]:
+        """Yield a short excuse if members are away as planned, and nothing is wrong with any other."""
+        work = self._work
+        members = work.storage.members
+        away = {member.name for member in members if self._is_excused(member.name)}
+        ailing = {member.name for member in members if member.problem}
+        if work.blocked_since is not None and away and ailing <= away:
+            yield Excuse(work.blocked_since, REGROUP_S)
+
+    def _is_excused(self, member: str) -> bool:
+        return any(self._work.now < excuse.until for excuse in self._of_absence(member, DEGRADED_S, DEGRADED_S))
 
     def _of_missing_copies(self) -> Iterator[Excuse]:
         work = self._work
         members = work.storage.members
         absences = {member.name: list(self._of_absence(member.name, DEGRADED_S, DEGRADED_S)) for member in members}
-        down = [member.name for member in members if not member.is_up]
+        down = [member.name for member in members if not member.is_up and member.name not in work.joining_members]
         if down:
-            if all(any(work.now < excuse.until for excuse in absences[name]) for name in down):
+            if all(map(self._is_excused, down)):
                 yield from absences[down[0]]
             return
         # A member that has returned is catching up.

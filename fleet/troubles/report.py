@@ -13,7 +13,7 @@ from ._acceptance import covers
 from .costs import Cost, cost_of
 from .kinds import KINDS
 from .kinds import Check as Check  # noqa: PLC0414 - it is part of this module's interface
-from .trouble import TEXT_CHARS_MAX, Severity, Trouble, Troubles
+from .trouble import TEXT_CHARS_MAX, Incident, Severity, Trouble, Troubles, by_consequence
 
 #: Problems that a report has of one check, beside the troubles; and the names in one sentence.
 PROBLEMS_MAX = 100
@@ -101,6 +101,7 @@ class Report(Struct, frozen=True):
     missing: list[Problem] = []  # precautions for production, whose lack is no problem
     order: list[str] = []  # the ids in ``problems`` and ``missing``, the most costly first
     accepted: list[Problem] = []  # advice that an administrator has accepted, which the other fields leave out
+    incidents: list[Incident] = []  # the common causes of some of the problems
 
     @property
     def findings(self) -> list[Problem]:
@@ -127,6 +128,7 @@ class Findings:
         self._notes: dict[Check, list[str]] = {}
         self._not_enabled: list[str] = []
         self._missing: dict[str, Problem] = {}
+        self._incidents: list[Incident] = []
         self._accepted: list[Problem] = []
 
     def __contains__(self, finding_id: object) -> bool:
@@ -183,6 +185,7 @@ class Findings:
     def add_troubles(self, troubles: Troubles) -> None:
         """Add the current troubles."""
         self.add(map(as_problem, troubles.troubles))
+        self._incidents += troubles.incidents
         for kind, reason in troubles.unchecked.items():
             self.skip(CHECK_OF[kind], reason)
         for kind, count in troubles.omitted.items():
@@ -193,6 +196,7 @@ class Findings:
         self.add(report.problems)
         self.miss(report.missing)
         self._accepted += report.accepted
+        self._incidents += report.incidents
         self._notes |= report.notes
         self._not_enabled += report.not_enabled
         self._gaps |= dict.fromkeys(report.unchecked)
@@ -218,6 +222,7 @@ class Findings:
             notes=notes,
             not_enabled=self._not_enabled,
             missing=missing,
+            incidents=self._incidents,
             order=[finding.id for alike in by_fix(sorted(problems + missing, key=_rank)) for finding in alike],
             accepted=[finding for finding in self._accepted if finding.check in order],
         )
@@ -228,6 +233,16 @@ def _rank(finding: Problem) -> tuple[Cost, str]:
     cost = finding.cost
     is_of_one_service = cost is Cost.UNGUARDED_SERVICE and not finding.shared_by
     return cost, finding.app if is_of_one_service else ""
+
+
+def by_incident(report: Report) -> dict[Incident, list[Problem]]:
+    """Return the failures that each incident explains, leaving out the incidents that have none."""
+    causes = by_consequence(report.incidents)
+    groups: dict[Incident, list[Problem]] = {}
+    for finding in report.findings:
+        if finding.id in causes and not finding.is_advice:
+            groups.setdefault(causes[finding.id], []).append(finding)
+    return groups
 
 
 def by_fix(findings: Iterable[Problem]) -> list[list[Problem]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Sequence
 from enum import StrEnum
 
 from msgspec import Struct
@@ -87,6 +88,18 @@ class Trouble(Struct, frozen=True, kw_only=True):
     excused_until: float | None = None  # when planned work stops explaining it; see ``excuses.py``
 
 
+class Incident(Struct, frozen=True, kw_only=True):
+    """The common cause of several problems, which are shown below it.  The texts are as in :class:`Trouble`."""
+
+    id: str
+    summary: str
+    reason: str
+    remedy: str
+    fix: str
+    details: str = ""
+    consequences: tuple[str, ...] = ()  # the ids of the troubles and findings that it explains, if they occur
+
+
 class Troubles(Struct, frozen=True):
     """The current troubles, the critical ones first."""
 
@@ -95,10 +108,16 @@ class Troubles(Struct, frozen=True):
     omitted: dict[Kind, int] = {}
     #: by kind: why the list may be wrong or incomplete
     unchecked: dict[Kind, str] = {}
+    incidents: list[Incident] = []
 
     def is_complete(self, kind: Kind) -> bool:
         """Whether a trouble of this kind that is not listed has ended."""
         return kind not in self.omitted and kind not in self.unchecked
+
+
+def by_consequence(incidents: Sequence[Incident]) -> dict[str, Incident]:
+    """Return the first incident that explains each id."""
+    return {consequence: incident for incident in reversed(incidents) for consequence in incident.consequences}
 
 
 def id_of(kind: Kind, *names: str) -> str:

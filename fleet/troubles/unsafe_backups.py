@@ -109,9 +109,7 @@ def _of_last_run(unit: str, which: str, states: Iterable[StateRecord]) -> Proble
 def about_forgotten_run(unit: str, ended: float) -> str:
     """Describe a successful backup whose machine no longer knows whether it was of one instant."""
     moment = datetime.fromtimestamp(ended, UTC)
-    return (
-        f"{unit} succeeded on {moment:%Y-%m-%d at %H:%M} UTC; only the list of backups still shows whether it was safe"
-    )
+    return f"{unit} succeeded on {moment:%Y-%m-%d at %H:%M} UTC; 'argosy volume backups' shows whether it was safe"
 
 
 def is_current(content: str) -> bool:

@@ -38,7 +38,7 @@ class Leader:
             self.now += 2
             if change := self.damper.observe(Troubles(list(troubles), **more), self.reported, self.now, self.now):
                 self.reported = Reported.load(change.reported.dump())
-                self.notices.append(Notice.load(change.notice.dump()))
+                self.notices += [Notice.load(change.notice.dump())] if change.notice.groups else []
         return [compose([one], MAIL, "c1")[0].title.removeprefix("Argosy: ") for one in self.notices[before:]]
 
 

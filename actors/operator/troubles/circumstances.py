@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from fleet.apps.records import APPS, AppRecord
 from fleet.ingress.claims import claims_of
 from fleet.records import ROLLOUTS, RolloutRecord
+from fleet.storage.cluster import CLUSTER, Phase
 from fleet.storage.status import STATUS
 from fleet.troubles import ingress, planned
 from fleet.troubles.report import NAMES_MAX
@@ -17,10 +18,11 @@ from fleet.updates.rounds import ROUND
 
 from ...leader.reboots import round_of
 from ...pace import Pace
-from ...storage.access import status_of
+from ...storage.access import cluster_of, status_of
 from ..call import Call
 from ..commands.app.app_records import contents, unit_states
 from ..fleet_mirror import FleetMirror
+from ._blocked_writes import BlockedWrites
 from .displacements import Origins, volume_excuses
 from .examiner import Examiner
 from .held_applications import newest_contents
@@ -32,9 +34,10 @@ _SERVERS_MAX = 50
 
 async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trouble]) -> list[Trouble]:
     """Return the troubles with ``is_planned`` and ``sites``, and those of routes with their causes."""
+    fleet = call.fleet
+    blocked_since = fleet.index(BlockedWrites).since()
     if not troubles:
         return []
-    fleet = call.fleet
     pace = Pace(call.actor)
     machines, returned = await fleet.index(ServicedMachines).find(pace)
     origins = Origins(fleet, pace)
@@ -46,7 +49,7 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
         if (record := fleet.find(AppRecord, APPS, name)) is None:
             continue
         newest = newest_contents(fleet, name, record)
-        pending = _pending_units(fleet, name, record) if machines or returned else []
+        pending = pending_units(fleet, name, record) if machines or returned else []
         applications[name] = planned.Application(record, newest, bool(pending), _rollouts(fleet, record))
         origins_by_app[name] = await origins.of(pending)
         units = [unit for part in newest.parts.values() for unit in part.units]
@@ -75,6 +78,8 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
         origins=origins_by_trouble,
         volumes=volume_excuses(fleet, troubles),
         round_since=reboots.since,
+        blocked_since=blocked_since,
+        joining_members=_joining_members(fleet),
     )
     found = planned.marked(troubles, work)
     return [
@@ -83,11 +88,17 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
     ]
 
 
+def _joining_members(fleet: FleetMirror) -> list[str]:
+    storage = cluster_of(fleet.items(CLUSTER).get(CLUSTER))
+    members = storage.members if storage is not None else ()
+    return [member.name for member in members if member.phase is Phase.CREATING]
+
+
 def _may_affect_sites(trouble: Trouble) -> bool:
     return trouble.subject is not Subject.ROUTE and trouble.kind in (*planned.OUTAGES, Kind.RELEASE_FAILED)
 
 
-def _pending_units(fleet: FleetMirror, name: str, record: AppRecord) -> list[str]:
+def pending_units(fleet: FleetMirror, name: str, record: AppRecord) -> list[str]:
     """Return the units of an application's services that are waiting or starting, and have not failed."""
     services = (unit for unit, part in contents(fleet, name, record.current).parts.items() if not part.is_job)
     seen = unit_states(fleet).seen(name, services).values()

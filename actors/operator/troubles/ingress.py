@@ -21,7 +21,7 @@ from fleet.ingress.certificates import Source
 from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING, RouteRecord
 from fleet.ingress.server_errors import Answers, has_only_errors
 from fleet.ingress.servers import target
-from fleet.records import endpoints_prefix, key_of, name_in
+from fleet.records import ALIVE, endpoints_prefix, key_of, name_in
 from fleet.troubles import ingress
 from fleet.troubles.steering import of_steering
 from fleet.troubles.trouble import Subject, Trouble
@@ -78,12 +78,15 @@ class IngressTroubles:
         self._found: list[Trouble] = []
         self._valid_until = -math.inf
         self._recount_at = -math.inf
+        self._machines = 0  # that had a lease when the last search began
 
     async def find(self, call: Call, examiner: Examiner, is_complete: bool) -> list[Trouble]:
         """The troubles; none while the ingress is disabled.  ``is_complete``: the examiner has seen all units."""
         began = call.actor.now()
-        if began < self._valid_until:
+        machines = len(call.fleet.items(ALIVE))
+        if began < self._valid_until and machines >= self._machines:  # The alert about a loss must name its outages.
             return self._found
+        self._machines = machines
         is_enabled = await call.read(lambda store: CONFIG in store.live, linearizable=False)
         found = []
         if is_enabled:

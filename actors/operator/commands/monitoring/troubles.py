@@ -16,7 +16,7 @@ from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
 from fleet.troubles import machines, reclaimed, storage, units
 from fleet.troubles.held_applications import is_held
-from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
+from fleet.troubles.trouble import TEXT_CHARS_MAX, Incident, Kind, Trouble, Troubles, urgency
 from fleet.unitfile import parser
 from fleet.volumes.kept import RECLAIMED, Reclaimed
 from kernel.errors import ArgosyError, BadRequest
@@ -30,6 +30,7 @@ from ....storage.access import status_of
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import conditions
+from ...troubles._incidents import find_incidents
 from ...troubles.circumstances import with_circumstances
 from ...troubles.crowding import low_memory
 from ...troubles.equipment import uses_docker
@@ -114,6 +115,7 @@ class _Survey:
         self._limit = limit
         self._index = call.fleet.index(TroubleIndex)
         self._found: list[Trouble] = []
+        self._incidents: list[Incident] = []
         self._omitted = Counter[Kind]()
         self._unchecked: dict[Kind, str] = {}
 
@@ -170,6 +172,7 @@ class _Survey:
         if Kind.HEARTBEAT in self._kinds:
             await self._check_heartbeat()
         self._found = await with_circumstances(call, self._index.examiner, self._found)
+        self._incidents = await find_incidents(call, self._found)
 
     async def _read_index(self, status: ReplicaStatus) -> None:
         call = self._call
@@ -274,4 +277,4 @@ class _Survey:
                 summary = trouble.summary[:TEXT_CHARS_MAX]
                 reason = trouble.reason[:TEXT_CHARS_MAX]
                 listed.append(replace(trouble, summary=summary, reason=reason))
-        return Troubles(listed, dict(+omitted), self._unchecked)
+        return Troubles(listed, dict(+omitted), self._unchecked, self._incidents)
