@@ -32,6 +32,7 @@ from kernel.errors import ArgosyError
 
 from ....pace import Pace
 from ....storage.access import cluster_of
+from ... import _accepted_advice
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of
@@ -144,6 +145,7 @@ async def check_application(call: Call, name: str, obstacles: Sequence[Obstacle]
 
 async def _report(call: Call, findings: Findings) -> Report:
     await call.actor.sleep(0)
+    findings.accept(await _accepted_advice.in_effect(call))
     report = findings.report(call.host.cluster)
     completed = {}
     pace = Pace(call.actor)
