@@ -9,8 +9,10 @@ from pathlib import Path
 import click
 import msgspec
 
+from actors.operator.verbs import trouble as trouble_verbs
 from fleet.troubles._incidents import has_own_remedy
-from fleet.troubles.report import Check, Outcome, Problem, Report, by_fix, by_incident
+from fleet.troubles.costs import ONE_SERVER
+from fleet.troubles.report import Check, Outcome, Problem, Report, by_fix, by_incident, some
 from fleet.troubles.trouble import Incident, Severity
 
 from ..doctor import local
@@ -18,6 +20,7 @@ from ..doctor.destinations import with_destinations
 from ..doctor.examination import UNREACHABLE as NO_HOST
 from ..doctor.examination import Examination
 from ..output import screen
+from ..output.show import Answer
 from ..output.terminal import visible_line
 from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, default_context, die, print_json
 from .options import as_json_option, pass_session
@@ -33,15 +36,29 @@ _STYLES = {Severity.CRITICAL: "bold red", Severity.WARNING: "bold yellow"}
     metavar="CHECK",
     help=f"Skip a check; repeatable. One of {', '.join(Check)}.",
 )
+@click.option(
+    "--accept",
+    multiple=True,
+    metavar="ID",
+    help=f"Accept a piece of advice for good, instead of checking; repeatable. The ID {ONE_SERVER} stands for all "
+    "advice that needs more servers.",
+)
+@click.option("--no-accept", multiple=True, metavar="ID", help="Undo --accept; repeatable.")
 @as_json_option
 @pass_session
-def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None:
+def doctor(
+    session: ClientSession,
+    skip: tuple[str, ...],
+    as_json: bool,
+    accept: tuple[str, ...] = (),
+    no_accept: tuple[str, ...] = (),
+) -> None:
     """Check the cluster, and print each problem with its fix.
 
     It also lists what is missing for production, the most costly first. Run the suggested commands, in which words in
     capitals are placeholders, and repeat until nothing is left.
 
-    This command changes nothing, and needs no quorum. Before it suggests a health check, it tries that in the service's
+    The checks change nothing, and need no quorum. Before it suggests a health check, it tries that in the service's
     container. It exits with 1 if there is a problem, and with 3 if no host responds.
     """
     if session.is_http:
@@ -50,6 +67,10 @@ def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None
             "(port 7001 by default)",
             USAGE,
         )
+    if accept or no_accept:
+        ids = session.fetch(trouble_verbs.ACCEPT.query(accept, no_accept))
+        Answer(ids, visible_line(f"accepted advice: {', '.join(ids) or 'none'}")).print(as_json)
+        return
     report = Examination(session, [check for check in Check if check not in skip]).run()
     if any(problem.app for problem in report.findings) and not _is_emergency(report):
         from ..doctor.edits import with_edits  # The parser of unit files is slow to import.
@@ -96,6 +117,10 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
             names += report.not_enabled
         if names:
             yield f"{label}: {', '.join(names)}", style
+    if report.accepted:
+        yield f"accepted: {some(finding.id for finding in report.accepted)}", "dim"
+    if any(finding.is_advice for finding in report.findings):
+        yield f"To live with a risk, accept its id with --accept. If one server is enough, accept {ONE_SERVER}.", "dim"
     count = len(report.problems) - len(explained) + len(incidents)
     noun = "problem" if count == 1 else "problems"
     found = f"{count or 'no'} {noun}"
@@ -133,6 +158,8 @@ def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:
         for problem in problems:
             yield f"{problem.label}: {problem.summary}", _STYLES[problem.severity]
         yield f"  {reason}", ""
+    if ids := [one.id for one in alike if one.is_advice]:
+        yield f"  id: {', '.join(ids)}", "dim"
     if problem.details:
         yield f"  see: {problem.details}", "dim"
     if problem.edit:

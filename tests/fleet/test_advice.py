@@ -17,6 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 #: By the expression that a ``Problem`` is given as its id, the rows that it stands for.
 INDIRECT = {
     "UNREACHABLE": {"unreachable"},
+    "network_finding_id(machine, peer, row['step'])": {"private-network"},
     "stem if counts[stem] == 1 else f'{stem}/{counts[stem]}'": {OBSTACLE},
     "ident": {"versions", "systems", "reboot-required", "updates-uncoordinated", "distributions"},
 }

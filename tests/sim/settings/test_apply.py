@@ -25,6 +25,8 @@ BACKUP = "applications: {shop: {backup: {repository: /backups, %s}}}\n"
 COMMANDS = f"""
 cluster voters 3
 cluster stall-grace 0
+cluster name production
+doctor --accept no-heartbeat --accept no-backup/shop.data
 cluster metrics on --port 9800 --allow 192.0.2.7
 cluster history --revisions 20000 --age 7200
 lock set-max 2
@@ -58,6 +60,8 @@ def test_a_new_cluster_gets_the_settings_that_were_typed_into_the_old_one(tmp_pa
         text, settings = old.export(), old.exported()
         assert "nothing to change" in old.apply(text)
     assert "s3cret" not in text and "127.0.0.1" not in text
+    assert settings["cluster"]["name"] == "production"
+    assert settings["cluster"]["accepted-advice"] == ["no-backup/shop.data", "no-heartbeat"]
     assert settings["machines"] == {"m2": {"metadata": {"zone": "no"}}}
     assert settings["notifications"] == {"ops": {"url-secret": "notify-ops"}}
     assert (settings["backup"]["every"], settings["backup"]["keep-weekly"]) == ("hourly", 8)
