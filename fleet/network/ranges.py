@@ -14,11 +14,12 @@ from .records import Mode, NetworkConfig
 
 #: The prefix length of a machine's subnet.
 SUBNET_PREFIX = 24
-#: Ranges for containers and services; a new cluster takes the first pair that is free.  Each has 8,192 subnets.
+#: Ranges for containers and services; a new cluster takes the first pair that is free.  The first two have 8,192
+#: subnets each, and the last has 256.  100.64.0.0/10 would have room for more, but Tailscale drops packets from there.
 DEFAULT_RANGES = (
     ("10.128.0.0/11", "10.160.0.0/16"),
     ("10.32.0.0/11", "10.31.0.0/16"),
-    ("100.96.0.0/11", "100.95.0.0/16"),
+    ("198.18.0.0/16", "198.19.0.0/16"),
 )
 #: The limits of ``NetworkConfig.mtu``.
 MTU_MIN = 576

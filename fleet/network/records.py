@@ -51,6 +51,8 @@ class PeerRecord(Record, frozen=True):
     applied: NetworkConfig | None = None  # the configuration that it has set up last
     driver: str = ""  # what carries its packets: kernel or wireguard-go
     mtu: int = 0
+    has_only_ipv6: bool = False  # it has a default route for IPv6, and none for IPv4
+    has_tailscale: bool = False
 
 
 class SubnetRecord(Record, frozen=True):

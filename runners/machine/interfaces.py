@@ -22,6 +22,10 @@ _ADDRESSES_MAX = 200
 _ENGINE_BRIDGE = re.compile(r"br-[0-9a-f]{12}")
 #: A row for each IPv6 address: the address, index of the interface, prefix length, scope, flags, and interface.
 _IPV6_ADDRESSES = Path("/proc/net/if_inet6")
+#: In ``route``, columns 3 and 7 have a route's flags and mask; in ``ipv6_route``, 1 and 8 its prefix length and flags.
+_ROUTING_TABLES = Path("/proc/net")
+#: The flag of a route that leads nowhere (RTF_REJECT in linux/route.h).
+_REJECTS = 0x0200
 #: Flags of addresses that do not last: temporary, duplicate, deprecated (linux/if_addr.h).
 _TRANSIENT = 0x01 | 0x08 | 0x20
 #: Free ports that may all turn out to be reserved, before the search for one is given up.
@@ -57,6 +61,22 @@ def bindable_addresses() -> tuple[str, ...] | None:
     everything: list[tuple[str, IPv4Address | IPv6Address]] = [*ipv4, *_ipv6_addresses()]
     found = {str(address) for name, address in everything if not (address.is_loopback or _ENGINE_BRIDGE.match(name))}
     return tuple(sorted(found)) if size < len(buffer) and len(found) <= _ADDRESSES_MAX else None
+
+
+def has_tailscale() -> bool:
+    """Whether Tailscale has an interface here."""
+    return any(name.startswith("tailscale") for _, name in socket.if_nameindex())
+
+
+def has_only_ipv6(tables: Path = _ROUTING_TABLES) -> bool:
+    """Whether there is a default route for IPv6, and none for IPv4.  VPN clients split theirs into two halves."""
+    try:
+        ipv4 = [line.split() for line in (tables / "route").read_text().splitlines()[1:]]
+        ipv6 = [line.split() for line in (tables / "ipv6_route").read_text().splitlines()]
+    except OSError:
+        return False
+    has_ipv4 = any(int(row[7], 16).bit_count() <= 1 and not int(row[3], 16) & _REJECTS for row in ipv4)
+    return not has_ipv4 and any(int(row[1], 16) <= 1 and not int(row[8], 16) & _REJECTS for row in ipv6)
 
 
 def _ipv6_address(name: str) -> str:

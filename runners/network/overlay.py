@@ -27,6 +27,7 @@ from fleet.network.records import BRIDGE, Mode, NetworkConfig, PeerRecord
 from kernel.atomic_file import write_atomically
 
 from ..containers.engine import EngineUnavailable
+from ..machine.interfaces import has_only_ipv6, has_tailscale
 from . import firewall
 from .check import PathCheck, send_ping
 from .engine_network import EngineNetwork
@@ -104,7 +105,8 @@ class HostOverlay(Overlay):
 
     def identity(self) -> PeerRecord:
         self._plan_file.parent.mkdir(mode=0o700, exist_ok=True)
-        return PeerRecord(self._public_address, self._wireguard.keys()[1])
+        key = self._wireguard.keys()[1]
+        return PeerRecord(self._public_address, key, has_only_ipv6=has_only_ipv6(), has_tailscale=has_tailscale())
 
     def survey(self, config: NetworkConfig) -> Survey:
         is_encrypted = config.mode is Mode.WIREGUARD

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -11,7 +12,7 @@ import pytest
 
 from fleet.records.machines import Devices
 from runners.containers.devices import DeviceSurvey
-from runners.machine.interfaces import address_of_interface, bindable_addresses
+from runners.machine.interfaces import address_of_interface, bindable_addresses, has_only_ipv6
 
 
 @pytest.fixture(autouse=True)
@@ -46,3 +47,21 @@ def test_the_reported_addresses_can_be_bound_and_include_that_of_each_interface(
     for address in (address for address in addresses if ":" not in address):
         with socket.socket(type=socket.SOCK_DGRAM) as probe:
             probe.bind((address, 0))
+
+
+@pytest.mark.parametrize(
+    ("ipv4", "ipv6", "expected"),
+    [
+        ("default", "default", False),
+        ("0.0.0.0/1", "default", False),
+        ("10.0.0.0/8", "default", True),
+        ("unreachable default", "default", True),
+        ("10.0.0.0/8", "fd00:1::/64", False),
+    ],
+)
+def test_a_machine_with_only_ipv6_is_told_by_its_routes(tmp_path: Path, ipv4: str, ipv6: str, expected: bool) -> None:
+    device = "" if ipv4.startswith("unreachable") else "dev eth0"
+    script = f"""ip link add eth0 type veth peer eth1 && ip link set eth0 up && ip link set eth1 up &&
+    ip route add {ipv4} {device} && ip -6 route add {ipv6} dev eth0 && cp /proc/net/route /proc/net/ipv6_route ."""
+    subprocess.run(["unshare", "--map-root-user", "--net", "sh", "-c", script], cwd=tmp_path, check=True)
+    assert has_only_ipv6(tmp_path) == expected

@@ -17,7 +17,7 @@ from fleet.volumes import partitions
 
 from ....pace import Pace
 from ...call import Call
-from ...troubles import shared_names, tunnels
+from ...troubles import _other_networks, shared_names, tunnels
 from ...verbs.app import AppPlan, ServiceChange
 from ...verbs.rows import PlanRow
 from ..app.app_maintenance import about_routes
@@ -74,6 +74,7 @@ async def plan_of(
         if not is_rollback
     ]
     warnings += evictions
+    warnings += await _other_networks.warnings(call, files.services.values())
     warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]

@@ -38,6 +38,7 @@ from ...call import Call
 from ...conditions import reach_of
 from ...fleet_view import LARGE_UNITS
 from ...troubles import (
+    _other_networks,
     distances,
     equipment,
     failover,
@@ -90,6 +91,8 @@ async def check(call: Call, _: Arguments) -> Report:
     voters = voters_of(status, network.silent())
     if status.leader and Kind.MACHINE_LOST not in troubles.unchecked:  # a cause, so it is listed before its effects
         findings.add((await losses.lost_images(call))[:PROBLEMS_MAX])
+    if status.leader:  # This is a cause too.
+        await _other_networks.check(call, findings, troubles)
     findings.add_troubles(_with_voters(troubles, voters))
     if status.leader or voters.silent or voters.unable:
         findings.made(Check.QUORUM, await _of_quorum(call, voters))
