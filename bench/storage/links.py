@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from tests.real.sites.database import Client, DatabaseSites
 from tests.real.storage.probes import broken
-from tests.real.storage.site import await_storage
+from tests.real.storage.site import await_end_of_detour, await_storage
 
 from ..lab import Lab
 from ..table import Row
@@ -63,6 +63,7 @@ def _cut(lab: Lab, cluster: DatabaseSites, client: Client, ends: tuple[int, int]
         cluster.network.cut_pair(*names)
         time.sleep(lab.effort.cut_s)
         cluster.network.heal_pair(*names)
+    await_end_of_detour(cluster, ends[0])
     cluster.await_settled()
     pause_s = client.longest_pause(began)
     restarts = len({write.server for write in client.writes[first:]}) - 1

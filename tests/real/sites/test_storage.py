@@ -11,7 +11,7 @@ import pytest
 from fleet.storage.spread import REVERT
 
 from ...waiting import wait_until
-from ..storage.site import await_storage, ceph, ceph_config, missing
+from ..storage.site import await_end_of_detour, await_storage, ceph, ceph_config, missing
 from . import move
 from .database import Client, DatabaseSites, started
 
@@ -101,11 +101,10 @@ def test_a_broken_link_costs_neither_a_copy_nor_a_monitor(tmp_path: Path) -> Non
             assert f"h{home}: its link to h{other} is broken" in await_storage(cluster, "degraded")["reason"]
 
             cluster.network.heal_pair(f"h{home}", f"h{other}")
+            await_end_of_detour(cluster, third)
             cluster.await_settled()
             client.await_commit()
             assert not client.lost()
-        for disk in ceph(cluster, home, "osd", "dump")["osds"]:
-            assert disk["primary_affinity"] == 1 and "nodown" not in disk["state"]
 
 
 def test_a_live_cluster_moves_from_private_addresses_to_a_distant_provider(tmp_path: Path) -> None:

@@ -48,6 +48,16 @@ def ceph(site: Site, number: int, *words: str) -> Any:
     )
 
 
+def await_end_of_detour(site: Site, number: int) -> None:
+    """Wait until all OSDs may be primaries again, which is some seconds after the status stops naming the link."""
+
+    def has_ended() -> bool:
+        disks = ceph(site, number, "osd", "dump")["osds"]
+        return all(disk["primary_affinity"] == 1 and "nodown" not in disk["state"] for disk in disks)
+
+    wait_until("the end of the detour", has_ended, look_s=3)
+
+
 def load_images(site: Site, *images: stock_images.Image) -> None:
     """Give images to all machines at once."""
     with ThreadPoolExecutor() as threads:
