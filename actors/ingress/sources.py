@@ -19,6 +19,7 @@ from kernel.actor import Timer
 from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
 from ..stored_geography import GeographyMirror
+from ._login_servers import LoginServers
 from .certificate_mirror import CertificateMirror
 from .lost_instances import LostInstances
 from .password_mirror import PasswordMirror
@@ -52,6 +53,7 @@ class Sources:
         self._owner = owner
         self._on_change = on_change
         self._settings = RouteSettings()
+        self._logins = LoginServers(table)
         self._layout: Layout | None = None
         self._pems: Mapping[str, bytes] | None = None
         self._is_outdated = True  # the two above
@@ -125,6 +127,7 @@ class Sources:
             paused=self._pauses.routes(),
             signaled=frozenset(signaled),
             exempt=self._pauses.exempt(),
+            logins=self._logins.servers(),
         )
 
     def awaited_pauses(self) -> list[Order]:
@@ -140,6 +143,7 @@ class Sources:
         bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
         pems = {host: bundle.pem for host, bundle in bundles.items()}
         layout = self._settings.layout(self._certificates.thumbprint, front, self._passwords.users)
+        self._logins.follow(layout, self._endpoints.items)
         self._closed = {name: frozenset() for name, secret in secrets.items() if secret not in layout.users}
         self._pems = self._pems if pems == self._pems else pems
         self._layout = self._layout if layout == self._layout else layout
@@ -175,6 +179,7 @@ class Sources:
         self._settings.set_route(name, self.table.routes.get(name))
 
     def _on_endpoints(self, items: dict[bytes, Item]) -> None:
+        self._logins.read_all(items)
         for key in {*self.table.endpoint_keys(), *items}:
             before = self.table.endpoint(key)
             after = routed_endpoint(items.get(key))
@@ -187,6 +192,8 @@ class Sources:
     def _on_endpoint(self, key: bytes, item: Item | None, _: Item | None) -> None:
         before = self.table.endpoint(key)
         after = routed_endpoint(item)
+        if self._logins.set_endpoint(key, item):
+            self._on_change()
         if self.table.set_endpoint(key, after):
             self._handovers.note(key, before, after, self._owner.now())
             self._lost.note(before, after)

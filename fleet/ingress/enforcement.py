@@ -25,6 +25,8 @@ def markers(layout: Layout) -> dict[str, str]:
         for kind, value in options.protections.items():
             rule = layout.users.get(options.password_secret) if kind == "password_secret" else value
             found[f"{_stem((route, kind))}:{short_digest(repr(rule).encode())}"] = route
+    for route, names in layout.identities.items():
+        found[f"{_stem((route, 'identities'))}:{short_digest(repr(names).encode())}"] = route
     return found
 
 

@@ -14,7 +14,7 @@ from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
-from . import enforcement, listeners, passthrough, relay, request_log, response_times, route_rules, waiting_room
+from . import _sign_on, enforcement, listeners, passthrough, relay, request_log, response_times, route_rules, waiting_room
 from .address import Address
 from .certificates import names_for
 from .proxy import Layout, Server, short_digest
@@ -216,9 +216,17 @@ def maps(layout: Layout) -> dict[str, str]:
     }
 
 
+def scripts(machine: Machine) -> dict[str, str]:
+    """The files with Lua's actions."""
+    return {
+        waiting_room.SCRIPT: waiting_room.script(),
+        _sign_on.SCRIPT: _sign_on.script(_in_jail(machine, _sign_on.SOCKET)),
+    }
+
+
 def identity(machine: Machine, layout: Layout) -> str:
     """A digest of all that only a reload can change; a worker shows it as its description."""
-    fixed = _fixed_part(machine, layout, "") + waiting_room.script() + _routes_part(machine, layout, {}, ())
+    fixed = _fixed_part(machine, layout, "") + "".join(scripts(machine).values()) + _routes_part(machine, layout, {}, ())
     return short_digest(repr((fixed, listeners.files(layout.front, False), sorted(layout.routes.items()))).encode())
 
 
@@ -260,14 +268,21 @@ def _routes_part(
             lines = list(route_rules.tcp_rules(options))
         else:
             lines = list(route_rules.path_rules(layout, route)) if host_of(route) in divided else []
-            lines += route_rules.http_rules(layout, route)
+            login = backend_name(_sign_on.login_name(options.auth)) if options.auth else ""
+            lines += route_rules.http_rules(layout, route, login)
             lines.append(hold + _PROTOCOLS[options.protocol] + ("" if backend in held else " disabled"))
-        listed = sorted(servers.get(backend, ()))
-        lines += [f"server {_definition(server, len(listed) if shares_checks else 1)}" for server in listed]
-        (tcp if is_stream(route) else http).append("\n  ".join([f"backend {backend}", *lines]))
+        (tcp if is_stream(route) else http).append(_backend(backend, lines, servers, shares_checks))
+    for name in sorted({_sign_on.login_name(options.auth) for options in layout.options.values() if options.auth}):
+        http.append(_backend(backend_name(name), _sign_on.backend_rules(), servers, shares_checks))
     if passthrough.is_used(layout):
         tcp.append(passthrough.sections(layout, _binds(machine, machine.https), _in_jail(machine, passthrough.SOCKET)))
     return "\n".join([*http, *tcp, ""])
+
+
+def _backend(name: str, rules: list[str], servers: Mapping[str, Iterable[Server]], shares_checks: bool) -> str:
+    listed = sorted(servers.get(name, ()))
+    lines = [f"server {_definition(server, len(listed) if shares_checks else 1)}" for server in listed]
+    return "\n  ".join([f"backend {name}", *rules, *lines])
 
 
 def _binds(machine: Machine, address: Address, options: str = "") -> str:
@@ -347,6 +362,7 @@ global
   tune.lua.bool-sample-conversion normal
 .endif
   lua-load {waiting_room.SCRIPT}
+  lua-load {_sign_on.SCRIPT}
 .endif
 
 {request_log.SECTIONS}
@@ -378,6 +394,7 @@ defaults
 {_frontend("http", _binds(machine, machine.http), HTTP_MAP, layout)}
 {_frontend("https", tls, HTTPS_MAP, layout)}
 {_second_passes(machine, layout, owner)}
+{_sign_on.frontend(f"unix@{JAIL}/{_sign_on.SOCKET} mode 600{owner}")}
 backend {STREAMS}
   stick-table type string len 64 size 1m expire 10s store conn_cur
 

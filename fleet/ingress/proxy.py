@@ -66,6 +66,8 @@ class Layout:
     #: by secret; a route whose secret is not among them is closed
     users: Mapping[str, Users] = field(default_factory=dict, repr=False)
     maintenance: Mapping[str, MaintenancePage] = field(default_factory=dict)  # of the routes that are in maintenance
+    #: by route, the headers that its service trusts for a visitor's identity, on this route or on another
+    identities: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +96,8 @@ class Wanted:
     signaled: frozenset[str] = frozenset()
     #: pairs of a paused route and an address whose requests do not wait, because the awaited service sends them
     exempt: frozenset[tuple[str, str]] = frozenset()
+    #: the servers of the login services, by ``_sign_on.login_name``
+    logins: Mapping[str, frozenset[Server]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

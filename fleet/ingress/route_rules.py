@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from . import waiting_room
 from .maintenance_page import DEFAULT_HTML, MaintenancePage
 from .proxy import Layout, short_digest
-from .route_options import NO_OPTIONS, RouteOptions
+from .route_options import NO_OPTIONS, RouteOptions, SignOn
 from .routes import host_of
 
 #: Leads from the plain spelling of a location to its route, for host names whose routes differ in their protection.
@@ -28,6 +28,7 @@ TUNNEL_S = 3600
 #: Seconds of silence from an instance during a request, unless a route says otherwise.
 RESPONSE_S = 300
 _PREFIX = "x-forwarded-prefix"
+_CREDENTIALS = "authorization"
 #: For the waiting room, which finds the route of a request by its whole path.
 RESTORE_PREFIX = f"""\
   http-request set-path %[req.fhdr({_PREFIX})]%[path] if {{ req.fhdr({_PREFIX}) -m found }}
@@ -109,11 +110,12 @@ def path_rules(layout: Layout, route: str) -> Iterator[str]:
     yield from _refuse("path", "is_ambiguous || !is_own_path || !{ var(txn.plain) -m beg / }")
 
 
-def http_rules(layout: Layout, route: str) -> Iterator[str]:
-    """The lines of a route's backend."""
+def http_rules(layout: Layout, route: str, login: str = "") -> Iterator[str]:
+    """The lines of a route's backend.  ``login``: the backend of its login service, if it has one."""
     options = layout.options.get(route, NO_OPTIONS)
     if options.protections:
         yield from _protections(layout, route, options)
+    yield from _sign_on(options.auth, login, layout.identities.get(route, ()))
     for name, value in options.headers:
         action = f"set-header {literal(name)} {_format(value)}" if value else f"del-header {literal(name)}"
         yield f"http-after-response {action}"
@@ -185,8 +187,23 @@ def _protections(layout: Layout, route: str, options: RouteOptions) -> Iterator[
         yield from _login(route, _userlist(options.password_secret))
     elif options.password_secret:
         yield from _refuse("secret", "TRUE")
-    if options.auth:
-        yield from _refuse("login", "!{ var(txn.is_admitted) -m found }")
+
+
+def _sign_on(auth: SignOn | None, login: str, guarded: Collection[str]) -> Iterator[str]:
+    """Remove a visitor's own claims to an identity, and ask the login service.  That needs the visitor's credentials."""
+    passed_on = auth.headers if auth else ()
+    for name in sorted({*guarded, *passed_on}):
+        if not (auth and name == _CREDENTIALS):
+            spellings = re.sub("[_-]", "[^a-z0-9]", name)  # See ``listeners.py`` for what servers take as the same.
+            yield f"http-request del-header '^{spellings}$' -m reg"
+    if auth is None:
+        return
+    yield ".if feature(LUA)"
+    yield f"http-request lua.ask_login {login} {literal(auth.url)} {literal(','.join(passed_on) or ',')}"
+    yield ".endif"
+    yield from _refuse("login", "!{ var(txn.is_admitted) -m found }")
+    if _CREDENTIALS in guarded and _CREDENTIALS not in passed_on:
+        yield f"http-request del-header {_CREDENTIALS}"
 
 
 def _login(route: str, users: str) -> Iterator[str]:

@@ -10,6 +10,7 @@ from .passwords import Users
 from .proxy import Layout
 from .records import RouteRecord, Tls
 from .route_options import NO_OPTIONS, RouteOptions
+from .routes import is_stream
 
 
 class RouteSettings:
@@ -21,16 +22,25 @@ class RouteSettings:
         self._has_tls: dict[str, bool] = {}
         self._options: dict[str, RouteOptions] = {}
         self._pages: dict[str, MaintenancePage] = {}
+        self._services: dict[str, tuple[str, ...]] = {}  # of each HTTP route
+        self._routes: dict[str, set[str]] = {}  # the reverse
 
     def set_route(self, name: str, record: RouteRecord | None) -> None:
         """Add, change or remove (None) a route."""
         self.password_secrets.pop(name, None)
         self._options.pop(name, None)
         self._pages.pop(name, None)
+        for service in self._services.pop(name, ()):
+            self._routes[service].discard(name)
+            if not self._routes[service]:
+                del self._routes[service]
         if record is None:
             self._has_tls.pop(name, None)
             return
         self._has_tls[name] = record.tls is not Tls.NONE
+        self._services[name] = () if is_stream(name) else (record.service, *record.successors)
+        for service in self._services[name]:
+            self._routes.setdefault(service, set()).add(name)
         if record.options != NO_OPTIONS:
             self._options[name] = record.options
         if record.options.password_secret:
@@ -40,4 +50,18 @@ class RouteSettings:
 
     def layout(self, thumbprint: str, front: Front, users: Mapping[str, Users]) -> Layout:
         """Return a layout that later changes of the routes leave as it is."""
-        return Layout(dict(self._has_tls), thumbprint, front, dict(self._options), users, dict(self._pages))
+        options = dict(self._options)
+        return Layout(dict(self._has_tls), thumbprint, front, options, users, dict(self._pages), self._identities())
+
+    def _identities(self) -> dict[str, tuple[str, ...]]:
+        """A service cannot tell by which of its routes a request has come, so all of them guard its headers."""
+        trusted: dict[str, set[str]] = {}
+        for route, options in self._options.items():
+            if options.auth and options.auth.headers:
+                for service in self._services[route]:
+                    trusted.setdefault(service, set()).update(options.auth.headers)
+        guarded: dict[str, set[str]] = {}
+        for service, names in trusted.items():
+            for route in self._routes[service]:
+                guarded.setdefault(route, set()).update(names)
+        return {route: tuple(sorted(names)) for route, names in guarded.items()}

@@ -159,13 +159,16 @@ class RouteTable:
     def _servers_of(self, key: bytes, record: EndpointRecord | None) -> list[tuple[str, Server]]:
         if record is None or record.withdrawal:
             return []
-        is_remote = record.machine != self._machine and not self._is_on_loopback
-        targets = ((route, target(record, port), offers.read(port).protocol) for route, port in record.routes.items())
-        return [
-            (route, Server(instance_id(key), *found, is_remote and found[0] != self._address, protocol))
-            for route, found, protocol in targets
-            if found is not None and record.offers(route)
-        ]
+        servers = ((route, self.server_at(key, record, port)) for route, port in record.routes.items())
+        return [(route, server) for route, server in servers if server is not None and record.offers(route)]
+
+    def server_at(self, key: bytes, record: EndpointRecord, port: str) -> Server | None:
+        """Return the server for a port of an endpoint, written as in its routes, or None if that is out of reach."""
+        found = target(record, port)
+        if found is None:
+            return None
+        is_remote = record.machine != self._machine and not self._is_on_loopback and found[0] != self._address
+        return Server(instance_id(key), *found, is_remote, offers.read(port).protocol)
 
     def _weighed(self, route: str, servers: frozenset[Server]) -> frozenset[Server]:
         if not self._geography.distances:

@@ -187,7 +187,7 @@ class Driver:
         """The servers for a configuration with these markers, and the backends from which some are withheld."""
         withheld = enforcement.withheld(wanted, self._markers, markers)
         rest = {route: wanted.servers[route] - some for route, some in withheld.items() if some}
-        servers = {**wanted.servers, **rest}
+        servers = {**wanted.servers, **rest, **wanted.logins}
         if wanted.shares_checks:
             servers |= haproxy.substitutes(servers)
         return self._addresses.backends(servers), set(map(haproxy.backend_name, rest))
@@ -265,7 +265,7 @@ class Driver:
     def _contents(self, layout: Layout, servers: Servers) -> dict[str, bytes]:
         listed = {name: found.values() for name, found in servers.items()}
         text = haproxy.configuration(self._machine, layout, listed, self._held, self._shares_checks)
-        files = {**haproxy.maps(layout), waiting_room.SCRIPT: waiting_room.script(), haproxy.CONFIG: text}
+        files = {**haproxy.maps(layout), **haproxy.scripts(self._machine), haproxy.CONFIG: text}
         files[waiting_room.PAUSES_MAP] = "".join(f"{backend} {lapse}\n" for backend, lapse in self._lapses.items())
         return {name: text.encode() for name, text in (listeners.files(layout.front, self._is_leaving) | files).items()}
 

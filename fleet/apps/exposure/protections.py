@@ -47,11 +47,14 @@ def protected_like(entrance: Entrance, model: Entrance) -> Entrance:
         raise Unprotectable(f"it would bypass the password of {model.name}")
     if model.route.options.auth and routes.is_stream(entrance.name):
         raise Unprotectable(f"it would bypass the sign-on of {model.name}")
+    # The earlier release still trusts its own headers, so no visitor may send them.
+    trusted = [option for option in entrance.protections if option[0] == "auth-header"]
+    protections = [*model.protections, *(option for option in trusted if option not in model.protections)]
     choice = entrance.choice
     if choice is not None:  # A choice has the names of the Compose file, which lack the application's prefix.
-        own = [(key, value.split(".", 1)[-1] if value == secret else value) for key, value in model.protections]
+        own = [(key, value.split(".", 1)[-1] if value == secret else value) for key, value in protections]
         choice = structs.replace(choice, value=with_options(choice.value, own))
-    text = with_options(entrance.text, model.protections)
+    text = with_options(entrance.text, protections)
     return replace(entrance, text=text, choice=choice, password=model.password if secret else entrance.password)
 
 

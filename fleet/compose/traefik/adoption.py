@@ -6,12 +6,16 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 
 from ...apps.notes import HAS_ROUTES
+from ...ingress.claims import claims_of
+from ...network.resolv_conf import DOMAIN
 from ..context import Context, Unit
 from ..model import EXTENSION, Service
 from .entry_points import EntryPoints, is_traefik
-from .labels import Labels, below, is_true, named
+from .labels import Labels, Untranslatable, below, is_true, named
 from .neighbours import exposed
 from .routers import Candidate, Routers
+
+_SIGN_ON_SINCE = "0.9.0"
 
 
 def translate(context: Context) -> list[str]:
@@ -36,7 +40,8 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
     labelled = {name: labels for name, unit in context.units.items() if (labels := _labels(unit.service))}
     default = str(entry_points.exposes_by_default)
     enabled = {name: labels for name, labels in labelled.items() if is_true(labels.get("enable", default))}
-    routers = Routers(entry_points, {one: _middlewares(enabled.values(), one) for one in ("http", "tcp")})
+    defined = {one: _middlewares(enabled.values(), one) for one in ("http", "tcp")}
+    routers = Routers(entry_points, defined, _hosts(context))
     found = {}
     for name, labels in enabled.items():
         unit = context.units[name]
@@ -45,14 +50,35 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
         elif unit.service.extension.route:
             unit.text.note("labels", f"Traefik labels are ignored because {EXTENSION}.route is set")
             if any(key.endswith((".middlewares", ".tls.options")) for key in labels):
-                remedy = f"if they restrict access, add options such as allow= or password-secret= to {EXTENSION}.route"
+                remedy = f"if they restrict access, add options such as allow=, password-secret= or auth= to {EXTENSION}.route"
                 unit.text.warn("labels", f"Traefik's middlewares and TLS options do not protect the route; {remedy}")
         else:
             try:
-                found[name] = routers.of_service(labels)
+                found[name] = _permitted(context, unit, routers.of_service(labels))
             except ValueError as error:
                 _decline(unit, str(error))
     return _without_conflicts(context, found, enabled)
+
+
+def _hosts(context: Context) -> dict[str, str]:
+    """Return the name of each service in the cluster, by its own name and by that of its container."""
+    units = context.units.values()
+    named = [*((unit.service.container_name, unit) for unit in units), *((unit.name, unit) for unit in units)]
+    return {name.lower(): f"{unit.stem}.{context.application}.{DOMAIN}" for name, unit in named if name}
+
+
+def _permitted(context: Context, unit: Unit, candidates: list[Candidate]) -> list[Candidate]:
+    """Keep an operator's deployment of an unchanged project from adding routes that earlier versions left out."""
+    if not any(one.route.options.auth for one in candidates):
+        return candidates
+    if not context.source.is_since(_SIGN_ON_SINCE):
+        raise Untranslatable(f"forwardauth needs Argosy {_SIGN_ON_SINCE} on all machines")
+    deployed = context.source.deployed
+    if deployed is not None and deployed.keeps_rights:
+        files = (f"{context.application}-{unit.stem}{suffix}" for suffix in (".service", "@.service"))
+        if not any(claims_of(file, deployed.texts.get(file, "")) for file in files):
+            raise Untranslatable("the first route with forwardauth must come from an administrator's deployment")
+    return candidates
 
 
 def _without_conflicts(

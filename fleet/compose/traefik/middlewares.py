@@ -29,6 +29,8 @@ _KEYS = {
     "basicauth": "users realm",
     "chain": "middlewares",
     "compress": "*",  # it protects nothing, and is left out
+    # Traefik's entry points remove the forwarded headers of untrusted clients, as the ingress always does.
+    "forwardauth": "address authresponseheaders trustforwardheader",
     "headers": " ".join([*_SWITCHED_HEADERS, *_HEADERS, *_HSTS, "stsseconds forcestsheader customresponseheaders.*"]),
     "ipallowlist": "sourcerange",
     "ratelimit": "average burst period",
@@ -47,6 +49,7 @@ class Effects:
     passwords: tuple[str, str] | None = None  # the name of the middleware, and its lines of htpasswd
     stripped: list[str] = field(default_factory=list)
     needs_https: bool = False
+    login: str = ""  # the address that forwardauth asks
 
 
 def effects(names: Iterable[str], defined: Mapping[str, Labels]) -> Effects:
@@ -80,6 +83,11 @@ def _apply(found: Effects, name: str, kind: str, keys: Labels) -> None:
         lines = "".join(f"{user}\n" for user in items(keys.get("users", "")))
         users_in(lines.encode())
         found.passwords = name, lines
+    elif kind == "forwardauth":
+        if found.stripped or not keys.get("address"):
+            raise ValueError("it is translated only with an address, and before any stripprefix")
+        found.login = keys["address"]
+        found.options += [f"auth-header={header}" for header in items(keys.get("authresponseheaders", ""))]
     elif kind == "headers":
         found.headers = _headers(keys) | found.headers  # a response passes the first middleware last
     elif kind == "ipallowlist":

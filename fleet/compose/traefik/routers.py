@@ -33,9 +33,15 @@ class Candidate(NamedTuple):
 
 
 class Routers:
-    """Translates the routers of a project's services.  ``defined``: the middlewares by protocol and name."""
+    """Translates the routers of a project's services.  ``defined``: the middlewares by protocol and name.
 
-    def __init__(self, entry_points: EntryPoints, defined: Mapping[str, Mapping[str, Labels]]) -> None:
+    ``hosts`` has the full name of each service, by the names under which the project's containers reach it.
+    """
+
+    def __init__(
+        self, entry_points: EntryPoints, defined: Mapping[str, Mapping[str, Labels]], hosts: Mapping[str, str]
+    ) -> None:
+        self._hosts = hosts
         self._entry_points = entry_points
         self._defined = defined
 
@@ -67,11 +73,21 @@ class Routers:
             options += [*effects.options, *(f"header={name}:{value}" for name, value in effects.headers.items())]
             secret, passwords = effects.passwords or ("", "")
             options += [f"password-secret=traefik.{slug(secret)}"] if secret else []
+            options += [f"auth={self._login_url(effects.login)}"] if effects.login else []
             for host, prefix in _matches(protocol, keys.get("rule", ""), entry.port):
                 words = [host + prefix.rstrip("/"), *options, *_stripping(prefix.rstrip("/"), effects.stripped)]
                 text = routes.joined(words)
                 priority = int(keys.get("priority", "0")) or len(keys["rule"])
                 yield Candidate(text, routes.parse(text), prefix, priority, passwords, only_redirects)
+
+    def _login_url(self, address: str) -> str:
+        found = re.fullmatch(r"http://([^:/?]+)(:[0-9]+)?(/.*)?", address)
+        if found is None or found[1].lower() not in self._hosts:
+            raise Untranslatable(
+                f"forwardauth asks {address.partition('?')[0][:80]}, which is not plain HTTP to a service of this "
+                "project (the option auth=http://SERVICE.APPLICATION.internal:PORT/PATH names any other)"
+            )
+        return f"http://{self._hosts[found[1].lower()]}{found[2] or ':80'}{found[3] or '/'}"
 
 
 def _matches(protocol: str, rule: str, port: int) -> list[rules.Match]:

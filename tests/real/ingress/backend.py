@@ -2,6 +2,7 @@
 
 It answers with its name, the path, the headers and the client's port in JSON.  ``/hold`` sends the head at once, and the
 body after the request's one byte of body has arrived.  A request for an upgrade is accepted, and its bytes are then echoed.
+On ``/chat``, the first message is echoed as a browser expects it.
 ``/events`` is an event stream that lasts until the client leaves, and ``/drop`` is read but not answered.
 """
 
@@ -39,6 +40,11 @@ class _Handler(BaseHTTPRequestHandler):
             accept = base64.b64encode(hashlib.sha1(key.encode(), usedforsecurity=False).digest()).decode()
             upgrade = f"Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: {accept}"
             self.wfile.write(f"HTTP/1.1 101 Switching Protocols\r\n{upgrade}\r\n\r\n".encode())
+            if self.path == "/chat":
+                length = self.rfile.read(2)[1] & 0x7F
+                mask = self.rfile.read(4)
+                text = bytes(byte ^ mask[place % 4] for place, byte in enumerate(self.rfile.read(length)))
+                self.wfile.write(bytes([0x81, length]) + text)  # RFC 6455, 5.2
             while data := self.connection.recv(1024):
                 self.wfile.write(data)
             self.close_connection = True

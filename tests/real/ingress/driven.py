@@ -11,6 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from fleet.ingress import routes
+from fleet.ingress._sign_on import login_name
 from fleet.ingress.address import Address
 from fleet.ingress.front import Front
 from fleet.ingress.maintenance_page import MaintenancePage
@@ -45,6 +47,8 @@ class Ingress:
         self.users: dict[str, Users] = {}
         self.required: dict[str, frozenset[Protection]] = {}
         self.maintenance: dict[str, MaintenancePage] = {}
+        self.identities: dict[str, tuple[str, ...]] = {}
+        self.logins: dict[str, frozenset[Server]] = {}
         self.thumbprint = ""
         self.shares_checks = False
         self.front, self.is_leaving = Front(), False
@@ -81,6 +85,14 @@ class Ingress:
         self.routes[name] = tls
         self.servers[name] = frozenset(Server(one, "127.0.0.1", self.backend(one).server_port) for one in instances)
         return self.apply()
+
+    def guard(self, route: str, login_port: int, options: str = "", tls: bool = False) -> None:
+        """Give a route an instance of its own name, and a login service that listens on a port."""
+        parsed = routes.parse(f"{route},auth=http://login.sso.internal:{login_port}{options}").options
+        assert parsed.auth is not None
+        self.options[route] = parsed
+        self.logins[login_name(parsed.auth)] = frozenset({Server("login", "127.0.0.1", login_port)})
+        self.route(route, route.partition("/")[0], tls=tls)
 
     def apply(self) -> Applied:
         """Apply the wanted state, and wait for the reload if one is needed."""
@@ -119,7 +131,7 @@ class Ingress:
         )
         held, stopping = frozenset(self.held), frozenset(self.stopping)
         return Wanted(
-            layout,
+            replace(layout, identities=dict(self.identities)),
             dict(self.servers),
             dict(self.certificates),
             held,
@@ -130,6 +142,7 @@ class Ingress:
             frozenset(self.paused),
             signaled=frozenset(self.signaled),
             exempt=frozenset(self.exempt),
+            logins=dict(self.logins),
         )
 
     @staticmethod
