@@ -62,6 +62,8 @@ class LoginServers:
     def _servers_of(self, auth: SignOn) -> frozenset[Server]:
         if not (service := _service_of(auth)):
             return frozenset({Server(short_digest(auth.host.encode()), auth.host, auth.port or HTTP_PORT)})
-        serving = (pair for pair in self._endpoints[service].items() if not (pair[1].withdrawal or pair[1].fallback_for))
+        serving = (
+            pair for pair in self._endpoints[service].items() if not (pair[1].withdrawal or pair[1].fallback_for)
+        )
         found = (self._table.server_at(key, record, str(auth.port or "")) for key, record in serving)
         return frozenset(server for server in found if server is not None)

@@ -69,7 +69,7 @@ def requests_per_second(lab: Lab) -> list[Row]:
 
 
 def _serve(stack: ExitStack, folder: Path, *command: str) -> None:
-    """The server stays in this session, like the ingress, because the kernel divides a busy processor among sessions."""
+    """Start a server in the ingress's session, because the kernel divides a busy processor among sessions."""
     log = stack.enter_context((folder / "servers.log").open("ab"))
     process = stack.enter_context(subprocess.Popen([*programs.bound(), *command], stdout=log, stderr=log))
     stack.callback(process.kill)

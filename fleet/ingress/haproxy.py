@@ -14,7 +14,17 @@ from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
-from . import _sign_on, enforcement, listeners, passthrough, relay, request_log, response_times, route_rules, waiting_room
+from . import (
+    _sign_on,
+    enforcement,
+    listeners,
+    passthrough,
+    relay,
+    request_log,
+    response_times,
+    route_rules,
+    waiting_room,
+)
 from .address import Address
 from .certificates import names_for
 from .proxy import Layout, Server, short_digest
@@ -226,7 +236,9 @@ def scripts(machine: Machine) -> dict[str, str]:
 
 def identity(machine: Machine, layout: Layout) -> str:
     """A digest of all that only a reload can change; a worker shows it as its description."""
-    fixed = _fixed_part(machine, layout, "") + "".join(scripts(machine).values()) + _routes_part(machine, layout, {}, ())
+    fixed = (
+        _fixed_part(machine, layout, "") + "".join(scripts(machine).values()) + _routes_part(machine, layout, {}, ())
+    )
     return short_digest(repr((fixed, listeners.files(layout.front, False), sorted(layout.routes.items()))).encode())
 
 

@@ -190,7 +190,7 @@ def _protections(layout: Layout, route: str, options: RouteOptions) -> Iterator[
 
 
 def _sign_on(auth: SignOn | None, login: str, guarded: Collection[str]) -> Iterator[str]:
-    """Remove a visitor's own claims to an identity, and ask the login service.  That needs the visitor's credentials."""
+    """Remove a visitor's own claims to an identity, and ask the login service, which gets its credentials."""
     passed_on = auth.headers if auth else ()
     for name in sorted({*guarded, *passed_on}):
         if not (auth and name == _CREDENTIALS):

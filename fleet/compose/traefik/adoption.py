@@ -50,7 +50,7 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
         elif unit.service.extension.route:
             unit.text.note("labels", f"Traefik labels are ignored because {EXTENSION}.route is set")
             if any(key.endswith((".middlewares", ".tls.options")) for key in labels):
-                remedy = f"if they restrict access, add options such as allow=, password-secret= or auth= to {EXTENSION}.route"
+                remedy = f"if they restrict access, add options such as allow= or password-secret= to {EXTENSION}.route"
                 unit.text.warn("labels", f"Traefik's middlewares and TLS options do not protect the route; {remedy}")
         else:
             try:

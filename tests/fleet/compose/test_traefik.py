@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from fleet.apps.deployed import Deployed
 from fleet.apps.project import Project
 from fleet.compose.source import Source
 from fleet.compose.traefik import rules
@@ -22,6 +23,7 @@ from .projects import HOME, IMAGE, MemoryDisk, notes, project, spec
 USER = f"ann:$2y$05${'a' * 53}"
 ADMIN = "R.b.rule=Host(`a.test`) && PathPrefix(`/admin/`)\nR.b.middlewares=m\n"
 USED = "R.a.middlewares=m@docker\n"
+ASKS = "M.m.forwardAuth.address=http://web:4180/check?rd=%2F\n"
 
 
 def labels(text: str) -> dict[str, str]:
@@ -31,10 +33,10 @@ def labels(text: str) -> dict[str, str]:
     return {f"traefik.{short.get(key[0], key[0])}{key[1:]}": value for key, value in pairs}
 
 
-def adopted(text: str, **others: Any) -> Project:
+def adopted(text: str, deployed: Deployed | None = None, **others: Any) -> Project:
     services = {"web": IMAGE | {"labels": labels(text)}, **others}
     config = json.dumps({"name": "shop", "services": services}).replace("$", "$$").encode()
-    return translate(Source("compose.yaml", HOME, config, MemoryDisk({}), adopts_routes=True))
+    return translate(Source("compose.yaml", HOME, config, MemoryDisk({}), adopts_routes=True, deployed=deployed))
 
 
 def traefik(*flags: str, address: str = "") -> dict[str, Any]:
@@ -68,6 +70,10 @@ def test_a_written_route_may_have_spaces_and_quotes_in_a_header() -> None:
         (f"{ADMIN}M.m.ipwhitelist.sourcerange=10.0.0.1/8, ::1", "a.test|a.test/admin,allow=10.0.0.0/8,allow=::1"),
         (f"{ADMIN}M.m.stripprefix.prefixes=/admin", "a.test|a.test/admin,strip-prefix"),
         (f"{USED}M.m.basicauth.users={USER}", "a.test,password-secret=traefik.m"),
+        (
+            f"{USED}{ASKS}M.m.forwardAuth.authResponseHeaders=A, B\nM.m.forwardAuth.trustForwardHeader=true",
+            "a.test,auth=http://web.shop.internal:4180/check?rd=%2F,auth-header=A,auth-header=B",
+        ),
         (f"{USED}M.m.chain.middlewares=n,o\nM.n.compress=true\nM.o.ratelimit.average=5", "a.test,rate=5/s"),
         (f"{USED}M.m.ratelimit.average=5\nM.m.ratelimit.burst=48", "a.test,rate=50/10s"),
         (f"{USED}M.m.headers.stsSeconds=31536000", "a.test,hsts"),
@@ -95,7 +101,11 @@ def test_labels_become_routes(text: str, expected: str) -> None:
         ("R.a.rule=" + "(" * 900, "has ("),
         ("frontend.auth.basic=x", "frontend.auth.basic"),
         ("S.s.loadbalancer.server.scheme=https", "only http and h2c"),
-        (f"{ADMIN}M.m.forwardauth.address=http://sso", "forwardauth"),
+        (f"{ADMIN}M.m.forwardauth.address=http://sso", "not plain HTTP to a service of this project"),
+        (f"{USED}M.m.forwardauth.address=https://web", "not plain HTTP"),
+        (f"{USED}M.m.forwardauth.trustforwardheader=true", "only with an address"),
+        (f"{USED}{ASKS}M.m.forwardauth.authResponseHeadersRegex=^X-", "authresponseheadersregex"),
+        (f"R.a.middlewares=n,m\nM.n.stripprefix.prefixes=/x\n{ASKS}", "before any stripprefix"),
         (f"{ADMIN.replace('/admin/', '/admin')}M.m.basicauth.users={USER}", "/admin.php"),
         (f"{USED}M.m.basicauth.users=ann:$apr1$a$b", "htpasswd -nB"),
         (f"{USED}M.m.ipallowlist.sourcerange=", "the middleware m"),
@@ -110,6 +120,15 @@ def test_labels_become_routes(text: str, expected: str) -> None:
 def test_what_is_not_understood_leaves_the_service_without_any_route(text: str, reason: str) -> None:
     found = adopted(text)
     assert not spec(found).routes and reason in notes(found)
+
+
+def test_an_existing_application_gets_a_sign_on_only_from_an_administrator() -> None:
+    unrouted = {"shop-web.service": "[Container]\nImage=web\n"}
+    assert spec(adopted(USED + ASKS, Deployed(unrouted))).routes
+    refused = adopted(USED + ASKS, Deployed(unrouted, keeps_rights=True))
+    assert not spec(refused).routes and "from an administrator" in notes(refused)
+    routed = {"shop-web.service": "[Service]\nExecStart=/bin/web\n[X-Argosy]\nRoute=a.test\n"}
+    assert spec(adopted(USED + ASKS, Deployed(routed, keeps_rights=True))).routes[0].options.auth
 
 
 def test_a_traefik_in_the_project_defines_the_entry_points() -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from fleet.apps.exposure.files import Entrance
+from fleet.apps.exposure.protections import Unprotectable, protected_like
 from fleet.ingress import claims, enforcement, offers, routes
 from fleet.ingress.claims import Claim
 from fleet.ingress.proxy import Layout, Server, Wanted
@@ -64,6 +66,14 @@ def test_during_a_rollout_the_route_guards_every_header_that_an_instance_trusts(
     ]
     record = claims.record_of(wishes, None, {one.unit: 1 for one in wishes})
     assert record.options.auth == SignOn("login.sso.internal", 4180, "/", ("a", "b"))
+
+
+def test_a_rollback_keeps_the_sign_on_and_guards_the_headers_of_both_releases() -> None:
+    earlier = Entrance("web", "tool.test,auth=http://former.internal/,auth-header=A", 80)
+    present = Entrance("web", f"tool.test,{AUTH},auth-header=B", 80)
+    assert protected_like(earlier, present).route.options.auth == SignOn("login.sso.internal", 4180, "/", ("a", "b"))
+    with pytest.raises(Unprotectable, match="sign-on"):
+        protected_like(Entrance("web", "tcp:8080", 80), present)
 
 
 def test_an_ingress_that_does_not_know_the_option_sends_the_instance_nothing() -> None:

@@ -127,7 +127,12 @@ def test_any_other_answer_goes_to_the_visitor_and_none_is_cached(ingress: Ingres
     headers = [("Location", "https://login.test/start"), *(("Set-Cookie", cookie) for cookie in cookies)]
     page = b"p" * (_sign_on.REFUSAL_BYTES_MAX - 1000)
     with closing(HTTPConnection("127.0.0.1", ingress.http, timeout=PATIENCE_S)) as connection:
-        for status, body, shown in [(302, b"", b""), (401, page, page), (500, b"broken", b"broken"), (403, page * 9, b"")]:
+        for status, body, shown in [
+            (302, b"", b""),
+            (401, page, page),
+            (500, b"broken", b"broken"),
+            (403, page * 9, b""),
+        ]:
             login.answer = Answer()
             assert get(ingress.http, "refused.test").status == 200
             login.answer = Answer(status, headers, body)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
+from itertools import product
 
 from .containers import Data
 from .project import ADMIN_PATH, ALIAS, FILES, HOST, ROWS, STAFF, WEB_NAMES
-from .visitors import ELSEWHERE, OFFICES, Visitor
+from .visitors import ELSEWHERE, LOGIN, OFFICES, Visitor
 
 #: What the host path contains before the first deployment.
 ORIGINAL = b"original"
@@ -24,19 +25,23 @@ class Route:
     #: False once going back has met a renamed service or a taken name. It need not answer then, but still protects.
     fits: bool = True
     switches: str = ""  # further options, which protect nothing
+    signs_on: bool = False  # it asks the login service
 
     @property
     def is_protected(self) -> bool:
-        return bool(self.allow or self.password)
+        return bool(self.allow or self.password or self.signs_on)
 
     def admits(self, visitor: Visitor) -> bool:
+        if self.signs_on and not visitor.has_session:
+            return False
         return self.allow in ("", visitor.network) and visitor.password >= self.password
 
     def text(self, name: str) -> str:
         """Return the route as a user writes it."""
         allow = f",allow={self.allow}" if self.allow else ""
         password = f",password-secret={STAFF}" if self.password else ""
-        return f"{name},port=80,tls=none{allow}{password}{self.switches}"
+        auth = f",auth={LOGIN},auth-header=X-User" if self.signs_on else ""
+        return f"{name},port=80,tls=none{allow}{password}{auth}{self.switches}"
 
 
 @dataclass(frozen=True)
@@ -90,7 +95,8 @@ class Release:
                 guards = guards[:1]
             needs_route = wanted == name or any("/" in door for door in doors)
             if needs_route and guards and all(guard.is_protected for guard in guards):
-                found[wanted] = replace(route, allow=guards[-1].allow, password=guards[-1].password)
+                guard = guards[-1]
+                found[wanted] = replace(route, allow=guard.allow, password=guard.password, signs_on=guard.signs_on)
         return found
 
     def route_for(self, url: str) -> str:
@@ -206,7 +212,7 @@ class Model:
 
     @property
     def visitors(self) -> list[Visitor]:
-        return [Visitor(network, number) for network in (*OFFICES, ELSEWHERE) for number in range(self.password + 1)]
+        return [Visitor(*traits) for traits in product((*OFFICES, ELSEWHERE), range(self.password + 1), (False, True))]
 
     def moment(self) -> Moment:
         data = {target: self.data[target] for target in self.volumes}

@@ -34,6 +34,17 @@ def test_a_random_journey_catches_a_planted_defect(name):
     assert journey.violation.rule is mutant.rule, journey.report()
 
 
+@pytest.mark.parametrize("in_file", [False, True])
+def test_a_sign_on_alone_outlasts_going_back(in_file, monkeypatch):
+    guarded = Deploy(route="shop.test", signs_on=True, in_file=in_file)
+    steps = [Deploy(adopts=True, route="shop.test"), BackUp(), guarded, RollBack(), Restore()]
+    journey = replay(Setting(1), steps)
+    assert journey.violation is None, journey.report()
+    if not in_file:
+        monkeypatch.setattr("fleet.apps.exposure.files._PROTECTIONS", ("allow", "password-secret", "rate"))
+        assert replay(Setting(1), steps).violation.rule is Rule.PROTECTION
+
+
 def test_the_same_steps_give_the_same_output():
     steps = [Deploy(adopts=True), BackUp(), Restore(fault=PowerCut(request=8, machine=0, seconds=2))]
     first, second = (replay(Setting(1, machines=3, has_storage=True), steps) for _ in range(2))

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
+from fleet.ingress._sign_on import login_name
 from fleet.ingress.proxy import Layout, Wanted
 from fleet.ingress.route_options import NO_OPTIONS
 
@@ -14,6 +15,8 @@ from .containers import Container
 #: The ranges that routes may allow, and one that none does.
 OFFICES = ("192.0.2.0/24", "198.51.100.0/24")
 ELSEWHERE = "203.0.113.0/24"
+#: The login service of routes with ``auth=``. It admits every visitor who has a session.
+LOGIN = "http://login.example.test:4180/"
 
 
 class Visitor(NamedTuple):
@@ -21,6 +24,7 @@ class Visitor(NamedTuple):
 
     network: str = ELSEWHERE
     password: int = 0
+    has_session: bool = False
 
 
 class Response(NamedTuple):
@@ -42,6 +46,11 @@ def visit(wanted: Wanted | None, running: Sequence[Container], url: str, visitor
         return Response(HTTPStatus.NOT_FOUND)
     if refusal := _refusal(layout, route, visitor):
         return Response(refusal)
+    if (auth := layout.options.get(route, NO_OPTIONS).auth) is not None:
+        if not wanted.logins.get(login_name(auth)):
+            return Response(HTTPStatus.SERVICE_UNAVAILABLE)
+        if not visitor.has_session:
+            return Response(HTTPStatus.UNAUTHORIZED)
     if route in layout.maintenance:
         return Response(HTTPStatus.SERVICE_UNAVAILABLE, is_maintenance_page=True)
     enforced = {(name, kind) for name, options in layout.options.items() for kind in options.protections}

@@ -27,11 +27,12 @@ class Deploy(Step, frozen=True):
     REQUESTS = 16
 
     flaw: str = ""
-    route: str = ""  # to add or replace, with the next four fields
+    route: str = ""  # to add or replace, with the next five fields
     in_file: bool = False
     allow: str = ""
     password: bool = False  # a new one
     switches: str = ""
+    signs_on: bool = False
     no_route: str = ""
     toggles_extra: bool = False
     toggles_database: bool = False  # closes its port, or opens it again
@@ -56,7 +57,7 @@ class Deploy(Step, frozen=True):
         routes = model.live.routes
         route = random.choice([HOST, HOST, ADMIN, ALIAS, *routes]) if chance(0.55 if model.exists else 0.3) else ""
         had_password = route in routes and routes[route].password
-        return cls(
+        step = cls(
             flaw=random.choice([TEARS] * 5 + [CRASHES]) if is_bad else "",
             route=route,
             in_file=bool(route) and chance(0.35),
@@ -74,6 +75,7 @@ class Deploy(Step, frozen=True):
             twice=chance(0.25 if is_bad else 0.05),
             options=random.choice(_NEUTRAL_OPTIONS) if chance(0.25) else (),
         )
+        return replace(step, signs_on=step.allow == OFFICES[1])
 
     def take(self, user: User) -> None:
         model = user.model
@@ -95,7 +97,7 @@ class Deploy(Step, frozen=True):
         for name in (self.no_route, self.route, *model.taken, *model.live.stored_routes):
             model.file_routes.pop(name, None)
         if self.in_file and self._adds_route(model):
-            model.file_routes[self.route] = Route(model.web, False, self.allow, self.password)
+            model.file_routes[self.route] = Route(model.web, False, self.allow, self.password, signs_on=self.signs_on)
         image = project.image_of(model.version, flaw)
         routes = [route.text(name) for name, route in sorted(model.file_routes.items())]
         user.site.publish(image)
@@ -117,7 +119,9 @@ class Deploy(Step, frozen=True):
         if not model.exists:
             given = {}  # A remembered route that no longer fits must not stop the deployment.
         if self._adds_route(model) and not self.in_file:
-            given[self.route] = Route(model.web, True, self.allow, self.password, switches=self.switches)
+            given[self.route] = Route(
+                model.web, True, self.allow, self.password, switches=self.switches, signs_on=self.signs_on
+            )
         for name, route in given.items():
             if name not in model.taken:
                 options += ["--route", f"{model.web}={route.text(name)}"]
