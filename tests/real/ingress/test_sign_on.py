@@ -95,6 +95,7 @@ def test_the_question_describes_the_request_and_has_no_body(ingress: Ingress, lo
     assert headers.get("Content-Length", "0") == "0" and "Transfer-Encoding" not in headers
 
 
+@pytest.mark.slow("A forged identity would open every tool.")
 def test_only_the_login_service_names_the_visitor(ingress: Ingress, login: Login) -> None:
     ingress.identities["public.test"] = ("remote_groups", "x-user")
     ingress.route("public.test", "named.test")

@@ -15,6 +15,7 @@ from kernel.sim import Faults, World
 from runners.sim.processes import SimProcesses
 
 from ..apps.shop import arguments
+from ..apps.test_reaching import add_bridges
 from ..steering.cloud import Rented
 from .edge import Edge, file
 
@@ -138,6 +139,36 @@ def test_a_pause_exempts_the_addresses_of_the_starting_service_and_lasts_no_long
     site.machine("m1").crash()
     site.wait(lambda: not site.paused(), began + HOLD_S + 0.5 - world.now)
     assert not proxy.wanted.exempt
+
+
+def test_a_pause_exempts_the_new_container_before_it_is_healthy(world, monkeypatch):
+    class Networked(Site):
+        def prepare(self, fleet, monkeypatch):
+            super().prepare(fleet, monkeypatch)
+            add_bridges(fleet, monkeypatch)
+
+        def ask(self, verb, **args):
+            if verb == "ingress.enable":
+                super().ask("network.enable")
+            return super().ask(verb, **args)
+
+    database = (
+        "[Container]\nImage=r.example/db:1\nNetwork=shop-back.network\n"
+        "[X-Argosy]\nApplication=shop\nUpdate=monitor 1s\nHealthCheck=exec:/bin/true\nHealthInterval=1s\n"
+    )
+    texts = {name: text for name, text in SHOP.items() if name != "db"}
+    texts["db.container"] = database + ON_AGENT + "[Network shop-back.network]\nNetworkName=shop.back\n"
+    site = Networked(world, monkeypatch, texts)
+    site.drain()
+    site.wait(lambda: not site.is_offered())
+    site.failing = {"shop-db.service"}
+    world.run(15)
+    exempt = site.proxies[site.other].wanted.exempt
+    site.failing = set()
+    site.await_resumption()
+    endpoints = (EndpointRecord.load(item.value) for item in site.stored(ENDPOINTS).values())
+    (address,) = (endpoint.container_address for endpoint in endpoints if endpoint.service == "db.shop")
+    assert ("shop.test", address) in exempt
 
 
 def test_a_pause_ends_when_the_service_exits_during_its_start(world, monkeypatch):

@@ -7,6 +7,8 @@ from dataclasses import replace
 from random import Random
 from typing import Self
 
+from msgspec import structs
+
 from .. import project
 from ..model import FailedMigration, Model, Release, Route
 from ..project import ADMIN, ALIAS, APP, CRASHES, FILES, HOST, HOST_PATH, NEIGHBOUR, ROWS, TEARS, VOLUMES, WEB_NAMES
@@ -75,7 +77,7 @@ class Deploy(Step, frozen=True):
             twice=chance(0.25 if is_bad else 0.05),
             options=random.choice(_NEUTRAL_OPTIONS) if chance(0.25) else (),
         )
-        return replace(step, signs_on=step.allow == OFFICES[1])
+        return structs.replace(step, signs_on=step.allow == OFFICES[1])
 
     def take(self, user: User) -> None:
         model = user.model
