@@ -90,12 +90,13 @@ from .storage import (
     visitors,
 )
 from .table import Row
-from .traffic import distance, fleet, names, one_address, open_tab, power, rollouts, speeds
+from .traffic import distance, fleet, names, one_address, open_tab, power, rollouts, sign_on, speeds
 
 Work = Callable[[Lab], list[Row]]
 #: In this order: what needs quiet first, what kills last.
 WORKS: dict[str, Work] = {
     "traffic-https": speeds.https,
+    "traffic-sign-on": sign_on.requests_per_second,
     "traffic-distance": speeds.distance,
     "traffic-routes": speeds.routes,
     "traffic-rollout": rollouts.rollouts,
