@@ -82,6 +82,10 @@ def arrival_rules(backend: str, relays_map: str) -> str:
 
 def script() -> str:
     """Return the actions.  ``await_server`` sets ``txn.proceed`` unless the request must fail or is abandoned."""
+    return f"{_queues()}\n{_actions()}"
+
+
+def _queues() -> str:
     return f"""\
 -- Written by Argosy; changes are overwritten.
 local queues = {{}}
@@ -125,12 +129,16 @@ local function queue_of(name, now)
   end
   return queue
 end
+"""
 
+
+def _actions() -> str:
+    return f"""\
 local function is_exempt(txn, name)
   return pauses:lookup(name .. "@" .. txn.sf:req_fhdr("x-real-ip")) ~= nil
 end
 
--- HAProxy ends this action if the client closes its side, so that a beacon is not watched.
+-- HAProxy 2.6 ends this action if the client closes its side, so that a beacon is not watched.
 core.register_action("note_arrival", {{"http-req"}}, function(txn)
   local name = txn:get_var("txn.backend")
   local queue = queue_of(name, clock())
