@@ -33,6 +33,12 @@ def test_one_server_can_be_enough(desk):
     desk.run("doctor --accept one-server")
     assert {one.partition("/")[0] for one in before - ids(desk)} == {"quorum-margin", "obstacle"}
     assert "Survives the loss of any one machine: no" in desk.run("app status")
+    desk.site.fleet.data["m1"]["shop.rows"] = b"rows"
+    desk.edit("app:1", "app:2")
+    assert "cannot be rolled back" not in desk.run("app deploy .")
+    desk.run("doctor --no-accept one-server")
+    desk.edit("app:2", "app:3")
+    assert "cannot be rolled back" in desk.run("app deploy .")
 
 
 def test_only_advice_can_be_accepted(desk):

@@ -10,12 +10,14 @@ from fleet.apps.data_search import Search
 from fleet.apps.notes import HAS_ROUTES, digest_of, facts_of, parse_note
 from fleet.apps.project import Note
 from fleet.apps.records import Change, Provenance, Reading
+from fleet.troubles.costs import ONE_SERVER
 from fleet.unitfile import diff, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import UNDOES_RESTORES
 from fleet.volumes import partitions
 
 from ....pace import Pace
+from ... import _accepted_advice
 from ...call import Call
 from ...troubles import _other_networks, shared_names, tunnels
 from ...verbs.app import AppPlan, ServiceChange
@@ -93,9 +95,10 @@ async def plan_of(
     snapshots = tuple[str, ...]()
     if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):
         snapshots = data.precautions.snapshots(draft.room.ledger, runs_job)
-    notes += data.precautions.lines(
-        draft.name, draft.number, snapshots, runs_job, is_backed_up, is_rollback or not warns
-    )
+    is_quiet = is_rollback or not warns
+    if data.precautions.local and not runs_job and ONE_SERVER in await _accepted_advice.in_effect(call):
+        is_quiet = True  # Snapshots need more servers. A job may be a migration, so its warning stays.
+    notes += data.precautions.lines(draft.name, draft.number, snapshots, runs_job, is_backed_up, is_quiet)
     warnings += filter(None, [draft.snapshot_refusal] if snapshots and runs_job else [])
     homes = {volume: fleet.machine_name(machine) for volume, machine in data.homes.items()}
     return AppPlan(
