@@ -28,6 +28,7 @@ from fleet.ingress.floating import FLOATING, PEERS_MAX
 from fleet.ingress.records import SERVING
 from fleet.network.records import CONFIG, SUBNETS, Mode, NetworkConfig, SubnetRecord
 from fleet.reach import voters
+from fleet.reach.debounce import Pair
 from fleet.reach.ingresses import Ingresses, yielding
 from fleet.reach.records import INTACT, REACH, Reach
 from fleet.reach.tunnels import Tunnels, worse_ends
@@ -98,17 +99,27 @@ class ReachMonitor(LeaderActor):
         self._adopt({})
 
     def _adopt(self, stored: Mapping[str, Reach]) -> None:
-        """Begin with the findings of the previous leader, apart from those about its own links."""
+        """Begin with the findings of the previous leader."""
         self._partly_heard: dict[str, Reach] = {}
         self._better_leaders: set[str] = set()
         links = [(voter, peer) for voter, reach in stored.items() for peer in reach.broken_links if voter < peer]
-        self._links = voters.Links(links)
+        self._links = voters.Links([*links, *self._unheard_links(stored)])
         self._tunnels = Tunnels(
             (machine, peer) for machine, reach in stored.items() for peer in reach.broken_tunnels if machine < peer
         )
         self._ingresses = Ingresses(
             (machine, better) for machine, reach in stored.items() for better in reach.better_ingresses
         )
+
+    def _unheard_links(self, stored: Mapping[str, Reach]) -> Iterator[Pair]:
+        """Yield the links for which the previous leader may have stepped down, so that verdicts keep counting them."""
+        unheard = {member: reach.unheard_by for member, reach in stored.items() if reach.unheard_by}
+        for key, item in self.items(MACHINES).items() if unheard else ():
+            machine = name_in(MACHINES, key)
+            name = MachineRecord.load(item.value).name
+            for member, names in unheard.items():
+                if name in names:
+                    yield min(member, machine), max(member, machine)
 
     def on_mirror_ready(self) -> None:
         """Check the versions of the machines again."""

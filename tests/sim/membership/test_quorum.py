@@ -98,16 +98,16 @@ def test_a_broken_link_delays_only_the_voter_that_connects_the_others_and_only_w
 
 
 @pytest.mark.parametrize("ends", [("m2", "m3"), ("m1", "m2")], ids="-".join)
-def test_a_broken_link_counts_within_15_seconds_whenever_it_breaks(world, ends) -> None:
+def test_a_broken_link_counts_after_15_seconds_even_if_the_leader_steps_down_for_it(world, ends) -> None:
     stage = Stage(world, 1)
-    for delay_s in (0.5, 2.0, 3.5):
-        led_by_m1(stage)
-        world.run(delay_s)
-        cut(stage, *ends)
-        world.run(15)
-        assert stage.ask("cluster.status")["broken_links"] == [list(ends)]
-        world.heal()
-        stage.wait(lambda: not stage.ask("cluster.status")["broken_links"], FOUND_S)
+    led_by_m1(stage)
+    world.run(4.5)
+    cut(stage, *ends)
+    world.run(15)
+    for _ in range(8):
+        assert on_m1(stage, "cluster.status")["quorum_margin"] == 0
+        world.run(2)
+    assert on_m1(stage, "cluster.status")["broken_links"] == [list(ends)]
 
 
 def test_a_standby_replaces_a_voter_that_cannot_write(world) -> None:
