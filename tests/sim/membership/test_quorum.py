@@ -107,7 +107,7 @@ def test_a_broken_link_counts_after_15_seconds_even_if_the_leader_steps_down_for
     for _ in range(8):
         assert on_m1(stage, "cluster.status")["quorum_margin"] == 0
         world.run(2)
-    assert on_m1(stage, "cluster.status")["broken_links"] == [list(ends)]
+    assert on_m1(stage, "cluster.status")["broken_links"] == [ends]
 
 
 def test_a_standby_replaces_a_voter_that_cannot_write(world) -> None:
