@@ -278,6 +278,7 @@ class Machine(StoreClient):
             engine_is_slow=self._engine.is_slow,
             engine_waited_s=self._engine.waited_s,
             devices=self._engine.devices,
+            engine_settings=self._engine.settings,
             cannot_mount=self._cannot_mount,
             distribution=self._distribution,
             ingress_ports=tuple(self._ports.proxy.open_ports()) if self._ports.proxy is not None else (),

@@ -516,7 +516,7 @@ class Containers(Runner, Protocol):
         """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty string."""
 
     def find_images(self, images: Sequence[str], done: Callable[[dict[str, int] | None], None]) -> None:
-        """``done`` gets the bytes of those of the images that the engine has, or None if it does not answer."""
+        """``done`` gets the unpacked bytes of those images that the engine has, or None if it does not answer."""
         done(None)
 
     def is_pulling(self) -> bool:
@@ -547,6 +547,10 @@ class Containers(Runner, Protocol):
 
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         """Find the devices that containers can get; ``done`` gets None if the engine does not answer."""
+
+    def find_settings(self, done: Callable[[tuple[str, ...] | None], None]) -> None:
+        """Find the engine's settings that Argosy does not honour; ``done`` gets None if it does not answer."""
+        done(())
 
     def sweep_soon(self, known: set[str]) -> None:
         """Remove containers of this machine that belong to no ``known`` unit."""

@@ -173,7 +173,7 @@ class StandbyImages(LeaderActor):
                 if image in stock.sizes:
                     self._standby(image).note_present(machine)
                 elif machine in before[image].machines:  # Otherwise a download may have ended since the answer.
-                    self._standby(image).note_absent(machine)
+                    self._standby(image).note_deleted(machine, now)
 
     def _standby(self, image: str) -> Standby:
         if image not in self._images:
@@ -207,7 +207,8 @@ class StandbyImages(LeaderActor):
 
     async def _fetch(self, need: Need, machine: str) -> None:
         is_wanted = partial(self._may_take_units, machine)  # A former leader has no mirrors, and so gives up.
-        outcome, why = await self._requests.fetch(need, machine, is_wanted)
+        margin = self._standby(need.image).margin(machine)
+        outcome, why = await self._requests.fetch(need, machine, is_wanted, margin)
         self._fetching.remove((machine, need.is_urgent))
         self.wake()
         if not self.is_mirrored or not is_wanted():

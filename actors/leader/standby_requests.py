@@ -68,10 +68,15 @@ class StandbyRequests:
                 stocks[machine] = msgspec.convert(answer, Stock)
         return stocks
 
-    async def fetch(self, need: Need, machine: str, is_wanted: Callable[[], bool]) -> tuple[Fetched, str]:
-        """Have a machine pull an image, and wait while that makes progress. Return the outcome with its reason."""
+    async def fetch(
+        self, need: Need, machine: str, is_wanted: Callable[[], bool], margin: int = 1
+    ) -> tuple[Fetched, str]:
+        """Have a machine pull an image, and wait while that makes progress. Return the outcome with its reason.
+
+        For a spare, the machine needs ``margin`` times the estimated room.
+        """
         actor = self._actor
-        if not need.is_urgent and not await self._has_room(need, machine):
+        if not need.is_urgent and not await self._has_room(need, machine, margin):
             return Fetched.DECLINED, "its disk is short of space"
         advanced_at = actor.now()
         while is_wanted() and actor.now() - advanced_at < _IDLE_S:
@@ -95,9 +100,9 @@ class StandbyRequests:
         request = deploy_verbs.FETCH_HERE(need.unit, need.content, has_login, within=REPORT_S)
         return str(await actor.ask(control_of(actor, self._here, self._router, machine), request, FETCH_S))
 
-    async def _has_room(self, need: Need, machine: str) -> bool:
+    async def _has_room(self, need: Need, machine: str, margin: int) -> bool:
         """In doubt it has: a machine ends a pull that would fill its disk."""
         stocks = await self._ask_all({need.source: STOCK_HERE([need.image])}, FETCH_S)
         size = stocks.get(need.source, Stock()).sizes.get(need.image, 0)
-        stocks = await self._ask_all({machine: STOCK_HERE([], needed=_ROOM_FACTOR * size)}, FETCH_S)
+        stocks = await self._ask_all({machine: STOCK_HERE([], needed=margin * _ROOM_FACTOR * size)}, FETCH_S)
         return not stocks.get(machine, Stock()).is_short

@@ -28,6 +28,8 @@ class EngineWatch:
         #: For an engine that is down: the seconds for which it counted as slow before that was decided.
         self.waited_s = 0.0
         self.devices: Devices | None = None
+        #: Its settings that Argosy does not honour.
+        self.settings: tuple[str, ...] = ()
         self._turns = turns
         self._on_change = on_change
         self._is_finding_devices = False
@@ -56,10 +58,14 @@ class EngineWatch:
             self._on_change()
 
     async def _find_devices(self, containers: Containers) -> None:
-        """Look up the devices that containers can use here."""
+        """Look up the devices that containers can use here, and the engine's settings."""
         self._is_finding_devices = True
         devices = await self._turns.outcome(lambda done: containers.find_devices(lambda found: done(found, None)))
+        settings = await self._turns.outcome(lambda done: containers.find_settings(lambda found: done(found, None)))
         self._is_finding_devices = False
+        if settings is not None and settings != self.settings:
+            self.settings = settings
+            self._on_change()
         if devices is not None and devices != self.devices:
             self.devices = devices
             self._on_change()

@@ -31,6 +31,7 @@ from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.variables import NAME
 from fleet.version import VERSION
 
+from ._client_proxies import proxy_warnings
 from .compose_includes import Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
@@ -203,7 +204,7 @@ def read_translator(
         relative_mounts=_relative_binds(mounts),
         variables=variables,
         inactive_profiles=inactive_profiles,
-        warnings=[*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ())],
+        warnings=[*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ()), *proxy_warnings(config)],
         is_upgraded=True,
         volume_extensions={
             key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None

@@ -188,6 +188,11 @@ def _zone_mounts(spec: ContainerSpec) -> list[dict[str, Any]]:
     return [mounts.bind(path, path, ["ro"])] if spec.timezone and path not in mounted_at(spec) else []
 
 
+def takes_engines_log_driver(spec: ContainerSpec) -> bool:
+    """Return whether the engine may choose.  A clone's output must not reach the log server of the original."""
+    return not (spec.names_log_driver or spec.is_sealed or spec.is_pod)
+
+
 def _log_config(spec: ContainerSpec) -> dict[str, Any]:
     options = dict(LOG_OPTIONS_DEFAULT) if spec.log_driver in ("json-file", "local") else {}
     return {"Type": spec.log_driver, "Config": options | spec.log_options}
@@ -254,6 +259,8 @@ class Preparation:
     #: the machine's copy of each other shipped file or folder, and its mount point
     shipped: tuple[tuple[str, str], ...] = ()
     private_keys: tuple[PrivateKey, ...] = ()
+    #: its own options for the log, if the engine may choose the driver
+    log_options: Mapping[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,6 +343,7 @@ def run_arguments(
         copied=_copied_secrets(spec),
         health_defaults=_health_defaults(spec),
         private_keys=tuple(spec.private_keys),
+        log_options=spec.log_options if takes_engines_log_driver(spec) else None,
     )
     networking = Networking(is_pod=spec.is_pod, is_sealed=spec.is_sealed)
     return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files), preparation, networking)

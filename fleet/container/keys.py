@@ -271,6 +271,7 @@ def _notify(spec: ContainerSpec, value: str) -> None:
 def _log_driver(spec: ContainerSpec, value: str) -> str | None:
     if value in _PODMANS_LOG_DRIVERS:
         return f"{value} is Podman's; the output goes to the unit's log"
+    spec.names_log_driver = True
     return _choice("log_driver", _LOG_DRIVERS)(spec, value)
 
 

@@ -203,6 +203,8 @@ class ContainerSpec:
     private_keys: list[PrivateKey] = field(default_factory=list)
     #: the seconds between health checks during the start period; 0: the engine's default
     health_start_interval: float = 0.0
+    #: its file has chosen ``log_driver``, so the engine's own choice does not apply
+    names_log_driver: bool = False
 
     @property
     def has_health(self) -> bool:

@@ -29,6 +29,9 @@ CHECK_S = 60.0
 SITE_MACHINES_MAX = 200
 SITE_UNITS_MAX = 500
 _REASON_CHARS_MAX = 400
+#: Each spare that a machine has deleted doubles the room that it needs for the next, up to this factor.
+_MARGIN_MAX = 4
+_DELETED = "it has deleted its spare image, as it does when its disk is short of space"
 
 
 class Purpose(Enum):
@@ -80,6 +83,8 @@ class Standby:
     _excused: set[str] = field(default_factory=set)
     _retry_at: float = math.inf
     _delays: int = 0
+    #: By machine that has deleted a spare, the factor for the room that it needs.
+    _margins: dict[str, int] = field(default_factory=dict)
 
     @property
     def _delay_s(self) -> float:
@@ -117,6 +122,17 @@ class Standby:
     def note_absent(self, machine: str) -> None:
         """Record that a machine lacks the image."""
         self._keep_holders([holder for holder in self.record.machines if holder != machine])
+
+    def note_deleted(self, machine: str, now: float) -> None:
+        """Record that a holder has lost the image. A spare may have been larger than expected, and would go again."""
+        if machine in self.record.spares:
+            self._margins[machine] = min(2 * self.margin(machine), _MARGIN_MAX)
+            self.note_passed_over(machine, _DELETED, now)
+        self.note_absent(machine)
+
+    def margin(self, machine: str) -> int:
+        """Return the factor by which a machine's room must exceed the estimate for a spare."""
+        return self._margins.get(machine, 1)
 
     def note_refused(self, machine: str, why: str, now: float) -> None:
         """Record that a pull has failed."""

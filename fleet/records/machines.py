@@ -78,6 +78,7 @@ class MachineRecord(Record, frozen=True):
     exposed_listeners: tuple[str, ...] = ()  # where other machines reach its API without a client certificate
     closes_keys: bool = False  # its configuration has open-keys = false
     lacks_programs: bool = False  # a program of its private network fails, so other machines are preferred
+    engine_settings: tuple[str, ...] = ()  # those that are not honoured; see ``fleet/container/_engine_settings.py``
 
 
 class AliveRecord(Record, frozen=True):

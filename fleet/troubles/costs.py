@@ -76,6 +76,7 @@ ADVICE = {
     "fails-closed": Advice(Cost.UNGUARDED_SERVICE, "A route refuses visitors, although its unhealthy unit runs."),
     "no-memory-limit": Advice(Cost.UNGUARDED_SERVICE, "Services can take the memory of the replicated storage."),
     "low-memory-limit": Advice(Cost.UNGUARDED_SERVICE, "A memory limit is below a size in the service's settings."),
+    "engine-setting": Advice(Cost.UNTESTED, "[A setting of Docker](docker.md) does not work as under Compose."),
     "unverified-backups": Advice(Cost.UNTESTED, "An application's backups are not verified regularly."),
     "distributions": Advice(Cost.UNTESTED, "Machines of one distribution have different kernels or Docker versions."),
     "far-from-data": Advice(Cost.SLOW, "A service runs far from its application's data."),

@@ -10,6 +10,7 @@ from fleet.container.devices import CDI, REPORTED
 from fleet.records.machines import Devices
 
 from ..machine.interfaces import bindable_addresses
+from ._engine_settings import PID_FILE
 from .engine import Engine
 
 #: The folders with the devices that are reported.
@@ -28,7 +29,7 @@ class DeviceSurvey:
     def __init__(self, engine: Engine, root: Path = Path("/")) -> None:
         self._engine = engine
         self._root = root
-        self._watched = [engine.base_url.removeprefix("unix://")]
+        self._watched = [engine.base_url.removeprefix("unix://"), str(PID_FILE)]
         self._state: list[tuple[str, int]] | None = None
         self._cdi: tuple[str, ...] | None = None
         self._sees_devices = _has_kernel_devices(root)
@@ -50,7 +51,7 @@ class DeviceSurvey:
     def _ask_engine(self) -> None:
         info = self._engine.info()
         folders = info.get("CDISpecDirs") or []
-        self._watched[1:] = folders
+        self._watched[2:] = folders
         names = sorted(device["ID"] for device in info.get("DiscoveredDevices") or () if device["Source"] == CDI)
         version = tuple(int(part) for part in info["ServerVersion"].split(".")[:2] if part.isdecimal())
         is_known = not folders or bool(names) or version >= _LISTS_CDI  # without folders, CDI is switched off

@@ -19,10 +19,13 @@ from datetime import datetime
 from http.client import HTTPException
 from typing import Any, TypeVar
 
+from fleet.container._engine_settings import Settings
 from fleet.service import Exit
 from fleet.sessions import Execute
 from fleet.workloads import ENGINE_HUNG_S
 from kernel.unix_http import UnixConnection
+
+from ._engine_settings import engine_run, read_settings
 
 T = TypeVar("T")
 #: Seconds the engine has to answer a query, to send a signal, and to create or remove something.
@@ -212,6 +215,7 @@ class Engine:
         #: When any pull last made progress, in monotonic seconds.
         self.pulled_at = -math.inf
         self._was_reached = False
+        self._settings: tuple[object, Settings] = (None, {})  # with the run of the engine that has them
         self._idle: list[Any] = []
         self._lock = threading.Lock()
 
@@ -301,6 +305,16 @@ class Engine:
     def info(self) -> dict[str, Any]:
         """What ``docker info`` shows of a local engine."""
         return self._get_locally("/info", "ServerVersion")
+
+    def settings(self) -> Settings:
+        """The settings of a local engine, which are read again after each of its restarts.  A remote one has none."""
+        if not self.base_url.startswith("unix://"):
+            return {}
+        path = self.base_url.removeprefix("unix://")
+        run = engine_run(path)
+        if run != self._settings[0]:
+            self._settings = (run, read_settings(path, self.info()))
+        return self._settings[1]
 
     def _get_locally(self, path: str, required_key: str) -> dict[str, Any]:
         """Ask a local engine without the library, which takes long to load."""

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from fleet import workloads
-from fleet.container import pods
+from fleet.container import _engine_settings, pods
 from fleet.container.arguments import ContainerRun, ImageSource
 from fleet.container.host_names import Naming
 from fleet.images.names import local_name
@@ -209,7 +209,7 @@ class Containers(workloads.Containers):
             for image in images:
                 with suppress(Refused):  # An invalid name must not hide the other images.
                     if (size := self.engine.image_size(local_name(image))) is not None:
-                        sizes[image] = size
+                        sizes[image] = _engine_settings.unpacked_size(self.engine.settings(), size)
             return sizes
 
         self._calls.stream(inspect).add_done_callback(lambda found: done(None if found.exception() else found.result()))
@@ -257,6 +257,10 @@ class Containers(workloads.Containers):
                 done(None)
 
         self._tasks["devices"] = self._loop.create_task(ask())
+
+    def find_settings(self, done: Callable[[tuple[str, ...] | None], None]) -> None:
+        found = self._calls.stream(self.engine.settings)
+        found.add_done_callback(lambda _: done(None if found.exception() else _engine_settings.named(found.result())))
 
     # -- the sweep -------------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from fleet.container import devices
+from fleet.container._engine_settings import log_config
 from fleet.container.arguments import ContainerRun, MountedFolder
 from fleet.container.section import VolumeSpec
 from fleet.files.layout import MERGED
@@ -67,6 +68,8 @@ class Preparer:
         if filled := self._filled(self._wanted.scratch):  # the engine copies files to a volume, but not to a tmpfs
             options["Tmpfs"] = {path: flags for path, flags in options["Tmpfs"].items() if path not in filled}
             create["Volumes"] = {**create.get("Volumes", {}), **{path: {} for path in filled}}
+        if self._wanted.log_options is not None:
+            options["LogConfig"] = log_config(self._engine.settings(), self._wanted.log_options)
         if self._wanted.health_defaults:
             create["Healthcheck"] = self._with_limits_of_image(create["Healthcheck"])
         return create

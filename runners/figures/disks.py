@@ -14,6 +14,7 @@ from pathlib import Path
 from fleet.figures.values import DISKS_MAX, PATH_CHARS_MAX, Disk
 from kernel.unix_http import UnixConnection
 
+from ..containers._engine_settings import engine_run
 from ..images.engine_disk import image_directory
 
 #: Seconds that a sample waits for the disks, and for which an earlier result then stands in.
@@ -32,6 +33,7 @@ class DiskReader:
         self._socket = engine.removeprefix("unix://") if engine.startswith("unix://") else ""
         self._engine_root = self._image_root = ""
         self._engine_due = 0.0
+        self._engine_run: object = None  # the one that has named those directories
         self._thread: threading.Thread | None = None
         self._result: tuple[float, tuple[Disk, ...]] = 0.0, ()
 
@@ -54,7 +56,8 @@ class DiskReader:
         self._result = time.monotonic(), disks_of(places)
 
     def _find_engine_root(self) -> str:
-        if self._socket and not self._engine_root and time.monotonic() >= self._engine_due:
+        run = engine_run(self._socket)
+        if self._socket and run != self._engine_run and time.monotonic() >= self._engine_due:
             with (
                 suppress(OSError, HTTPException, ValueError, LookupError, TypeError),
                 closing(UnixConnection(self._socket)) as connection,
@@ -64,6 +67,8 @@ class DiskReader:
                 connection.request("GET", "/info")
                 info = json.loads(connection.getresponse().read())
                 self._engine_root, self._image_root = str(info["DockerRootDir"]), image_directory(info)
+                self._engine_run = run
+                self._engine_due = 0.0
         return self._engine_root
 
 

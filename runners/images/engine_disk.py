@@ -12,13 +12,18 @@ CONTAINERD_SETTINGS = Path("/etc/containerd/config.toml")
 CONTAINERD_ROOT = "/var/lib/containerd"
 
 
+def has_containerd_store(info: Mapping[str, object]) -> bool:
+    """Return whether an engine that gives this answer to ``/info`` leaves its images to containerd."""
+    return "io.containerd.snapshotter" in str(info.get("DriverStatus"))
+
+
 def image_directory(info: Mapping[str, object]) -> str:
     """The directory, from the engine's answer to ``/info``.
 
     With the containerd image store, ``data-root`` has the images only if the engine has started its own containerd.
     """
     root = str(info["DockerRootDir"])
-    if "io.containerd.snapshotter" not in str(info.get("DriverStatus")):
+    if not has_containerd_store(info):
         return root
     containerd = info.get("Containerd")  # since version 1.46 of the API
     if isinstance(containerd, dict) and containerd.get("Address"):

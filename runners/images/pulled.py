@@ -20,6 +20,7 @@ from fleet.images.port import EngineImages, LocalImage
 from kernel.atomic_file import write_atomically
 from kernel.errors import Failed
 
+from ..containers._engine_settings import engine_run
 from ..containers.engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavailable, Missing, Refused
 from .endpoint import REPOSITORY
 from .engine_disk import image_directory
@@ -45,6 +46,7 @@ class PulledImages(EngineImages):
         self._path = path
         self._lock = threading.Lock()
         self._root = ""  # the directory of the engine's images
+        self._run: object = None  # the run of the engine that has named it
 
     # -- for pulls; these raise the errors of the engine -------------------------------------------
 
@@ -111,10 +113,12 @@ class PulledImages(EngineImages):
         """The space on the engine's disk, if this host can see it."""
         if not self._engine.base_url.startswith("unix://"):
             return None
-        if not self._root:
+        run = engine_run(self._engine.base_url.removeprefix("unix://"))
+        if run != self._run:
             self._root = _reported(
                 lambda: self._engine.call(QUERY_S_MAX, lambda client: image_directory(client.info()))
             )
+            self._run = run
         try:
             return space_of(Path(self._root))
         except OSError:  # the host's user may not look there

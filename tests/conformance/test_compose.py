@@ -88,6 +88,15 @@ def test_a_file_is_read_without_its_override_and_with_profiles(shop: Path) -> No
     assert "compose.override.yaml is not read" in notes(found)
 
 
+def test_the_proxies_of_dockers_client_are_named_without_their_password(shop: Path, monkeypatch) -> None:
+    monkeypatch.setenv("DOCKER_CONFIG", str(shop))
+    (shop / "config.json").write_text('{"proxies": {"default": {"httpsProxy": "http://me:hunter2@proxy.test:3128"}}}')
+    said = notes(read_compose(shop / "compose.yaml", "blog", []))
+    assert 'HTTPS_PROXY: "http://USER:PASSWORD@proxy.test:3128", https_proxy: ' in said and "hunter2" not in said
+    (shop / "compose.yaml").write_text("services: {web: {image: web, environment: {https_proxy: proxy.test}}}")
+    assert "do not get the proxies" not in notes(read_compose(shop / "compose.yaml", "blog", []))
+
+
 def test_further_files_and_files_of_variables(shop: Path) -> None:
     production, variables = shop.parent / "production.yaml", shop.parent / "production.env"
     production.write_text("services: {web: {user: '8', x-argosy: {route: 'www.${DOMAIN}'}}}")

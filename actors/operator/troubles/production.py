@@ -12,7 +12,7 @@ from fleet.notify.heartbeat import HEARTBEAT
 from fleet.notify.records import REPORTED
 from fleet.records import SECRETS, UPDATES, UpdateStatus, key_of, name_in
 from fleet.storage.cluster import CLUSTER
-from fleet.troubles import production
+from fleet.troubles import _engine_settings, production
 from fleet.troubles.report import PROBLEMS_MAX, Problem
 from fleet.version import BACKS_UP_ITSELF, REPORTS_OUTAGES
 from fleet.volumes import backups
@@ -36,6 +36,8 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
     names = [services.application] if services.application else sorted(name_in(APPS, key) for key in fleet.items(APPS))
     applications = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
     found = [production.NO_PASSWORD] if _PASSWORD not in present and (applications or lacks_backups) else []
+    if not services.application:
+        found += _engine_settings.problems(fleet.machines().values())
     if not applications:
         return found
     saved = [name for name in applications if backup_unit(name) in services.scheduled]

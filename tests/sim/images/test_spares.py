@@ -17,7 +17,7 @@ from fleet.records import SECRETS, key_of
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
 from fleet.troubles import units as troubles
 from kernel.sim import Faults, World
-from runners.sim.images import RATE_LIMITED, SimPull, SimRegistry
+from runners.sim.images import IMAGE_BYTES, RATE_LIMITED, SimPull, SimRegistry
 
 from ..apps.test_rights import deploy
 from ..shell import in_front_of
@@ -167,6 +167,21 @@ def test_a_spare_gives_way_on_a_full_disk_and_its_record_ends_with_the_service(o
     shop.wait(lambda: shop.holders() == shop.machines.keys() - {spare})
     shop.ok("app", "remove", "shop")
     shop.wait(lambda: key_of(HOLDERS, IMAGE) not in store.live)
+
+
+def test_a_spare_that_is_larger_than_stated_is_not_fetched_and_deleted_in_a_loop(open_shop, monkeypatch):
+    monkeypatch.setattr(standby, "CHECK_S", 4.0)
+    monkeypatch.setattr(standby, "RETRY_S", 4.0)
+    shop = open_shop()
+    home, other = shop.deploy_without_a_spare()
+    engine = shop.engines[other]
+    engine.is_short_of_space = lambda needed=0: needed / IMAGE_BYTES + 3.3 * engine.store.has(IMAGE) > 2.5
+    shop.world.run(120)
+    assert shop.registry.requests.count((other, IMAGE)) == 1
+    assert shop.holders() == {home}
+
+    engine.is_short_of_space = lambda needed=0: False
+    shop.wait(lambda: other in shop.holders(), seconds=200)
 
 
 @pytest.mark.parametrize("volume", VOLUMES)

@@ -17,6 +17,7 @@ from fleet.conflicts import Kind, Request
 from fleet.records import key_of
 from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
+from fleet.troubles import _engine_settings
 from fleet.unitfile import names, parser
 from fleet.version import HAS_MAINTENANCE
 from fleet.volumes import host_paths, writes
@@ -168,6 +169,7 @@ async def draft_release(
     texts = {unit: part.content for unit, part in new.parts.items()}
     data.warnings += await volatile_paths.warnings(call, texts, candidates=machines)
     data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
+    _name_engine_settings(call, files, data)
     is_of_code = not stops_all and Kind.RESTORE not in part_of
     return Draft(
         name=name,
@@ -185,6 +187,13 @@ async def draft_release(
         maintenance=window,
         order=await _start_order(call, name, new, seen, has_window) if is_of_code else StartOrder(),
     )
+
+
+def _name_engine_settings(call: Call, files: CheckedFiles, data: Adoption) -> None:
+    warnings, notes = _engine_settings.for_plan(call.fleet.machines().values(), files.services.values())
+    data.warnings += warnings
+    data.notes += notes
+    data.live_notes += notes
 
 
 async def _start_order(call: Call, name: str, new: Contents, seen: Mapping[str, Seen], has_window: bool) -> StartOrder:
