@@ -69,6 +69,8 @@ SECTIONS = {
 class RootGroup(Group):
     """The groups and commands of :data:`COMMANDS`, each loaded when it is asked for."""
 
+    has_stored_summaries = True
+
     def list_commands(self, ctx: click.Context) -> list[str]:
         """The names of all commands, in the order of the help."""
         return " ".join(SECTIONS.values()).split()

@@ -11,7 +11,17 @@ import os
 import re
 import sys
 
-from click.shell_completion import BashComplete, add_completion_class, split_arg_string
+from click.shell_completion import (
+    BashComplete,
+    CompletionItem,
+    FishComplete,
+    ShellComplete,
+    ZshComplete,
+    add_completion_class,
+    split_arg_string,
+)
+
+from .usage import _summaries
 
 #: Set by the script: the line up to the cursor, and the part of its last word that bash will replace.
 _LINE = "ARGOSY_COMPLETE_LINE"
@@ -38,7 +48,26 @@ complete -o nosort -F %(complete_func)s %(prog_name)s
 """
 
 
-class _Bash(BashComplete):
+class _StoredNames(ShellComplete):
+    """Completes the name of a command without importing its group."""
+
+    def get_completions(self, args: list[str], incomplete: str) -> list[CompletionItem[str]]:
+        """Return the words that can follow ``args`` and begin with ``incomplete``."""
+        summaries = _summaries.commands_of(args)
+        if not summaries or incomplete.startswith("-"):
+            return super().get_completions(args, incomplete)
+        return [CompletionItem(name, help=text) for name, text in summaries.items() if name.startswith(incomplete)]
+
+
+class _Zsh(_StoredNames, ZshComplete):
+    """Completion for zsh."""
+
+
+class _Fish(_StoredNames, FishComplete):
+    """Completion for fish."""
+
+
+class _Bash(_StoredNames, BashComplete):
     """Falls back to click's behaviour for a script that an earlier version has installed."""
 
     source_template = _SCRIPT
@@ -66,6 +95,7 @@ def _escaped(text: str) -> str:
 
 
 def prepare() -> None:
-    """Install the script for bash, and discard messages, which would land in the middle of the prompt."""
-    add_completion_class(_Bash)
+    """Install these classes, and discard messages, which would land in the middle of the prompt."""
+    for shell in (_Bash, _Fish, _Zsh):
+        add_completion_class(shell)
     sys.stderr = io.StringIO()

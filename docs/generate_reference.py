@@ -24,6 +24,8 @@ from actors.operator.troubles import limits as counted_limits
 from actors.operator.troubles import watches
 from cli.etcd_flags import table as etcd_flags
 from cli.main import SECTIONS, cli
+from cli.usage import _summaries
+from cli.usage.help import load_summaries
 from fleet.apps.records import PARTS_MAX, UNITS_MAX
 from fleet.cluster.limits import WARNING_PERCENT, Limit
 from fleet.conflicts import TABLE, Decision, Kind, Rule
@@ -440,6 +442,17 @@ def limits() -> Iterator[str]:
     yield table(header, rows(others))
 
 
+def summary_lines(context: click.Context, path: str = "") -> Iterator[str]:
+    """The lines of ``summaries.tsv`` for the commands below a group."""
+    group = context.command
+    if isinstance(group, click.Group):
+        for name, summary in load_summaries(group, context).items():
+            yield f"{path}{name}\t{summary}\n"
+            command = group.get_command(context, name)
+            assert command is not None
+            yield from summary_lines(click.Context(command, context, name), f"{path}{name} ")
+
+
 def pages() -> dict[Path, str]:
     """The text of each page."""
     return {
@@ -452,6 +465,7 @@ def pages() -> dict[Path, str]:
         REFERENCE / "limits.md": page("What a cluster can hold", "the limits in the code", limits()),
         REFERENCE / "problems.md": page("Kinds of problems", "the table of kinds", problems()),
         REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
+        _summaries.FILE: "".join(summary_lines(click.Context(cli))),
     }
 
 

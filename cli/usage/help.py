@@ -7,6 +7,8 @@ from collections.abc import Mapping
 
 import click
 
+from . import _summaries
+
 #: The sections of the large groups. A command that is not named here is listed after them.
 COMMAND_SECTIONS = {
     "app": {
@@ -51,6 +53,8 @@ class Group(click.Group):
     """A group whose help follows :data:`COMMAND_SECTIONS`."""
 
     command_class = Command
+    #: Whether this is the root of the commands whose summaries are stored.
+    has_stored_summaries = False
 
     def sections(self, ctx: click.Context) -> Mapping[str, str]:
         """Return the names of the commands in each section, by its title."""
@@ -58,13 +62,23 @@ class Group(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands by section, each with the whole first sentence of its help."""
-        commands = {name: self.get_command(ctx, name) for name in self.list_commands(ctx)}
-        rows = {
-            name: (name, command.get_short_help_str(sys.maxsize))
-            for name, command in commands.items()
-            if command is not None and not command.hidden
-        }
+        root = ctx.find_root().command
+        if isinstance(root, Group) and root.has_stored_summaries:
+            summaries = _summaries.commands_of(_path(ctx).split())
+        else:
+            summaries = load_summaries(self, ctx)
+        rows = {name: (name, summary) for name, summary in summaries.items()}
         _write(formatter, "commands", self.sections(ctx), rows)
+
+
+def load_summaries(group: click.Group, context: click.Context) -> dict[str, str]:
+    """Import the commands of a group, and return the summary of each visible one by its name."""
+    commands = {name: group.get_command(context, name) for name in group.list_commands(context)}
+    return {
+        name: command.get_short_help_str(sys.maxsize)
+        for name, command in commands.items()
+        if command is not None and not command.hidden
+    }
 
 
 def _path(context: click.Context) -> str:
