@@ -26,7 +26,7 @@ from brain.store import Store
 from brain.wal import DamagedLogError
 from fleet.reach.records import REACH, Reach
 from fleet.records import key_of
-from kernel.actor import Actor, handles
+from kernel.actor import Actor, Timer, handles
 from kernel.mailbox import Promise
 from kernel.ports import DiskError
 from kernel.task import Wait
@@ -84,7 +84,7 @@ from .replica.problems import report_problems
 from .replica.proposals import Proposals
 from .replica.reads import ANSWER_S_MAX, Reads
 from .replica.snapshots import Snapshots
-from .replica.state import DiskDone, PeerSettings, Replica
+from .replica.state import LONE_TICK_S, DiskDone, PeerSettings, Replica
 from .replica.watches import Watches
 
 logger = logging.getLogger("argosy.raft")
@@ -151,6 +151,7 @@ class RaftPeer(Actor):
         self._handover = Handover()
         #: Whether a ``_Pump`` message is waiting in the mailbox.
         self._is_pump_queued = False
+        self._ticks: Timer | None = None
         self._last_tick = 0.0
         #: When the timeouts were last adapted to the round-trip time.
         self._measured_at = 0.0
@@ -211,7 +212,7 @@ class RaftPeer(Actor):
                 if raft.role is Role.FOLLOWER:
                     raft.tick()
         self._last_tick = self.now()
-        self.every(settings.tick_s, self._tick)
+        self._ticks = self.every(replica.tick_s, self._tick)
         self.every(COMPARE_S, self.comparison.compare)
         self.expiry.learn_log_time()
         self._connect()
@@ -278,7 +279,19 @@ class RaftPeer(Actor):
         self.proposals.fail_overdue(now)
         self.reads.fail_overdue(now)
         self.snapshots.abandon_idle(now)
+        self._pace_ticks()
         self.kick()
+
+    def _pace_ticks(self) -> None:
+        """Tick rarely while this peer is the only member, and nothing is about to expire."""
+        replica = self.replica
+        tick_s = replica.settings.tick_s
+        if len(replica.raft.config.everyone) == 1:
+            tick_s = max(tick_s, min(LONE_TICK_S, self.expiry.rest_s()))
+        if tick_s != replica.tick_s and self._ticks is not None:
+            replica.tick_s = tick_s
+            self._ticks.cancel()
+            self._ticks = self.every(tick_s, self._tick)
 
     def _follow_round_trip(self) -> None:
         """Adapt the election timeout, and on the leader the machines' leases, to the network's round-trip time.
@@ -321,7 +334,8 @@ class RaftPeer(Actor):
         The transfer waits while a machine has stopped renewing its lease. A new leader gives every lease its full TTL
         again, which would delay the failover of that machine's units.
         """
-        self._handover.note_run(self.replica.pumped_at, self.replica.leads, self.replica.raft.log.commit)
+        has_followers = self.replica.leads and len(self.replica.raft.config.everyone) > 1
+        self._handover.note_run(self.replica.pumped_at, has_followers, self.replica.raft.log.commit)
         successor = self._handover.successor(self.replica.raft, now)
         if successor and self._reaches_all_voters(successor) and not self.expiry.misses_machine():
             self._handover.note_attempt(now)

@@ -25,7 +25,7 @@ from fleet.unitfile.spec import UnitSpec
 from .replica.window import Window, scan, scan_items
 
 #: Keys that relate a unit to others; the files of most units have none.
-_RELATED = [key.encode() for key in (*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod")]
+_RELATED = re.compile("|".join((*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod")).encode())
 #: The key ``Alias=``, but not ``NetworkAlias=``, which every Compose service has.
 _ALIAS = re.compile(rb"Alias=(?<!NetworkAlias=)")
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
@@ -43,7 +43,7 @@ def unit_record(value: bytes) -> UnitRecord:
 @lru_cache(SHARED_MAX)
 def _may_relate(value: bytes) -> bool:
     """Whether the file in a record may name other units."""
-    return any(key in value for key in _RELATED)
+    return _RELATED.search(value) is not None
 
 
 @lru_cache(SHARED_MAX)

@@ -75,6 +75,11 @@ class LeaseKeeper:
         """When a lease expires, or has expired; infinitely long ago for an unknown one."""
         return max(self._deadlines.get(lease, -math.inf), self._promised.get(lease, -math.inf))
 
+    @property
+    def earliest(self) -> float:
+        """A time before which no lease expires."""
+        return self._earliest
+
     def is_ending(self, lease: int) -> bool:
         """Whether a lease's revocation has been proposed, so that it can no longer be renewed."""
         return lease in self._ending

@@ -10,14 +10,15 @@ import threading
 import time
 from collections.abc import Iterator
 
+from actors.replica.state import LONE_TICK_S
 from actors.stand_in.stand_in import HUNG_S, TICK_S, StandIn
 from metrics.sample import Sample
-from runners.machine.turn_meter import TurnMeter
+from runners.machine.turn_meter import IDLE_S, TurnMeter
 from transport.tcp import TcpNet
 
 logger = logging.getLogger("argosy.loop")
 
-#: Seconds without CPU time after which the loop counts as blocked; an idle one uses some twenty times a second.
+#: Seconds without CPU time after which the loop counts as blocked; an idle one uses some at each tick.
 BLOCKED_S = 0.25
 
 
@@ -61,10 +62,12 @@ class Watchdog:
             if began - self._computed_at < BLOCKED_S:
                 is_active = self._stand_in.tick()
             self._net.tap = self._see if is_active else None
+        may_rest = self._stand_in.is_alone and not is_active
+        self._meter.idle_s = LONE_TICK_S if may_rest else IDLE_S
         if is_active and is_held:
             self._net.attend(TICK_S)
         else:
-            self._stopped.wait(TICK_S)
+            self._stopped.wait(LONE_TICK_S if may_rest else TICK_S)
         if is_active:
             self._active_s += time.monotonic() - began
         if self._stand_in.is_hung and not self._was_hung:

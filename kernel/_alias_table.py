@@ -451,6 +451,7 @@ NAMES = {
     "actors.operator.commands.volumes:receive_here": "actors.operator.commands.volume.volume_copies:receive_here",
     "actors.operator.commands.volumes:send_here": "actors.operator.commands.volume.volume_copies:send_here",
     "actors.operator.commands.volumes:write_here": "actors.operator.commands.volume.volume_copies:write_here",
+    "actors.operator.control:CHECK_WAITS_S": "actors.operator.fleet_mirror:CHECK_WAITS_S",
     "actors.operator.history:Row": "actors.events.history:EventRow",
     "actors.operator.history:Told": "actors.events.history:Descriptions",
     "actors.operator.history:tell": "actors.events.history:describe",

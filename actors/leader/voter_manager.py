@@ -34,6 +34,8 @@ logger = logging.getLogger("argosy.electorate")
 
 #: Seconds between two polls of the members.
 POLL_S = 0.5
+#: The same while there is only one. The record of a new member ends that wait.
+_LONE_POLL_S = 10.0
 #: Seconds before a failed change is tried again.
 AGAIN_S = 2.0
 #: Seconds within which a standby must have reached the voters.
@@ -90,7 +92,7 @@ class VoterManager(LeaderActor):
                 await self._probe(change, status)
             elif change is not None:
                 await self._make(change, status)
-        return Round(again_s=POLL_S)
+        return Round(again_s=POLL_S if len(status.info) > 1 else _LONE_POLL_S)
 
     async def _probe(self, swap: Change, status: ReplicaStatus) -> None:
         """A voter that answers gives way only to a standby that reaches the others, as one behind NAT may not."""

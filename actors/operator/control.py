@@ -14,6 +14,7 @@ from typing import Any, TypeAlias
 
 from fleet._output import resolved_in
 from fleet.unitfile import names, syntax
+from kernel._aliases import keep_old_names
 from kernel.actor import handles
 from kernel.errors import BadRequest
 from transport.router import FromAgent, FromClient, Router
@@ -57,8 +58,6 @@ AGENTS_VERBS = (
 GUESTS_VERBS = ("authority", "join")
 #: The groups of commands that answer from the mirrors.
 MIRRORED_VERBS = ("unit.", "machine.", "volume.", "app.", "image.")
-#: Seconds between checks of the conditions that commands wait for; a change triggers one sooner.
-CHECK_WAITS_S = 0.25
 #: Rows of an answer that are converted in one turn.
 TURN_ROWS = 2_000
 
@@ -89,7 +88,6 @@ class Control(StoreClient):
         for prefix in MIRRORED:
             self.fleet.follow(prefix)
         self.fleet.index(ServiceIndex)
-        self.every(CHECK_WAITS_S, self.fleet.check_waits)
         self.fleet.set_leader("")
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
 
@@ -260,3 +258,6 @@ def _names_checked() -> Iterator[None]:
         yield
     except (syntax.UnitFileError, names.NameError_) as error:
         raise BadRequest(str(error)) from None
+
+
+keep_old_names(globals())

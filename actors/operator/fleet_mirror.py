@@ -59,6 +59,7 @@ from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE
 from fleet.unitfile import names
 from fleet.updates.rounds import ROUND
 from fleet.version import VERSION, Feature, is_older, lacking, require
+from kernel.actor import Timer
 from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
 from kernel.ports import Clock
@@ -73,6 +74,8 @@ from ..store_client import PER_UNIT, Mirror, ReplicaMirror, StoreClient
 from ..stored_units import StoredUnits, template_of, unit_record
 from ..stored_verdicts import verdict_on
 
+#: Seconds between checks of the conditions that commands wait for; a change triggers one sooner.
+CHECK_WAITS_S = 0.25
 #: What a voter mirrors.
 MIRRORED = (
     UNITS,
@@ -165,6 +168,7 @@ class FleetMirror:
         self._waits: list[_Wait] = []
         self._is_check_due = False
         self._check_s = CHECK_S
+        self._polls: Timer | None = None  # while a command waits
         self._leaderless_since: float | None = None
 
     def follow(self, prefix: bytes, keys: bytes = b"") -> None:
@@ -249,6 +253,11 @@ class FleetMirror:
             else:
                 self._waits.append(wait)
         self._check_s = max(CHECK_S, CHECK_REST * (self._clock.monotonic() - began))
+        if self._waits and self._polls is None:
+            self._polls = self._actor.every(CHECK_WAITS_S, self.check_waits)
+        elif not self._waits and self._polls is not None:
+            self._polls.cancel()
+            self._polls = None
 
     def wall(self) -> float:
         """The Unix time."""

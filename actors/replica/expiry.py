@@ -71,6 +71,15 @@ class Expiry:
         if first and first <= self._replica.log_time_ms() and not self._is_expiring:
             self._runtime.start_task(self._expire_keys())
 
+    def rest_s(self) -> float:
+        """Return the seconds for which :meth:`tick` has nothing to do, unless this peer is told something."""
+        if not self._replica.leads or not self.presence.is_alone:
+            return 0.0
+        rest_s = self._leases.earliest - self._runtime.now()
+        if first := self._replica.store.next_expiry_ms():
+            return min(rest_s, (first - self._replica.log_time_ms()) / 1000)
+        return rest_s
+
     def _record_presence(self) -> None:
         """The command is queued in this turn, ahead of any claim that the store does not show yet."""
         abandoned = []

@@ -133,6 +133,11 @@ class Presence:
         """Return whether so many machines are late that the voters are the likely cause."""
         return self._is_large and len(late) > _LATE_MAX
 
+    @property
+    def is_alone(self) -> bool:
+        """Whether no other machine has a lease."""
+        return all(machine.id == self._replica.machine for machine in self._machines.values())
+
     def end(self) -> None:
         """The term is over."""
         if self._machines:

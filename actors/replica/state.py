@@ -31,6 +31,8 @@ from .messages import CORRUPT, MemberInfo, ReplicaError, ReplicaStatus
 DiskDone: TypeAlias = Callable[[DiskError | None], None]
 #: Seconds of a Raft tick.
 TICK_S: Final = 0.05
+#: The most seconds between two ticks of a peer that is its cluster's only machine. It has nobody to hear from.
+LONE_TICK_S: Final = 0.25
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +151,7 @@ class Replica:
         self.counters = Counters()
         # For the stand-in, on another thread.
         self.pumped_at = now()  # when the peer's main loop last ran
+        self.tick_s = settings.tick_s  # the current time between two ticks
         self.keeper: LeaseKeeper | None = None  # while this peer leads, and has applied an entry of its term
         self.heard: dict[str, int] = {}  # peers whose heartbeats or replies it has seen since the last tick, with terms
 

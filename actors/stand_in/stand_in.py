@@ -71,10 +71,16 @@ class StandIn:
         replica = self._replica()
         lease = self._lease()
         if replica is not None:
-            late = now - replica.pumped_at - replica.settings.tick_s
+            late = now - replica.pumped_at - replica.tick_s
         if lease is not None and (lease.held or lease.pending):
             late = max(late, now - lease.kept_at - KEEP_ALIVE_S)
         return late
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether the Raft peer ticks rarely because no other machine depends on it, so that others may rest, too."""
+        replica = self._replica()
+        return replica is not None and replica.tick_s > replica.settings.tick_s
 
     def tick(self) -> bool:
         """Do what is due; whether the stand-in is active, and needs the frames that arrive."""

@@ -43,6 +43,8 @@ _SMALL_MAX = 1_024
 _APPLICATION_FILES = 6
 #: What may make the instances of a template differ in more than their names.
 _DIFFERING = re.compile(rf"%|(?<!Network)Alias|@\.(volume|network)|\.pod|\[Pod]|{instances.SECTION}")
+#: How the default name of a container begins. A file may give that of one instance to all of them.
+_DEFAULT_NAME = re.compile("systemd-", re.IGNORECASE)
 #: An instance and a machine that differ in every respect from those with which a template is read.
 _OTHER_INSTANCE = "other"
 _OTHER_HOST = replace(OTHER_MACHINE, id="1" * 32, name="other", boot_id="1" * 32, memory=2**30, tasks=2**20)
@@ -78,11 +80,12 @@ def load(unit: str, text: str, machine: MachineSpecifiers | None = None, file: s
 def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) -> UnitSpec:
     """As :func:`load`, for callers that keep the specs of many units and modify none.
 
-    Instances of a template whose file has no specifiers share everything but their names.  Other files are parsed
+    A template without specifiers and its instances share everything but their names.  Other files are parsed
     once, however often they are asked for in a row.
     """
     name = names.parse(unit)
-    shared = of_instances(name.template, text) if name.template else None
+    template = name.full if name.is_template else name.template
+    shared = of_instances(template, text) if template else None
     if shared is not None:
         return shared.renamed(name)
     return (_of_large if len(text) >= LARGE_CHARS else _of_small)(unit, text, machine)[0]
@@ -101,7 +104,12 @@ def _read_template(template: str, text: str) -> UnitSpec | None:
     if _DIFFERING.search(text.replace("%%", "")):
         return None
     try:
-        spec = load(template.replace("@", f"@{ANY_INSTANCE}", 1), text)[0]
+        reader = _read_stored(template.replace("@", f"@{ANY_INSTANCE}", 1), text, None, "")
+        spec = reader.draft.spec
+        if reader.problems or not isinstance(spec, UnitSpec):
+            return None
+        if not reader.draft.specifiers and _DEFAULT_NAME.search(text) is None:
+            return spec  # Nothing has asked for the instance or the machine.
         other = load(template.replace("@", f"@{_OTHER_INSTANCE}", 1), text, _OTHER_HOST)[0]
     except ValueError:
         return None  # the errors must name the instance

@@ -94,7 +94,7 @@ def read(file: str, text: str, dialect: Dialect = Dialect.CURRENT) -> Parsed:
         if len(out.problems) >= PROBLEMS_MAX:
             break
         section = _take(out, file, section, line.strip(blanks), number, indent, blanks)
-        if not is_legacy and _is_continued(line.rstrip(WHITESPACE)):
+        if not is_legacy and "\\" in line and _is_continued(line.rstrip(WHITESPACE)):
             out.warnings.append((number, _NOT_CONTINUED))
     return out
 
@@ -112,6 +112,10 @@ def _lines(text: str) -> Iterator[tuple[int, int, str]]:
         line = raw.removeprefix("\ufeff")  # each drop-in may begin with a byte order mark
         content = line.lstrip(None if is_trimmed else WHITESPACE)  # to Quadlet, a no-break space is white space too
         if content.startswith(("#", ";")):
+            continue
+        if not pieces and "\\" not in content:
+            if content:
+                yield number, len(line) - len(content), content.rstrip() if is_trimmed else line
             continue
         if not pieces:
             start = number
@@ -243,6 +247,8 @@ def specifiers(value: str, table: Callable[[str], str | None]) -> str:
 
     A percent sign that no letter or digit follows is an ordinary character.
     """
+    if "%" not in value:
+        return value
 
     def replace(match: re.Match[str]) -> str:
         letter = match.group(1)

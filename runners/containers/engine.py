@@ -13,7 +13,7 @@ import signal
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from http.client import HTTPException
@@ -334,12 +334,14 @@ class Engine:
         """The state of a container, by id or name."""
         return self._query(lambda client: _parse_state(client.inspect_container(container)))
 
-    def labelled(self, labels: dict[str, str]) -> list[ContainerState]:
-        """All containers with these labels, including those that ended."""
+    def labelled(self, labels: dict[str, str], without: Collection[str] = ()) -> list[ContainerState]:
+        """All containers with these labels, including those that ended, but not those whose ids are in ``without``."""
         wanted = [f"{key}={value}" for key, value in labels.items()]
         listed = self._query(lambda c: c.containers(all=True, filters={"label": wanted}))
         out = []
         for entry in listed:
+            if entry["Id"] in without:
+                continue
             try:
                 out.append(self.inspect(entry["Id"]))
             except Missing:

@@ -318,6 +318,11 @@ class ContainerHandle(Handle):
             return True
         return self._start is not None or container.id in self._stale or self._is_current(container)
 
+    @property
+    def container_id(self) -> str:
+        """The id of the unit's container; empty if it has none."""
+        return self._current.id if self._current is not None else ""
+
     def _is_current(self, container: ContainerState) -> bool:
         return self._current is not None and self._current.id == container.id
 

@@ -285,7 +285,8 @@ class Containers(workloads.Containers):
         A container is removed only after two sweeps, some time apart, have found it.  One of a known unit counts, too,
         if its supervisor did not start it.  ``dry_run`` removes nothing.
         """
-        found = await self._calls.call("", lambda: self.engine.labelled(self._context.labels))
+        owned = {handle.container_id for handle in self._open_handles().values()}
+        found = await self._calls.call("", lambda: self.engine.labelled(self._context.labels, without=owned))
         now = time.monotonic()
         orphans = [seen for seen in found if self._is_orphan(seen, known)]
         self._unknown = {seen.id: self._unknown.get(seen.id, now) for seen in orphans}

@@ -10,12 +10,14 @@ from typing import Any
 
 from fleet.service import Exit
 
+from ..machine.processes import has_ended
 from .engine import ContainerState, EngineUnavailable, Missing
 from .engine_calls import BackOff, EngineCalls
 from .engine_log import Tail
 from .record import REMOVED, RunningContainer
 
 #: The seconds between two polls of a container whose output is followed. The end of the output reveals an exit sooner.
+#: Such a poll asks the kernel, and the engine only if the process has ended or a health check is due.
 POLL_S = 10.0
 #: The maximum seconds between two polls of a container whose health may change, or whose output cannot be followed.
 HEALTH_POLL_S = 1.0
@@ -129,7 +131,9 @@ class ContainerWatch:
                 following = self._calls.stream(lambda: self._tail.read(follow=True))
             now = time.time()
             pause_s = poll_pause(seen, now) if self._tail.readable else health_pause(seen.check_due, now)
-            await self._wait(following, pause_s)
+            was_woken = await self._wait(following, pause_s)
+            if not was_woken and following is not None and not following.done() and self._is_unchanged(seen):
+                continue
             if following is not None and following.done():
                 following.exception()  # Retrieving the error keeps asyncio from logging it.
                 following = None
@@ -162,12 +166,21 @@ class ContainerWatch:
             self._health = health
             self._on_health(*health)
 
-    async def _wait(self, following: asyncio.Future[bool] | None, seconds: float) -> None:
-        """Wait until the output ends, :meth:`wake` is called, or it is time for a poll."""
+    def _is_unchanged(self, seen: ContainerState) -> bool:
+        """Return whether the engine has no news: the kernel still runs the process, and no health check is due."""
+        now = time.time()
+        is_check_due = not seen.checked_at <= now < seen.checked_at + seen.check_interval_s
+        if (seen.health and is_check_due) or not self._container.start:
+            return False
+        return not has_ended(self._container.pid, self._container.start)
+
+    async def _wait(self, following: asyncio.Future[bool] | None, seconds: float) -> bool:
+        """Wait until the output ends, it is time for a poll, or :meth:`wake` is called. Return whether it was."""
         woken = asyncio.ensure_future(self._woken.wait())
         waited: set[asyncio.Future[Any]] = {woken} if following is None else {woken, following}
         try:
             await asyncio.wait(waited, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+            return self._woken.is_set()
         finally:
             woken.cancel()
             self._woken.clear()

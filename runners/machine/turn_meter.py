@@ -53,6 +53,7 @@ class TurnMeter:
         self._longest = deque([0.0], maxlen=PERIODS + 1)
         self._long_turns = Histogram((0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0))
         self._logged_s = 0.0
+        self.idle_s = IDLE_S  # another thread may change it
         self.calls = ""  # where the loop was found during this turn
         self._collection_at = self._collection_s = 0.0
         self._timer = loop.call_later(0, self._ring)
@@ -99,7 +100,7 @@ class TurnMeter:
         if seconds > LONG_S:
             self._long_turns.observe(seconds)
             self._log(seconds, used_s, f"actor {actor}" if run_s > seconds / 2 else "", now)
-        delay = IDLE_S
+        delay = self.idle_s
         if used_s > BUSY_SHARE * (now - self._rung_at):
             delay = min(IDLE_S, max(BUSY_S, (self.cpu_s() - cpu_s) / OWN_SHARE_MAX))
         self.calls = ""
