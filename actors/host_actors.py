@@ -5,24 +5,16 @@ The caller passes real or simulated ports; this module must not know which.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from brain import snapshot
-from brain.raft import Config, Message
-from brain.store import Store
-from fleet.records import REMOVED
 from fleet.unitfile.spec import UnitSpec
 from kernel.actor import Ref
-from kernel.dispatch import Dispatcher
-from kernel.supervision import RestartLimit
 from kernel.system import System
 from transport.router import Router
 
+from ._store_actors import LIMIT, Environment, HostActors, boot_store, founding_snapshot, start_system
 from .agent.agent import Agent, Voters
-from .agent.messages import removal_request
 from .agent.server import AgentServer
 from .events.messages import RECORDER
 from .events.recorder import EventRecorder
@@ -42,7 +34,6 @@ from .ingress.record_keeper import RecordKeeper
 from .ingress.route_keeper import RouteKeeper
 from .leader.clones import Clones
 from .leader.data_followers import DataFollowers
-from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
 from .leader.gauges import ClusterGauges
 from .leader.heartbeat import HeartbeatCaller
@@ -70,16 +61,12 @@ from .network.service_names import ServiceNames
 from .network.service_records import ServiceRecords
 from .network.subnets import SubnetAllocator
 from .operator.agent_control import AgentControl
-from .operator.call import Authority
 from .operator.control import Control
 from .operator.table import COMMANDS
 from .ports import Ports
-from .raft_peer import RaftPeer
 from .rehearsals.rehearser import Rehearser
-from .replica.etcd_voter import EtcdVoter
 from .replica.membership import DEPARTURE
-from .replica.messages import SnapshotChunk, StillMember
-from .replica.state import PeerSettings, Replica
+from .replica.state import PeerSettings
 from .secret_keys import SecretKeys
 from .storage.keeper import StorageKeeper
 from .storage.lender import LENDER, SnapshotLender
@@ -92,55 +79,22 @@ from .unit_manager import UnitManager
 from .update.updater import Updater
 from .volume_worker import WORKER, VolumeWorker
 
-#: The restart limit of a host's own actors: it allows for occasional kills by chaos tests, and stops a crash loop.
-LIMIT = RestartLimit(restarts=10, within=10.0, backoff=0.05)
-
-
-@dataclass(frozen=True, slots=True)
-class Environment:
-    """What the actors of a host run on."""
-
-    cluster: str
-    ports: Ports
-    dispatcher: Dispatcher
-    pool: Dispatcher  # for actors that may block
-    authority: Authority | None  # None without TLS
-    on_fatal: Callable[[BaseException], None]
-    #: where the log is kept in an external store
-    store_prefix: str = "/argosy"
-
-
-@dataclass(slots=True)
-class HostActors:
-    """One host's actors; those of the fleet are missing where only the store runs."""
-
-    system: System
-    router: Router
-    raft: Ref
-    control: Ref
-    secret_keys: Ref | None = None
-    machine: Ref | None = None
-    scheduler: Ref | None = None
-    timers: Ref | None = None
-    rollouts: Ref | None = None
-    desk: Ref | None = None  # the AgentServer, by its path
-    electorate: Ref | None = None  # the VoterManager, by its path
-    lock_manager: Ref | None = None
-    updater: Ref | None = None
-
-
-def founding_snapshot(members: dict[str, tuple[str, str, str]], voters: frozenset[str]) -> tuple[str, bytes]:
-    """(file name, content) from which the first peers of a cluster start.
-
-    ``members``: (name, transport address, client URL) by id.
-    """
-    config = Config(voters, frozenset(members) - voters, info=tuple(sorted(members.items())))
-    return snapshot.file_name(0), snapshot.dump(snapshot.Meta(0, 0, config), Store())
+__all__ = [
+    "LIMIT",
+    "Environment",
+    "HostActors",
+    "boot",
+    "boot_agent",
+    "boot_replica",
+    "founding_snapshot",
+    "start_control",
+]
 
 
 def boot_agent(environment: Environment, identity: Identity, seeds: dict[str, str]) -> HostActors:
     """Start the actors of a machine without a vote; ``seeds``: transport addresses of voters, by id."""
-    actors = _start(environment, identity.id, identity.name, identity.version, AgentControl, Agent, seeds)
+    control = partial(start_control, environment, identity.id, identity.version, kind=AgentControl)
+    actors = start_system(environment, identity.id, identity.name, control, Agent, seeds)
     actors.router.may_say = partial(_agent_accepts, actors.raft)
     _start_machine(actors, environment.ports, identity)
     return actors
@@ -150,15 +104,23 @@ def boot_replica(
     environment: Environment, machine: str, name: str, version: str, settings: PeerSettings | None = None
 ) -> HostActors:
     """Start a voter's replica of the store alone, with the commands of operators."""
-    actors = _start(environment, machine, name, version, Control, RaftPeer, settings)
-    actors.router.may_say = partial(_voter_accepts, actors.raft, machine)
-    if environment.ports.etcd is not None:
-        prefix = f"{environment.store_prefix}/{environment.cluster}"
-        ports = environment.ports
-        raft = actors.raft
-        actors.system.spawn(EtcdVoter, machine, prefix, ports.etcd, raft, actors.router, name="etcd", limit=LIMIT)
-        actors.system.spawn(EtcdKeys, prefix, ports.etcd, ports, raft, name="etcd-keys", limit=LIMIT)
-    return actors
+    return boot_store(environment, machine, name, settings, partial(start_control, environment, machine, version))
+
+
+def start_control(
+    environment: Environment,
+    machine: str,
+    version: str,
+    raft: Ref,
+    router: Router,
+    system: System,
+    *,
+    kind: type[Control] = Control,
+    name: str = "control",
+) -> Ref:
+    """Start the actor that executes the commands of operators."""
+    arguments = machine, environment.cluster, environment.ports, raft, router, environment.authority, version, COMMANDS
+    return system.spawn(kind, *arguments, name=name, limit=LIMIT)
 
 
 def boot(environment: Environment, identity: Identity, settings: PeerSettings | None = None) -> HostActors:
@@ -215,37 +177,6 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     system.spawn(ReachMonitor, identity.id, ports, raft, router, name="reach", limit=LIMIT)
     return actors
-
-
-def _start(
-    environment: Environment,
-    machine: str,
-    name: str,
-    version: str,
-    control_class: type[Control],
-    raft_class: type[Agent] | type[RaftPeer],
-    *raft_arguments: Any,
-) -> HostActors:
-    """Start what every host has: access to the store, and the commands of operators."""
-    ports = environment.ports
-    dispatchers = {"loop": environment.dispatcher, "pool": environment.pool}
-    system = System(name, dispatchers, environment.on_fatal)
-    router = Router(system, ports.net, environment.dispatcher, machine)
-    raft = system.spawn(raft_class, machine, ports, router, *raft_arguments, name="raft", limit=LIMIT)
-    control = system.spawn(
-        control_class,
-        machine,
-        environment.cluster,
-        ports,
-        raft,
-        router,
-        environment.authority,
-        version,
-        COMMANDS,
-        name="control",
-        limit=LIMIT,
-    )
-    return HostActors(system, router, raft, control)
 
 
 def _unit_specs(system: System) -> list[UnitSpec]:
@@ -309,27 +240,7 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
         system.spawn(NetworkManager, identity.id, ports.network, raft, name=NETWORK_ACTOR, limit=LIMIT)
 
 
-#: Messages that are accepted from a machine which this one does not know as a member.
-_FROM_OUTSIDERS = (Message, SnapshotChunk, StillMember)
-
-
 def _agent_accepts(raft: Any, machine: str, path: str, message: Any) -> bool:
     """Whether an agent accepts a message: the sender must be a member, as far as the agent knows."""
     known: Voters = raft.view
     return known.status is None or machine in known.status.voters or machine in known.status.learners
-
-
-def _voter_accepts(raft: Any, here: str, machine: str, path: str, message: Any) -> bool:
-    """Whether a voter accepts a message: a machine that was removed still has its certificate.
-
-    Raft's own messages are accepted from anybody else: a peer that was away does not know its new members yet (4.2.3).
-    """
-    replica: Replica = raft.view
-    if REMOVED + machine.encode() in replica.store.live:
-        if path == "desk":
-            return bool(message == removal_request(machine))
-        return path == "raft" and isinstance(message, StillMember)
-    if path == "raft" and isinstance(message, _FROM_OUTSIDERS):
-        return True
-    members = replica.raft.config.everyone
-    return machine in members or here not in members

@@ -3,28 +3,30 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from fleet.events.port import EventArchive
-from fleet.figures.port import Meter
-from fleet.files.layout import UnitFolders
-from fleet.images.port import Images
-from fleet.ingress.floating import Announcer
-from fleet.ingress.issuer import Issuer
-from fleet.ingress.proxy import Proxy
-from fleet.network.attachments import Bridge
-from fleet.network.names_port import Names
-from fleet.network.port import MachineNetwork
-from fleet.notify.port import Sender
-from fleet.steering.ports import LocalAddresses, Providers
-from fleet.storage.server_port import StorageServers
-from fleet.updates.distribution import Distribution
-from fleet.volumes.backup_jobs import Backups
-from fleet.volumes.missing_paths import PathMemory
-from fleet.volumes.pauses import Pauses
-from fleet.volumes.presence import Presence
-from fleet.workloads import Containers, Processes
-from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
-from kernel.replicated import Replicated
+if TYPE_CHECKING:  # The program ``etcd`` has few of these ports, and must start quickly.
+    from fleet.events.port import EventArchive
+    from fleet.figures.port import Meter
+    from fleet.files.layout import UnitFolders
+    from fleet.images.port import Images
+    from fleet.ingress.floating import Announcer
+    from fleet.ingress.issuer import Issuer
+    from fleet.ingress.proxy import Proxy
+    from fleet.network.attachments import Bridge
+    from fleet.network.names_port import Names
+    from fleet.network.port import MachineNetwork
+    from fleet.notify.port import Sender
+    from fleet.steering.ports import LocalAddresses, Providers
+    from fleet.storage.server_port import StorageServers
+    from fleet.updates.distribution import Distribution
+    from fleet.volumes.backup_jobs import Backups
+    from fleet.volumes.missing_paths import PathMemory
+    from fleet.volumes.pauses import Pauses
+    from fleet.volumes.presence import Presence
+    from fleet.workloads import Containers, Processes
+    from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
+    from kernel.replicated import Replicated
 
 
 @dataclass(frozen=True, slots=True)

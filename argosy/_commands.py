@@ -42,6 +42,9 @@ def boot() -> None:
 def etcd() -> None:
     """Run ``etcd``."""
     prefer_own()
+    from runners.machine import garbage_collector
+
+    garbage_collector.relax()
     from cli.etcd import main
 
     main()

@@ -44,7 +44,9 @@ from bench import (
     kubernetes,
     large,
     leader_losses,
+    launches,
     locks,
+    lone_server,
     losses,
     nft,
     placing,
@@ -165,6 +167,9 @@ WORKS: dict[str, Work] = {
     "stalls-power": stalls.power_cuts,
     "pulls": pulls.failovers,
     "footprint": footprint.footprint,
+    "lone-server": lone_server.at_rest,
+    "launch-prompt": launches.prompt,
+    "launch-servers": launches.servers,
     "small-cluster": small_cluster.small_cluster,
     "regressions": regressions.regressions,
     "since-fastest": regressions.since_fastest,
@@ -213,6 +218,7 @@ WORKS: dict[str, Work] = {
     "cores-compose": cores.compose,
     "cores-plain": cores.plain,
     "held-million": held.million,
+    "held-restart": held.restart,
 }
 #: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]

@@ -23,9 +23,9 @@ from .waiting import until
 CONTAINERS, MEMORY_MB, CPU_PERCENT = 10, 200, 1
 #: Seconds between the start of the last container and the measurement.
 SETTLE_S = 5.0
-_ENGINE = r"\S*(dockerd|containerd)"
+ENGINE = r"\S*(dockerd|containerd)"
 #: Everything but the engine, the containers, and the machine's first processes.
-_ARGOSY = rf"(?!{_ENGINE}|\S*(probe|docker-init) |sh -ec |cat $)."
+ARGOSY = rf"(?!{ENGINE}|\S*(probe|docker-init) |sh -ec |cat $)."
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +46,9 @@ def footprint(lab: Lab) -> list[Row]:
         machine, files = site[1], {"web@.service": web_file("idle", site.pinned_to(1))}
         with running_units(site, files, *(f"web@{number}" for number in range(CONTAINERS))):
             await_route(site)
-            ours, engine = _at_rest(lab, machine, _ARGOSY, _ENGINE)
+            ours, engine = _at_rest(lab, machine, ARGOSY, ENGINE)
             lab.say(f"footprint: {ours} ({'; '.join(ours.programs)})")
-        until("no container", lambda: not _containers(machine))
+        until("no container", lambda: not containers_on(machine))
         for number in site.machines:
             site.kill(number)
         swarm = _under_swarm(lab, site)
@@ -71,24 +71,32 @@ def _under_swarm(lab: Lab, site: Site) -> Footprint:
         image = manager.ok("docker", "image", "inspect", "--format={{.Id}}", images.MUSL).strip()
         options = f"--no-resolve-image --endpoint-mode=dnsrr --replicas={CONTAINERS} --constraint=node.role==manager"
         manager.ok("docker", "service", "create", "--detach", *options.split(), image, "probe", "serve", "80")
-        return _at_rest(lab, manager, _ENGINE)[0]
+        return _at_rest(lab, manager, ENGINE)[0]
 
 
-def _containers(machine: Machine) -> int:
+def containers_on(machine: Machine) -> int:
+    """Return how many containers run on a machine."""
     return len(machine.ok("docker", "ps", "--quiet").split())
 
 
 def _at_rest(lab: Lab, machine: Machine, *patterns: str) -> list[Footprint]:
     """For each pattern of command lines.  A program that ends meanwhile counts towards its parent's CPU time."""
-    until("the containers", lambda: _containers(machine) == CONTAINERS, DEPLOY_S_MAX, look_s=1.0)
+    until("the containers", lambda: containers_on(machine) == CONTAINERS, DEPLOY_S_MAX, look_s=1.0)
     time.sleep(SETTLE_S)
-    before, begun = _used_s(machine), time.monotonic()
-    time.sleep(lab.effort.idle_s)
-    after, taken = _used_s(machine), time.monotonic() - begun
-    shares = {one: 100 * (after[one] - before[one]) / taken for one in before.keys() & after.keys()}
-    if _containers(machine) != CONTAINERS:
+    shares = cpu_percents(lab, machine)
+    if containers_on(machine) != CONTAINERS:
         raise RuntimeError("a container has stopped during the measurement")
     return [_total({one: shares[one] for one in processes(machine, each) if one in shares}) for each in patterns]
+
+
+def cpu_percents(lab: Lab, machine: Machine) -> dict[Path, float]:
+    """Watch a machine for a while, and return the share of a core that each of its processes has used."""
+    before = _used_s(machine)
+    begun = time.monotonic()
+    time.sleep(lab.effort.idle_s)
+    after = _used_s(machine)
+    taken = time.monotonic() - begun
+    return {one: 100 * (after[one] - before[one]) / taken for one in before.keys() & after.keys()}
 
 
 def _used_s(machine: Machine) -> dict[Path, float]:

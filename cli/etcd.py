@@ -13,11 +13,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from gateway.status import ETCD_VERSION
+from host._store_process import StoreProcess, serve_process
+from host._version import VERSION
 from host.data_directory import check_data, check_not_alone
-from host.facts import VERSION
-from host.membership import HostError, lock_directory
-from host.process import serve
-from host.repair import force_new_cluster
+from host.membership import HostError, Membership, lock_directory
 from host.store_only import StoreOnly
 from kernel._aliases import keep_old_names
 
@@ -63,7 +62,16 @@ def run(flags: Flags) -> int:
     membership = member.settle_membership(flags, config, folder, peer_tls)
     if len(flags.words("initial-cluster")) > 1 and not is_forced:
         check_not_alone(folder)
-    if is_forced and (recovered := force_new_cluster(folder, membership)):
+    if is_forced:
+        _force_new_cluster(folder, membership)
+    mode = replace(mode, settings=replace(settings, seeds=tuple(membership.seeds.items())))
+    return serve_process(config, lambda: StoreProcess(config, folder, membership, mode))
+
+
+def _force_new_cluster(folder: Path, membership: Membership) -> None:
+    from host.repair import force_new_cluster  # It is slow to import.
+
+    if recovered := force_new_cluster(folder, membership):
         logger.warning(
             "--force-new-cluster: all other members were removed, and the revision went from %d to %d; "
             "the old state is in %s",
@@ -71,8 +79,6 @@ def run(flags: Flags) -> int:
             recovered.revision,
             recovered.aside,
         )
-    mode = replace(mode, settings=replace(settings, seeds=tuple(membership.seeds.items())))
-    return serve(config, folder, membership, mode)
 
 
 def main() -> None:

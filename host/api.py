@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from actors._store_actors import LIMIT, HostActors
 from actors.agent.server import is_known
-from actors.host_actors import LIMIT, HostActors
 from gateway.agent_proxy import AgentProxy
 from gateway.http.request import Request
 from gateway.http.tls import ClientTls

@@ -7,7 +7,6 @@ import os
 from pathlib import Path
 
 from actors.machine import Identity
-from fleet import version
 from fleet.cluster import cloud
 from kernel.boot_record import SlotImage
 from kernel.host_port import join_host_port
@@ -15,14 +14,13 @@ from kernel.ports import Slots
 from runners.machine.facts import architecture, lacks_emulator, os_release, systemd_version, tasks_max
 from runners.slots.loader import running_hash
 
+from ._version import VERSION
 from .config import HostConfig
 from .listeners import container_endpoint, exposed_listeners, resolve, tls_url
 from .membership import Membership
 
 logger = logging.getLogger("argosy.host")
 
-#: The version that runs: that of the release in the running slot, or else the installed one.
-VERSION = os.environ.get("ARGOSY_RELEASE") or version.VERSION
 #: Where cloud-init describes the machine.
 _INSTANCE_DATA = Path("/run/cloud-init/instance-data.json")
 _KERNEL_COMMAND_LINE = Path("/proc/cmdline")

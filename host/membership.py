@@ -13,7 +13,7 @@ import time
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from actors.host_actors import founding_snapshot
+from actors._store_actors import founding_snapshot
 from brain.protocol import EXTERNAL
 from runners.network.founding import mark_founding
 from transport import tls

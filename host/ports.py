@@ -23,13 +23,11 @@ from runners.machine.clock import RealClock, RealRng
 from runners.network.names import HostNames
 from runners.network.port import HostNetwork
 from runners.notify.port import HostSender
-from runners.processes.supervisor import make_processes
 from runners.slots.loader import running_slot
 from runners.slots.loader_port import LoaderSlots
 from runners.slots.port import HostSlots
 from runners.steering.local import HostAddresses
 from runners.steering.providers import HostProviders
-from runners.storage.disk import RealDisk
 from runners.storage.etcd import EtcdAccess, EtcdClient
 from runners.storage.event_archive import SqliteArchive
 from runners.storage.lineage import read_lineage
@@ -41,6 +39,7 @@ from runners.volumes.seen_paths import SeenPaths
 from transport import tls
 from transport.tcp import TcpNet
 
+from ._store_ports import StorePorts
 from .config import HostConfig
 from .facts import kernel_command_line
 from .membership import HostError, Membership, keyring_path
@@ -54,20 +53,14 @@ def keyring_file(config: HostConfig, folder: Path) -> SealedFile:
     return SealedFile(tls.PrivateFile(path), unreadable, config.seal_keys == "auto")
 
 
-class HostPorts:
+class HostPorts(StorePorts):
     """Owns the ports of a host.  The constructor raises :class:`HostError` if the machine lacks what is configured."""
 
     def __init__(self, config: HostConfig, folder: Path, membership: Membership, reboot: Callable[[], None]) -> None:
         """``reboot`` is called to boot the slot that the boot record names."""
+        super().__init__(config, folder)
         loop = asyncio.get_running_loop()
         machine = membership.machine
-        self._disk = RealDisk(loop, folder / "raft")
-        try:
-            self._processes = make_processes(config.supervisor, loop, folder)
-        except ValueError as error:
-            raise HostError(f"--supervisor {config.supervisor}: {error}") from None
-        #: what runs the processes of units
-        self.supervisor = self._processes.supervisor
         prefix = f"argosy-{machine[:8]}-"
         label = read_lineage(folder, membership.cluster).first_cluster(machine, membership.cluster)
         self._containers = Containers(config.engine, loop, folder, machine, label, prefix=prefix)
@@ -127,10 +120,6 @@ class HostPorts:
             network=self._network,
             names=self._names,
         )
-
-    def for_store(self, rng: RealRng, net: TcpNet) -> Ports:
-        """Where only the store runs, peers must not reach the machine's engine, volumes or network."""
-        return Ports(clock=RealClock(), rng=rng, disk=self._disk, net=net, processes=self._processes)
 
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""

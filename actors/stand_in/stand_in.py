@@ -18,10 +18,10 @@ from brain.raft import Kind, Message
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE
 from transport.router import agent_sender
 
+from .._store_actors import HostActors
 from ..agent import rights
 from ..agent.agent import Voters
 from ..agent.server import is_known
-from ..host_actors import HostActors
 from ..local.lease import MachineLease
 from ..replica.handover import ALL_RECEIVED
 from ..replica.state import Replica

@@ -50,6 +50,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("applications", type=int)
     parser.add_argument("--cache", type=Path, metavar="FOLDER", help="keep the generated snapshot there, and reuse it")
     parser.add_argument("--profile", metavar="PATH", help="write the folded stacks of each step to PATH.STEP")
+    parser.add_argument("--restart", action="store_true", help="only start, deploy and make a round of alerts")
     options = parser.parse_args()
     if not 40 <= options.machines <= 16_000 or options.containers > 100 * options.machines:
         parser.error("use 40 to 16,000 machines, and at most 100 containers for each")
@@ -114,6 +115,17 @@ def _doctor(voter: Voter) -> Figures:
     return {"first_s": first_s, "cpu_s": cpu_s, "skipped": [gap.reason for gap in reports[-1].unchecked]}
 
 
+def _restart(voter: Voter, path: Path) -> Iterator[tuple[str, Figures]]:
+    began = time.process_time()
+    voter.load(snapshot.file_name(1), path.read_bytes())
+    garbage_collector.tune()
+    voter.await_scheduler()
+    scheduled_s = time.process_time() - began
+    voter.deploy("new", _CONTAINERS)
+    voter.until("a complete list of problems", lambda: not voter.troubles().unchecked)
+    yield "restart", {"scheduled_s": round(scheduled_s, 2), "cpu_s": round(time.process_time() - began, 2)}
+
+
 def _steps(voter: Voter, path: Path) -> Iterator[tuple[str, Figures]]:
     began = time.process_time()
     voter.load(snapshot.file_name(1), path.read_bytes())
@@ -153,7 +165,7 @@ def main() -> None:
         sampler = Sampler()
         if options.profile:
             sampler.begin()
-        for step, figures in _steps(voter, path):
+        for step, figures in (_restart if options.restart else _steps)(voter, path):
             figures |= {"resident_gib": _resident_gib(), "longest_turn_s": round(loop.longest_turn_s, 3)}
             loop.longest_turn_s = 0.0
             print(json.dumps({step: figures}), flush=True)

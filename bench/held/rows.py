@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from pathlib import Path
 
 from ..hollow_apps import Size
 from ..lab import FULL, Lab
 from ..programs import ROOT, bound, environment
+from ..sources import uncompiled_sources
 from ..table import Row
 
 #: The figures of each step, by its name.
@@ -16,14 +18,16 @@ Run = dict[str, dict[str, float]]
 
 _MEMORY_GOAL_GIB = 6.0
 _GROWTH_GOAL = 2.0
+_RESTART_GOAL = 0.25
+_RESTART_GROWTH_GOAL = 12.0
 _GROWING = {"deployment": "one more deployment", "status": "app status", "loss": "placing a lost machine's containers"}
 _GOALS_S = {"doctor": 10.0, "alerts": 1.0}
 
 
-def _run(lab: Lab, size: Size) -> Run:
-    command = [*bound(), sys.executable, "-m", "bench.held", *map(str, size)]
-    variables = environment(PYTHONHASHSEED="0", TMPDIR=str(lab.folder))
-    output = subprocess.run(command, cwd=ROOT, env=variables, stdout=subprocess.PIPE, text=True, check=True).stdout
+def _run(lab: Lab, size: Size, tree: Path = ROOT, *options: str) -> Run:
+    command = [*bound(), sys.executable, "-m", "bench.held", *map(str, size), *options]
+    variables = environment(PYTHONHASHSEED="0", TMPDIR=str(lab.folder), PYTHONPATH=str(tree))
+    output = subprocess.run(command, cwd=tree, env=variables, stdout=subprocess.PIPE, text=True, check=True).stdout
     return {step: figures for line in output.splitlines() for step, figures in json.loads(line).items()}
 
 
@@ -60,3 +64,20 @@ def million(lab: Lab) -> list[Row]:
     """A million containers on 10,000 machines. A quick run has a tenth of that."""
     size = Size(1_000, 100_000, 500) if lab.effort.stored < FULL.stored else Size(10_000, 1_000_000, 5_000)
     return rows_of(size, _run(lab, Size(100, 10_000, 50)), _run(lab, size))
+
+
+def restart(lab: Lab) -> list[Row]:
+    """A voter with 100,000 containers, from its start until it has worked. A quick run has a tenth of that."""
+    containers = 10_000 if lab.effort.stored < FULL.stored else 99_970
+    size = Size(max(40, round(containers / 100)), containers, containers // 5)
+    tenth = Size(max(40, size.machines // 10), containers // 10, containers // 50)
+    current, previous = uncompiled_sources(lab)
+    runs = ((size, current), (size, previous), (tenth, current))
+    ours_s, before_s, tenth_s = (_run(lab, *run, "--restart")["restart"]["cpu_s"] for run in runs)
+    work = f"{containers:,} generated containers: a voter's start, a deployment and a round of alerts"
+
+    def row(peer: str, theirs_s: float, goal: float) -> Row:
+        figures = (f"{ours_s:.1f} s", f"{peer} {theirs_s:.1f} s", f"{ours_s / theirs_s:.2f}x", f"<= {goal:g}x")
+        return Row(work, *figures, ours_s <= goal * theirs_s)
+
+    return [row("previous release", before_s, _RESTART_GOAL), row("a tenth of them", tenth_s, _RESTART_GROWTH_GOAL)]

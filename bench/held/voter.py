@@ -13,6 +13,7 @@ from unittest.mock import patch
 
 import msgspec
 
+from actors.host_actors import HostActors
 from actors.operator.command import Command
 from actors.operator.verbs.app import AppStatus
 from actors.operator.verbs.file import PIN_SECRET
@@ -69,7 +70,7 @@ class Voter:
 
     def load(self, name: str, snapshot: bytes) -> None:
         """Boot the actors, and wait until the store is loaded and has a leader."""
-        with patch("actors.host_actors.Router", _Router):
+        with patch(f"{HostActors.__module__}.Router", _Router):
             self.host.start(name, snapshot)
         actors = self.host.actors
         self.until("the election", lambda: self.host.replica is not None and self.host.replica.leads)

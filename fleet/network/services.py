@@ -7,11 +7,13 @@ import zlib
 from collections import Counter
 from collections.abc import Callable
 from ipaddress import IPv4Network
-from typing import NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from ..records import Record
-from ..unitfile.spec import UnitSpec
 from .records import NETWORK
+
+if TYPE_CHECKING:  # The resolver imports this module, and needs no unit files.
+    from ..unitfile.spec import UnitSpec
 
 K = TypeVar("K")
 

@@ -7,6 +7,7 @@ wait for the next one instead of being lost.  Neither keeps any privilege.
 from __future__ import annotations
 
 import ctypes
+import gc
 import os
 import signal
 import socket
@@ -55,6 +56,7 @@ def main() -> None:
     null = os.open(os.devnull, os.O_RDWR)
     for stream in (0, 1, 2):
         os.dup2(null, stream)
+    gc.freeze()  # A collection in the child would copy the memory that it shares with this process.
     while True:
         began = time.monotonic()
         guard = os.getpid()
