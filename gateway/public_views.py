@@ -12,8 +12,8 @@ from actors.operator.verbs import app, cluster, deploy, lock, machine, trouble, 
 from actors.operator.verbs.cluster_status import Operations
 from fleet._output import withheld_in
 from fleet.events.rows import EventRow
+from fleet.troubles._results import RESULTS
 from fleet.troubles.trouble import Subject, Trouble, Troubles, id_of
-from fleet.troubles.units import RESULTS
 from kernel.address import Address
 from kernel.errors import CodedError
 

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from actors._store_actors import LIMIT, HostActors
-from actors.agent.server import is_known
+from actors.agent._own_keys import is_known
 from gateway.agent_proxy import AgentProxy
 from gateway.http.request import Request
 from gateway.http.tls import ClientTls

@@ -273,6 +273,7 @@ MODULES = {
 NAMES = {
     "actors.agent.agent:LOOK_S": "actors.agent.agent:POLL_S",
     "actors.agent.desk:Desk": "actors.agent.server:AgentServer",
+    "actors.agent.rights:AGENTS_MAX": "actors.agent._own_keys:AGENTS_MAX",
     "actors.company:Company": "actors.host_actors:HostActors",
     "actors.ingress.route_keeper:RETRY_S": "actors.leader.leader_actor:REPEAT_S",
     "actors.leader.electorate:Electorate": "actors.leader.voter_manager:VoterManager",
@@ -452,6 +453,8 @@ NAMES = {
     "actors.operator.commands.volumes:send_here": "actors.operator.commands.volume.volume_copies:send_here",
     "actors.operator.commands.volumes:write_here": "actors.operator.commands.volume.volume_copies:write_here",
     "actors.operator.control:CHECK_WAITS_S": "actors.operator.fleet_mirror:CHECK_WAITS_S",
+    "fleet.network.attachments:MemberName": "fleet.network.records:MemberName",
+    "fleet.network.attachments:names_in_member_key": "fleet.network.records:names_in_member_key",
     "actors.operator.history:Row": "actors.events.history:EventRow",
     "actors.operator.history:Told": "actors.events.history:Descriptions",
     "actors.operator.history:tell": "actors.events.history:describe",

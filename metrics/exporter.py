@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-
-from prometheus_client import generate_latest
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
+from typing import TYPE_CHECKING
 
 from .catalogue import CATALOGUE
 from .sample import Sample
 
+if TYPE_CHECKING:  # The library is loaded by the first scrape, which many hosts never get.
+    from prometheus_client.core import Metric
+
 #: What the exporter answers with.
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-_FAMILIES = {"counter": CounterMetricFamily, "gauge": GaugeMetricFamily, "histogram": HistogramMetricFamily}
 
 
 Source = Callable[[], Iterable[Sample]]
@@ -40,13 +40,16 @@ class Exporter:
 
     def collect(self) -> Iterator[Metric]:
         """prometheus-client's interface."""
+        from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+
+        kinds = {"counter": CounterMetricFamily, "gauge": GaugeMetricFamily, "histogram": HistogramMetricFamily}
         numbers: dict[str, dict[tuple[str, ...], float]] = {}
         families: dict[str, Metric] = {}
         for source in self._sources:
             for name, value, labels in source():
                 if name not in families:
                     definition = CATALOGUE[name]
-                    families[name] = _FAMILIES[definition.kind](name, definition.help, labels=definition.labels)
+                    families[name] = kinds[definition.kind](name, definition.help, labels=definition.labels)
                 if isinstance(value, (int, float)):
                     of_name = numbers.setdefault(name, {})
                     of_name[labels] = of_name.get(labels, 0.0) + value
@@ -60,6 +63,8 @@ class Exporter:
 
     def pieces(self) -> Iterator[bytes]:
         """The page, a metric at a time; all values are those of the moment at which the first is taken."""
+        from prometheus_client import generate_latest
+
         for metric in self.collect():
             yield generate_latest(_Family(metric))
 

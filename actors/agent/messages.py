@@ -13,7 +13,7 @@ from fleet.records import REMOVED, key_of
 from transport.codec import wire
 
 from ..replica.messages import ReplicaStatus
-from .rights import is_own
+from ._own_keys import is_own
 
 #: Seconds after which a voter answers a request of a stream, even without events.
 STREAM_WAIT_S = 500.0

@@ -14,7 +14,7 @@ from kernel.mailbox import Promise
 
 from ..replica.messages import NO_LEADER, KeepAlive, Query, ReplicaError
 from ..store_client import StoreClient
-from . import rights
+from ._own_keys import has_lease
 
 #: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.  The
 #: longer leases of a large fleet allow this share of their TTL.
@@ -97,4 +97,4 @@ class Renewals:
 
 
 def _is_own(store: Store, one: _Renewal) -> bool:
-    return one.lease not in store.leases or rights.has_lease(store, one.agent, one.lease, one.granted)
+    return one.lease not in store.leases or has_lease(store, one.agent, one.lease, one.granted)

@@ -27,7 +27,6 @@ from fleet.endpoints import is_valid, stays_in
 from fleet.files.records import version_in
 from fleet.images.holders import HOLDERS, ImageHolders
 from fleet.network import attachments
-from fleet.network.attachments import names_in_member_key
 from fleet.network.records import (
     CONFIG,
     MEMBERS,
@@ -38,6 +37,7 @@ from fleet.network.records import (
     NetworkConfig,
     PeerRecord,
     SubnetRecord,
+    names_in_member_key,
 )
 from fleet.records import (
     AGENTS,
@@ -75,10 +75,12 @@ from fleet.records._sides import unit_of
 from fleet.storage.cluster import CLIENT_KEY, STORAGE
 from fleet.unitfile import names, parser, secrets
 from fleet.updates.rounds import ROUND
+from kernel._aliases import keep_old_names
 from transport.handshake import AGENT
 
 from ..store_client import to_json
 from . import ingress_rights, storage_keys, volume_rights
+from ._own_keys import has_lease, is_own, is_own_endpoint, own_keys
 from .errors import NotAllowed
 
 #: Ranges that every agent may read: leases of machines, endpoints, releases, the reboot lock, storage, the network.
@@ -100,8 +102,6 @@ _SHARED = (
 )
 #: Placements whose unit files are kept parsed, of all agents that ask here.
 CLAIMS_MAX = 4_096
-#: Agents whose own keys are remembered.
-AGENTS_MAX = 16_384
 #: Longest time to live of an agent's lease.
 LEASE_MS_MAX = 60_000
 #: What a file must contain whose service is not named after its unit; the header [Service] does not count.
@@ -110,18 +110,11 @@ _SERVICE_KEY = re.compile(rb"Service(?!\])|Application")
 _LOCK_VERBS = ("acquire", "release", "phase")
 
 
-@lru_cache(AGENTS_MAX)
-def _own(agent: str) -> tuple[tuple[bytes, ...], tuple[bytes, ...]]:
-    """Keys, and prefixes of keys, that belong to a machine."""
-    me = agent.encode()
-    return (MACHINES + me, ALIVE + me, UPDATES + me, ORDERS + me, PEERS + me), (STATES + me + b"/",)
-
-
 def check_range(agent: str, key: Any, end: Any) -> None:
     """Raise :class:`NotAllowed` unless an agent may read these keys."""
     if type(key) is not bytes or (end is not None and type(end) is not bytes):
         raise NotAllowed("the bounds of a range must be byte strings")
-    keys, prefixes = _own(agent)
+    keys, prefixes = own_keys(agent)
     if end is None and (key.startswith(prefixes) or key in keys or key == key_of(AGENTS, agent) or secret_named(key)):
         return
     if end is None and (version_in(key) or application_named(key)):  # see uses_file() and has_files_of()
@@ -148,19 +141,6 @@ def check_watch(agent: str, key: Any, end: Any) -> None:
         raise NotAllowed("an agent may read shipped files, but not watch them")
     if application_named(key):
         raise NotAllowed("an agent may read the progress of a deployment, but not watch it")
-
-
-def is_own(agent: str, key: bytes) -> bool:
-    """Whether a key belongs to a machine."""
-    keys, prefixes = _own(agent)
-    return key in keys or key.startswith(prefixes)
-
-
-def is_own_endpoint(agent: str, key: bytes) -> bool:
-    """Whether a key is that of the endpoint record of a unit on this machine."""
-    if not key.startswith(ENDPOINTS) or not key.isascii():
-        return False
-    return names_in_endpoint_key(key).machine == agent
 
 
 def is_own_member(agent: str, key: bytes) -> bool:
@@ -284,12 +264,6 @@ def _next_files(store: Store, unit: str) -> list[bytes]:
         if item is not None and kept is not None and not Phase((record := json.loads(item.value))["phase"]).is_over:
             return [to_json(version) for version in json.loads(kept.value) if version["hash"] == record["to"]]
     return []
-
-
-def has_lease(store: Store, agent: str, lease: int, granted: int) -> bool:
-    """Whether a lease is an agent's: the one that its ``alive`` key is bound to, or was ``granted`` to it just now."""
-    held = store.leases.get(lease)
-    return held is not None and (key_of(ALIVE, agent) in held.keys or (lease == granted and not held.keys))
 
 
 def announces(store: Store, agent: str, key: bytes) -> bool:
@@ -595,3 +569,6 @@ def _check_lock(name: str, lock: LockView) -> None:
         raise NotAllowed(f"machine {name} may use the lock only for itself")
     if lock.arguments.get("force"):
         raise NotAllowed("an agent may not release a lock by force")
+
+
+keep_old_names(globals())

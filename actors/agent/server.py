@@ -36,10 +36,10 @@ from ..replica.messages import (
     Status,
     TimeToLive,
 )
-from ..replica.state import Replica
 from ..secret_keys import Decrypt, readable_piece
 from ..store_client import StoreClient
 from . import rights
+from ._own_keys import has_lease
 from .errors import NotAllowed, UnknownAgent
 from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
 from .messages import (
@@ -81,12 +81,6 @@ _QUEUED_S_MAX = 2.0
 _READ_S = 6.0
 #: In a large fleet, the seconds between two rounds of reads that can wait.  Each round costs the leader a heartbeat.
 _READ_INTERVAL_S = 0.025
-
-
-def is_known(raft_ref: Any, agent: str) -> bool:
-    """Whether a machine is an agent of this cluster, as far as this host's replica shows."""
-    replica: Replica = raft_ref.view
-    return AGENTS + agent.encode() in replica.store.live
 
 
 @lru_cache(AGENTS_MAX)
@@ -312,7 +306,7 @@ class AgentServer(StoreClient):
         granted = self._granted.get(agent, 0)
 
         def check(store: Store) -> None:
-            if any(i in store.leases and not rights.has_lease(store, agent, i, granted) for i in leases):
+            if any(i in store.leases and not has_lease(store, agent, i, granted) for i in leases):
                 raise NotAllowed(f"machine {agent} may ask only about its own lease")
 
         await self._evaluate(check)

@@ -8,11 +8,10 @@ from brain.store import Change, Event
 from fleet.cluster.stalls import STALLS
 from fleet.ingress.pauses import PAUSES
 from fleet.ingress.records import CONFIRMATIONS, SERVING
-from fleet.network.attachments import names_in_member_key
-from fleet.network.records import MEMBERS
+from fleet.network.records import MEMBERS, names_in_member_key
 from fleet.records import ALIVE, ENDPOINTS, ORDERS, PLACES, STATES, key_of
 
-from .rights import is_own_endpoint
+from ._own_keys import is_own_endpoint
 
 _VITAL = (PLACES, ORDERS, ALIVE, STALLS)
 #: What the stored form of an endpoint contains unless it is withdrawn.

@@ -23,6 +23,7 @@ from kernel.mailbox import Promise
 from ..replica.messages import BUSY, TOO_LARGE, Query, ReplicaError
 from ..store_client import StoreClient
 from . import ingress_rights, rights
+from ._own_keys import is_own_endpoint
 from .errors import NotAllowed
 from .urgency import serves_stop
 
@@ -87,7 +88,7 @@ def can_share(agent: str, command: Command) -> bool:
 
 
 def _is_own_record(agent: str, key: bytes) -> bool:
-    return rights.is_own_endpoint(agent, key) or rights.is_own_member(agent, key) or ingress_rights.is_own(agent, key)
+    return is_own_endpoint(agent, key) or rights.is_own_member(agent, key) or ingress_rights.is_own(agent, key)
 
 
 def _only_confirms(txn: TxnView) -> bool:

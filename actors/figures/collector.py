@@ -11,8 +11,8 @@ from kernel.errors import BadRequest
 from kernel.ports import Clock
 from transport.router import FromAgent
 
+from ..agent._own_keys import is_known
 from ..agent.errors import UnknownAgent
-from ..agent.server import is_known
 from ..operator.command import Command
 from ..store_client import StoreClient
 

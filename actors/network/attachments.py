@@ -21,8 +21,9 @@ from brain.commands import Operation
 from brain.store import Item
 from fleet.cluster.leases import FleetSize
 from fleet.network import attachments, isolation
-from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments, names_in_member_key
+from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments
 from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, TableLost
+from fleet.network.records import names_in_member_key
 from fleet.network.seal import VirtualAddresses
 from fleet.workloads import Containers
 from kernel._aliases import keep_old_names

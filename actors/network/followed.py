@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 from brain.store import Item
 from fleet.network.alias_index import AliasIndex, Member
-from fleet.network.attachments import application_of, names_in_member_key
+from fleet.network.attachments import application_of
 from fleet.network.instances import instance_of, needs_bridge
 from fleet.network.names_table import Instance, NetworkNames, Service
-from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, NetworkConfig, SubnetRecord
+from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, NetworkConfig, SubnetRecord, names_in_member_key
 from fleet.network.services import ALIASES, SERVICES, AliasRecord, ServiceRecord
 from fleet.records import ENDPOINTS, EndpointRecord, endpoints_prefix, key_of, name_in, names_in_endpoint_key
 from fleet.records._sides import unit_of

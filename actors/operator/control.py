@@ -19,8 +19,8 @@ from kernel.actor import handles
 from kernel.errors import BadRequest
 from transport.router import FromAgent, FromClient, Router
 
+from ..agent._own_keys import is_known
 from ..agent.errors import UnknownAgent
-from ..agent.server import is_known
 from ..blobs.admission import Admission
 from ..blobs.kinds import find_kind
 from ..ports import Ports

@@ -19,9 +19,8 @@ from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE
 from transport.router import agent_sender
 
 from .._store_actors import HostActors
-from ..agent import rights
+from ..agent._own_keys import has_lease, is_known
 from ..agent.agent import Voters
-from ..agent.server import is_known
 from ..local.lease import MachineLease
 from ..replica.handover import ALL_RECEIVED
 from ..replica.state import Replica
@@ -207,7 +206,7 @@ class StandIn:
                 request.path == "desk"
                 and len(leases) == 1
                 and is_known(self._actors.raft, machine)
-                and rights.has_lease(replica.store, machine, leases[0], 0)
+                and has_lease(replica.store, machine, leases[0], 0)
             )
         else:
             is_member = request.path == "raft" and machine in replica.raft.config.everyone

@@ -15,7 +15,7 @@ from ..causes import Cause
 from ..container.weak_checks import only_connects
 from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
 from ..records.units import Trial
-from ..troubles.units import RESULTS
+from ..troubles._results import RESULTS
 from ..unitfile import parser
 from ..unitfile.spec import UnitSpec
 from .census import Target

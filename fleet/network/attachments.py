@@ -11,8 +11,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
+from kernel._aliases import keep_old_names
 from kernel.host_port import is_loopback
 
 from ..container import networks
@@ -122,21 +123,6 @@ class Bridge(Protocol):
 
     def allow_peers(self, peers: Mapping[str, frozenset[str]]) -> None:
         """Replace the addresses that sealed containers may reach, by each container's own address."""
-
-
-class MemberName(NamedTuple):
-    """The parts of the key of a :class:`MemberRecord`."""
-
-    network: str
-    machine: str
-    unit: str
-
-
-def names_in_member_key(key: bytes) -> MemberName:
-    """The parts of a key below ``MEMBERS``."""
-    network, _, rest = key[len(MEMBERS) :].decode("ascii", "replace").partition("/")
-    machine, _, unit = rest.partition("/")
-    return MemberName(network, machine, unit)
 
 
 def application_of(unit: str, aliases: Collection[str]) -> str:
@@ -271,3 +257,6 @@ def is_valid(record: MemberRecord) -> bool:
     return (
         confined and len(record.aliases) <= networks.ALIASES_MAX and all(map(networks.ALIAS.fullmatch, record.aliases))
     )
+
+
+keep_old_names(globals())

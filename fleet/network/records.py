@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import NamedTuple
 
 from ..records import Record
 
@@ -71,3 +72,18 @@ class MemberRecord(Record, frozen=True):
 
     address: str
     aliases: tuple[str, ...] = ()  # its names in this network, in lower case
+
+
+class MemberName(NamedTuple):
+    """The parts of the key of a :class:`MemberRecord`."""
+
+    network: str
+    machine: str
+    unit: str
+
+
+def names_in_member_key(key: bytes) -> MemberName:
+    """The parts of a key below ``MEMBERS``."""
+    network, _, rest = key[len(MEMBERS) :].decode("ascii", "replace").partition("/")
+    machine, _, unit = rest.partition("/")
+    return MemberName(network, machine, unit)

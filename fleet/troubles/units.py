@@ -16,18 +16,9 @@ from ..reach.records import Reach
 from ..records import StateRecord
 from ..scheduling.obstacles import Obstacle, ObstacleKind
 from . import broken_paths
+from ._results import RESULTS
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
-#: What systemd's results of a failed unit mean.
-RESULTS = {
-    "exit-code": "it has failed",
-    "signal": "it was killed",
-    "timeout": "it took too long (see TimeoutStartSec=)",
-    "unhealthy": "it was replaced for failing its health check",
-    "oom-kill": "it ran out of memory",
-    "resources": "it could not be started",
-    "start-limit-hit": "it was started too often",
-}
 #: A restart loop: so many runs in a row have failed, each within so many seconds.
 LOOP_RUNS = 3
 SHORT_RUN_S = 300.0

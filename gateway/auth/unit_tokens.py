@@ -13,7 +13,6 @@ from brain.auth import READ, WRITE, Grant
 from brain.store import Store, prefix_end
 from fleet import unit_identity
 from fleet.records import ALIVE, MOUNTS_MARK, PLACES, STATES, key_of
-from fleet.unitfile import parser
 
 #: Units whose files are remembered as the rights that they give.
 UNITS_KEPT_MAX = 10_000
@@ -50,6 +49,8 @@ class UnitTokens:
 @lru_cache(UNITS_KEPT_MAX)
 def _grants_of(machine: str, unit: str, placement: bytes, alive: bytes) -> tuple[Grant, ...]:
     """The rights from ``Keys=`` of a placed unit, in the form of etcd's roles."""
+    from fleet.unitfile import parser  # The program ``etcd`` imports this module, and has no units.
+
     about = json.loads(alive)
     here = parser.MachineSpecifiers(machine, about["name"], about["boot_id"])
     try:

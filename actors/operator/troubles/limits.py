@@ -16,9 +16,9 @@ from fleet.files.records import ARCHIVES, CLUSTER_BYTES_MAX, COUNTED_BYTES_MIN, 
 from fleet.images.records import IMAGES, TAGS
 from fleet.ingress.certificates import ADDED_MAX, CERTIFICATES, Source
 from fleet.ingress.records import ROUTES
-from fleet.network.attachments import ADDRESSES_MAX, READY, names_in_member_key
+from fleet.network.attachments import ADDRESSES_MAX, READY
 from fleet.network.ranges import DEFAULT_RANGES, SUBNET_PREFIX
-from fleet.network.records import CONFIG, MEMBERS, SUBNETS, NetworkConfig
+from fleet.network.records import CONFIG, MEMBERS, SUBNETS, NetworkConfig, names_in_member_key
 from fleet.network.services import ADDRESSES
 from fleet.records import ACCESS, ENDPOINTS, MACHINES, UNITS, endpoints_prefix, key_of, names_in_endpoint_key
 from fleet.storage.volumes import REPLICATED, REPLICATED_MAX

@@ -20,10 +20,10 @@ from fleet.compose.source import Source
 from fleet.compose.translation import translate
 from fleet.container.arguments import ContainerRun
 from fleet.network import isolation, translation
-from fleet.network.attachments import Attachment, names_in_member_key
+from fleet.network.attachments import Attachment
 from fleet.network.lookup import Found, Meaning
 from fleet.network.port import NetworkError, NetworkState
-from fleet.network.records import MEMBERS, MemberRecord
+from fleet.network.records import MEMBERS, MemberRecord, names_in_member_key
 from fleet.records import ENDPOINTS, EndpointRecord
 from fleet.workloads import Hello, Started
 from kernel.sim import World

@@ -13,8 +13,7 @@ from brain import commands, kv
 from brain.store import Item, prefix_end
 from fleet.conflicts import Request
 from fleet.figures.values import MachineFigures
-from fleet.network.attachments import names_in_member_key
-from fleet.network.records import MEMBERS
+from fleet.network.records import MEMBERS, names_in_member_key
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
 from fleet.storage.daemons import ROLE_KEY
 from kernel._aliases import keep_old_names
