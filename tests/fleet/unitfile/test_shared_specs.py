@@ -57,3 +57,16 @@ def test_a_file_is_parsed_once(monkeypatch):
     spec = parser.load_shared("db.service", _text(""))
     monkeypatch.setattr(parser, "_read", None)
     assert parser.load_shared("db.service", _text("")) is spec
+
+
+@pytest.mark.parametrize("lines", SHARED + DIFFERING)
+def test_a_template_gets_its_own_spec(lines):
+    own = parser.load("web@.service", _text(lines), MACHINE)[0]
+    assert parser.load_shared("web@.service", _text(lines), MACHINE) == own
+
+
+def test_a_template_and_its_instances_are_parsed_once_together(mocker):
+    read = mocker.spy(parser, "_read")
+    for unit in ("once@.service", "once@1.service", "once@2.service"):
+        parser.load_shared(unit, _text(""))
+    assert read.call_count == 1

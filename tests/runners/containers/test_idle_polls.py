@@ -1,0 +1,61 @@
+"""A container to which nothing happens costs the engine no requests."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from runners.containers import watch
+from runners.containers.engine import Engine, Missing
+from runners.containers.record import REMOVED, RunningContainer
+from runners.machine.processes import start_time
+
+POLLS = 20
+
+
+def inspections(monkeypatch, start, **state):
+    """Let a watch poll repeatedly, and return how many polls have passed when it first asks the engine."""
+    container = RunningContainer("id", os.getpid(), start, "boot", "main", "run", "SIGTERM")
+    pauses = []
+
+    def poll_pause(seen, now):
+        pauses.append(now)
+        if len(pauses) == POLLS:
+            watching.wake()
+        return 0.0
+
+    async def call(unit, work):
+        raise Missing("it was removed")
+
+    calls = Mock(call=call, stream=lambda work: asyncio.get_running_loop().create_future())
+    watching = watch.ContainerWatch(calls, "web.service", container, Mock(readable=True), Mock())
+    monkeypatch.setattr(watch, "poll_pause", poll_pause)
+    assert asyncio.run(watching._follow(replace(container.state({}), **state))) == REMOVED
+    return len(pauses)
+
+
+@pytest.mark.parametrize("health", ["", "healthy"])
+def test_the_engine_is_asked_only_after_an_event_while_the_process_runs(health, monkeypatch):
+    state = {"health": health, "checked_at": time.time(), "check_interval_s": 86_400.0}
+    assert inspections(monkeypatch, start_time(os.getpid()), **state) == POLLS
+
+
+@pytest.mark.parametrize("start", ["", "the start of another process"])
+def test_the_engine_is_asked_if_the_process_is_not_known_to_run(start, monkeypatch):
+    assert inspections(monkeypatch, start) == 1
+
+
+@pytest.mark.parametrize("age_s", [31, -86_400])
+def test_the_engine_is_asked_if_a_health_check_is_due_or_the_clock_was_set_back(age_s, monkeypatch):
+    state = {"health": "healthy", "checked_at": time.time() - age_s, "check_interval_s": 30.0}
+    assert inspections(monkeypatch, start_time(os.getpid()), **state) == 1
+
+
+def test_a_sweep_inspects_only_the_containers_that_no_unit_owns():
+    engine = Mock(_query=lambda query: [{"Id": "owned"}, {"Id": "stray"}], inspect=str.upper)
+    assert Engine.labelled(engine, {}, without={"owned"}) == ["STRAY"]
