@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import uvloop
 
@@ -37,21 +37,23 @@ from runners.machine.turn_meter import TurnMeter
 from transport import tls
 from transport.handshake import AGENT, MACHINE, Hello
 from transport.identities import HostNet
-from transport.identity import IdentityFolder
 from transport.router import Router
 
 from ._late_control import LateControl
 from ._store_ports import StorePorts
 from .addresses import ask, await_founding, publish_addresses
-from .api import ClientApi, make_exporter, serve_metrics
-from .certificates import CertificateKeeper
-from .client_tls import expiry_metrics
+from .api import ClientApi, expiry_metrics, make_exporter, serve_metrics
 from .config import HostConfig
 from .listeners import listen_addresses, resolve
 from .membership import HostError, Membership
 from .shutdown import cancel_other_tasks, transfer_leadership
 from .store_only import StoreOnly, announce_readiness
 from .watchdog import Watchdog
+
+if TYPE_CHECKING:  # Only a cluster with its own authority needs these, and they are slow to import.
+    from transport.identity import IdentityFolder
+
+    from .certificates import CertificateKeeper
 
 logger = logging.getLogger("argosy.host")
 
@@ -77,7 +79,8 @@ class StoreProcess:
         #: why the host ends; None for a requested stop
         self.ended: asyncio.Future[BaseException | None] = self._loop.create_future()
         self._keeps_units = False  # for the next host process
-        self._keeper: CertificateKeeper | None = None  # None in a cluster without TLS
+        self._identity: IdentityFolder | None = None  # None in a cluster without TLS
+        self._keeper: CertificateKeeper | None = None  # likewise
         self._sources: list[Callable[[], Iterator[Sample]]] = []  # of metrics
         self._client_tls: ClientTls | None = None
         self._peer_tls = store_only.peer_tls if store_only is not None else None
@@ -148,7 +151,7 @@ class StoreProcess:
             ports=ports,
             dispatcher=dispatcher,
             pool=PoolDispatcher(self.config.name),
-            authority=IdentityFolder(self.folder / "identity") if self.membership.secure else None,
+            authority=self._identity,
             on_fatal=self.end,
             store_prefix=self.config.store_prefix,
         )
@@ -170,10 +173,15 @@ class StoreProcess:
         identity_dir = self.folder / "identity"
         listening = dialing = None
         if member.secure:
+            from transport.identity import IdentityFolder
+
+            from .certificates import CertificateKeeper
+
+            self._identity = IdentityFolder(identity_dir)
             listening = tls.server_context(identity_dir)
             dialing = tls.client_context(identity_dir)
             self._keeper = CertificateKeeper(
-                identity=IdentityFolder(identity_dir),
+                identity=self._identity,
                 machine=member.machine,
                 role=member.role,
                 contexts=(listening, dialing),

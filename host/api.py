@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -28,6 +29,8 @@ from metrics.process import process_metrics
 from metrics.sample import Sample
 from transport.handshake import AGENT
 from transport.tcp import TcpNet
+from transport.tls import IdentityError
+from transport.user_tls import UserTls
 
 from .config import HostConfig
 from .listeners import host_names, resolve, socket_paths, tls_addresses
@@ -141,3 +144,12 @@ def make_exporter(actors: HostActors, net: TcpNet, *sources: Callable[[], Iterat
         return net.metrics(actors.raft.view.names())
 
     return Exporter(actors.system.metrics, actors.router.metrics, net_metrics, process_metrics, *sources)
+
+
+def expiry_metrics(certificates: dict[str, UserTls]) -> Iterator[Sample]:
+    """How long the certificates that new connections get are valid, by their labels."""
+    for label, files in certificates.items():
+        try:
+            yield Sample("argosy_tls_remaining_seconds", files.certificate_end() - time.time(), (label,))
+        except IdentityError:  # it has not been signed yet
+            continue

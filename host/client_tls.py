@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from datetime import datetime
 from pathlib import Path
 
 from actors.operator.verbs import identity as identity_verbs
 from actors.replica.messages import ReplicaStatus
 from gateway.http.tls import PROTOCOLS, ClientTls
-from metrics.sample import Sample
+from kernel._aliases import keep_old_names
 from transport import ca
 from transport.identity import IdentityFolder
 from transport.tls import IdentityError, write_private
@@ -52,15 +51,6 @@ def client_tls(config: HostConfig, folder: Path) -> ClientTls | None:
     if config.tls_certificate:
         files.check()
     return ClientTls(files, names_users=True)
-
-
-def expiry_metrics(certificates: dict[str, UserTls]) -> Iterator[Sample]:
-    """How long the certificates that new connections get are valid, by their labels."""
-    for label, files in certificates.items():
-        try:
-            yield Sample("argosy_tls_remaining_seconds", files.certificate_end() - time.time(), (label,))
-        except IdentityError:  # it has not been signed yet
-            continue
 
 
 class ServerCertificate:
@@ -126,3 +116,6 @@ class ServerCertificate:
         validity = ca.validity(certificate)
         write_private(self._identity.folder / _FILE_NAME, certificate)
         return validity
+
+
+keep_old_names(globals())

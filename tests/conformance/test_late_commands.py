@@ -21,4 +21,4 @@ def test_the_first_command_and_the_first_refusal_arrive(tmp_path):
             assert run_argosy(tmp_path, *endpoint, "kv", "get", "key").stdout.strip() == "value"
             refused = run_argosy(tmp_path, *endpoint, "actor", "kill", "no/such/actor")
             assert refused.returncode
-            assert "no/such/actor" in refused.stderr
+            assert "unknown machine" in refused.stderr

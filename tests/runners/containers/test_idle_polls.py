@@ -30,7 +30,7 @@ def inspections(monkeypatch, start, **state):
         return 0.0
 
     async def call(unit, work):
-        raise Missing("it was removed")
+        raise Missing("it was removed", 404)
 
     calls = Mock(call=call, stream=lambda work: asyncio.get_running_loop().create_future())
     watching = watch.ContainerWatch(calls, "web.service", container, Mock(readable=True), Mock())
