@@ -29,6 +29,7 @@ from kernel.atomic_file import write_atomically
 from ..containers.engine import EngineUnavailable
 from ..machine.interfaces import has_only_ipv6, has_tailscale
 from . import firewall
+from ._kernel_view import KernelView
 from .check import PathCheck, send_ping
 from .engine_network import EngineNetwork
 from .engine_rules import EngineRules
@@ -83,6 +84,7 @@ class HostOverlay(Overlay):
         self._engine_rules = EngineRules(base / "network" / "engine-with-rules")
         self._table = firewall.Table()
         self._probe = Probe()
+        self._kernel = KernelView(lambda: (read_links(), read_routes()))
         self._lock: int | None = None
         self._saved: Plan | None = None
         self._last: tuple[Plan, Applied] | None = None  # of the last pass
@@ -127,8 +129,9 @@ class HostOverlay(Overlay):
 
     def apply(self, plan: Plan) -> Applied:
         self._claim_namespace()
-        links = read_links()
-        (routes, other_routes) = read_routes()
+        installation = installation_of("ip", *_OCCASIONAL), firewall.transactions.failures
+        is_test = installation != self._tested
+        links, (routes, other_routes) = self._kernel.current(is_forced=is_test)
         overlap = collision(plan.config, other_routes)
         if overlap and not any(route.destination == plan.config.container_range for route in routes):
             raise NetworkError(overlap)  # it could cut this machine off; a network that is in use is kept
@@ -138,8 +141,6 @@ class HostOverlay(Overlay):
         loaded = self._tables.copy()
         generation = firewall.generation()
         firewall_state = generation, plan, underlay.name, loaded, self._last and self._last[1].engine_problem
-        installation = installation_of(*_OCCASIONAL), firewall.transactions.failures
-        is_test = installation != self._tested
         # Listing the rules takes ten programs.
         may_differ = is_test or generation is None or firewall_state != self._verified
         changed = {
@@ -283,6 +284,7 @@ class HostOverlay(Overlay):
         """Drop the work that has not begun."""
         self._worker.close()
         self._checker.close()
+        self._kernel.close()
 
 
 def _start_other_programs(driver: str) -> None:
