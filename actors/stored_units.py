@@ -25,7 +25,9 @@ from fleet.unitfile.spec import UnitSpec
 from .replica.window import Window, scan, scan_items
 
 #: Keys that relate a unit to others; the files of most units have none.
-_RELATED = re.compile("|".join((*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod")).encode())
+_RELATED = re.compile(
+    "|".join((*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod")).encode()
+)
 #: The key ``Alias=``, but not ``NetworkAlias=``, which every Compose service has.
 _ALIAS = re.compile(rb"Alias=(?<!NetworkAlias=)")
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
