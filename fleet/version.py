@@ -126,6 +126,7 @@ HOLDS_MANY_APPS = Feature(
 MARKS_PARTIAL_RESTORES = Feature("0.8.0", Scope.ALL, "refusing to start a partly restored application")
 STARTS_FIRST = Feature("0.9.0", Scope.ALL, "starting a service's new container before the old one stops")
 WEIGHS_EVIDENCE = Feature("0.9.0", Scope.ALL, "'machine updates --now' or 'machine reboot --force'")
+HAS_PREVIEWS = Feature("0.9.0", Scope.ALL, "a preview, or a grant for previews")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -7,6 +7,7 @@ from brain.store import Store, prefix_end
 from fleet.ingress.certificates import ACCOUNT, BUNDLES, CERTIFICATES
 from fleet.ingress.floating import FLOATING
 from fleet.ingress.front import FRONT
+from fleet.ingress.passwords import secrets_in
 from fleet.ingress.pauses import PAUSES
 from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation, RouteRecord
 from fleet.records import PLACES, STATES, key_of
@@ -55,6 +56,6 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
     if key_of(PLACES, agent, UNIT) not in store.live:
         return False
     return name.startswith(BUNDLES) or any(
-        RouteRecord.load(item.value).options.password_secret == name
-        for _, item in store.live.containing(ROUTES, prefix_end(ROUTES), f'"{name}"'.encode())
+        name in secrets_in(RouteRecord.load(item.value).options.password_secret)
+        for _, item in store.live.containing(ROUTES, prefix_end(ROUTES), name.encode())
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from fleet.ingress.passwords import Users, users_or_problem
+from fleet.ingress.passwords import Users, secrets_in, users_or_problem
 from fleet.unitfile.secrets import is_version, secret_of
 
 from ..store_client import StoreClient
@@ -64,7 +64,7 @@ class PasswordMirror:
             if (machine := self._owner.system.find("machine")) is None:
                 return
             some = names[start : start + BATCH]
-            answers = await self._owner.ask_all([(machine, ReadSecrets((name,))) for name in some], READ_S)
+            answers = await self._owner.ask_all([(machine, ReadSecrets(secrets_in(name))) for name in some], READ_S)
             for name, answer in zip(some, answers, strict=True):
                 if name in self._names and (found := self._judge(name, answer)) != self._found.get(name):
                     self._found[name] = found

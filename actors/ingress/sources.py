@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 
 from brain.store import Item
 from fleet.ingress._gaps import Gaps
+from fleet.ingress.certificates import certified
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.handovers import Handovers
 from fleet.ingress.proxy import Layout, Server, Wanted
@@ -140,7 +141,7 @@ class Sources:
         self._passwords.follow(set(secrets.values()))
         if not self._passwords.ready:
             return
-        bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
+        bundles = self._certificates.by_host((host_of(certified(name, one.options)), one.tls) for name, one in routes)
         pems = {host: bundle.pem for host, bundle in bundles.items()}
         layout = self._settings.layout(self._certificates.thumbprint, front, self._passwords.users)
         self._logins.follow(layout, self._endpoints.items)

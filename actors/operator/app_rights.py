@@ -9,6 +9,8 @@ import re
 from collections.abc import Callable, Collection, Mapping
 
 from fleet.apps import confinement, one_off, replicas
+from fleet.apps.clones import _preview_routes as preview_routes
+from fleet.apps.clones.records import CLONES, PREVIEWS, CloneRecord, PreviewSettings
 from fleet.apps.confinement import Storage
 from fleet.apps.records import APPS, AppRecord, Contents, owner_of
 from fleet.images import names as image_names
@@ -24,6 +26,7 @@ from . import rights
 from .access import Forbidden
 from .arguments import UnitFile
 from .call import Call
+from .clone_guard import granted_routes
 from .commands.app.app_records import contents, returning_files
 from .route_rights import check_protections
 
@@ -41,6 +44,7 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
     own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
     written: dict[str, set[Storage]] = {}
     highest = await _priority_of_new_units(call, application, changed)
+    routes = [preview_routes.value_of(text) for text in granted_routes(fleet.find(CloneRecord, CLONES, application))]
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()
         stored = known[name].record.content if name in known else ""
@@ -53,7 +57,8 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
         template = names.parse(name).template
         if not stored and template in known and not rights.belongs_to(application, template, known):
             raise Forbidden(f"{name} is an instance of {template}, which does not belong to {application}")
-        if stored != part.content and (problem := confinement.problem(application, name, part.content, stored, own)):
+        is_changed = stored != part.content
+        if is_changed and (problem := confinement.problem(application, name, part.content, stored, own, routes=routes)):
             if not stored:
                 raise Forbidden(f"{name}: {problem}")
             try:
@@ -62,7 +67,7 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
                 raise Forbidden(f"{name}: {problem} ({str(refusal).removeprefix(name).lstrip(': ')})") from None
         if not stored and (problem := confinement.priority_excess(name, part.content, "", highest)):
             raise Forbidden(f"{name}: {problem}")
-        if stored != part.content:
+        if is_changed:
             written[name] = _newly_written(name, part.content, stored)
         rights.check_scale(name, part.replicas or 0, known)
         await pace.spend(8 * len(part.content))
@@ -222,6 +227,13 @@ async def _check_storage(
 
 async def check_secret(call: Call, application: str, name: str) -> None:
     """Raise :class:`Forbidden` unless an operator may give one of its application's secrets another value."""
+    item = await call.read(lambda store: store.live.get(key_of(PREVIEWS, application)))
+    if item is not None:
+        template = preview_routes.template_of(application, PreviewSettings.load(item.value).route)
+        if name == template.route.options.password_secret:
+            raise Forbidden(
+                f"only administrators can change the secret {name}: it protects the previews of {application}"
+            )
     for unit, spec in await _specs(call, lambda text: "ecret" in text and any(one in text for one in (name, "%", "$"))):
         if name in parser.used_secrets(spec):
             known = call.fleet.stored_units()

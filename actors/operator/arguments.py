@@ -24,6 +24,8 @@ class Arguments(Struct, frozen=True, omit_defaults=True):
 
     #: Whether the command changes the template of an instance that is named.
     acts_on_template: ClassVar[bool] = False
+    #: Whether a grant for the previews of the named application is enough.
+    concerns_only_previews: ClassVar[bool] = False
 
     def named_units(self) -> list[str]:
         """The units that the command acts on, as the caller wrote them: what an operator may do depends on them."""

@@ -47,6 +47,7 @@ _ABOUT = (
     "group",
     "key",
     "machine",
+    "preview",
     "max",
     "name",
     "path",

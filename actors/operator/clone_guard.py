@@ -48,12 +48,23 @@ def all_clones(fleet: FleetMirror) -> dict[str, CloneRecord]:
     return {name: record for name in found if (record := fleet.find(CloneRecord, CLONES, name)) is not None}
 
 
+def includes(access: Access, clone: CloneRecord) -> bool:
+    """Whether an operator has a clone because of its source.  A grant for previews has no other clone."""
+    has_preview = clone.preview is not None and clone.source in access.previews
+    return not clone.is_restricted and (has_preview or clone.source in access.applications)
+
+
 def with_clones(access: Access, fleet: FleetMirror) -> Access:
-    """An access whose applications include their present clones, except for the restricted ones."""
-    if not (own := access.applications):
+    """An access whose applications include its present clones."""
+    if not access.applications and not access.previews:
         return access
-    more = [name for name, one in all_clones(fleet).items() if one.source in own and not one.is_restricted]
-    return replace(access, applications=(*own, *more))
+    more = [name for name, one in all_clones(fleet).items() if includes(access, one)]
+    return replace(access, applications=(*access.applications, *more))
+
+
+def granted_routes(clone: CloneRecord | None) -> list[str]:
+    """The routes that the units of an application may have because it is a preview."""
+    return clone.preview.texts if clone is not None and clone.preview is not None else []
 
 
 def owner_of_unit(fleet: FleetMirror, unit: str) -> str:
@@ -150,10 +161,13 @@ class _Check:
         if owner in self._clones and not unit.endswith(".service"):
             raise Failed(f"{unit}: the clone {owner} cannot have timers")
         may_matter = owner in self._clones or any(clone in text or "%" in text for clone in self._clones)
+        granted = granted_routes(self._clones.get(owner))
         for spec in isolation.runnable(unit, text, started) if may_matter else ():
             if owner not in self._clones:
                 self._outsider(unit, spec)
-            elif problem := isolation.problem_inside(owner, spec, lambda one: self._is_own(owner, one, beside)):
+            elif problem := isolation.problem_inside(
+                owner, spec, lambda one: self._is_own(owner, one, beside), granted
+            ):
                 raise Failed(f"{unit} cannot run in the clone {owner}: {problem}")
             else:
                 self._record(owner, volumes=spec.volumes if spec.name.full in (unit, *started) else ())

@@ -79,9 +79,12 @@ def check(
         return
     if right is Right.ADMINISTER or access.role is Role.READER:
         raise Forbidden(f"{verb} needs {right.value}; your role is {access.role}")
-    yours = ", ".join([*access.units, *(f"those of the application {name}" for name in access.applications)])
+    scopes = [f"those of the application {name}" for name in access.applications]
+    scopes += [f"those of the previews of {name}" for name in access.previews]
+    yours = ", ".join([*access.units, *scopes])
     if application := arguments.named_application():  # the command checks its files
-        if application not in access.applications:
+        has_previews = arguments.concerns_only_previews and application in access.previews
+        if application not in access.applications and not has_previews:
             raise Forbidden(f"{application[:80]} is not your application; your units are {yours}")
         return
     known = stored()

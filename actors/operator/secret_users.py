@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fleet.ingress.claims import claims_of, family
+from fleet.ingress.passwords import secrets_in
 from fleet.records import SECRETS, UNITS, key_of, name_in
 from fleet.unitfile import names, needed_secrets, secrets
 from fleet.unitfile.draft import MachineSpecifiers
@@ -48,7 +49,9 @@ def _uses(fleet: FleetMirror, unit: str, secret: str) -> bool:
     if record is None or names.parse(unit).is_template:
         return False
     if secret in record.content:
-        passwords = [claim.options.password_secret for claim in claims_of(unit, record.content)]
+        passwords = [
+            one for claim in claims_of(unit, record.content) for one in secrets_in(claim.options.password_secret)
+        ]
         if not all(map(would_remain, passwords)):
             return True
     machines = [specifiers_of(fleet, machine) for machine in fleet.machines_of(unit)] or [MachineSpecifiers()]

@@ -32,6 +32,7 @@ from .commands.backup import (
     repository_listings,
     volume_backups,
 )
+from .commands.clones import _preview_settings, _previews
 from .commands.clones import api as clones
 from .commands.clones import names as clone_names
 from .commands.clones import removal as clone_removal
@@ -117,6 +118,7 @@ from .commands.volume import (
 )
 from .troubles import _costs, distances, own_proxies, volatile_paths, watches
 from .verb import A, Verb
+from .verbs import _app_preview as preview_verbs
 from .verbs import _interruptions as interruption_verbs
 from .verbs import access as access_verbs
 from .verbs import (
@@ -263,6 +265,12 @@ _ROWS = (
     _define(app_clone.FAIL, ADMINISTER, clones.fail, is_logged=False),
     _define(app_clone.TEND, ADMINISTER, clone_removal.tend, is_logged=False),
     _define(app_clone.COPYING_HERE, ADMINISTER, clone_removal.is_copying_here, is_logged=False),
+    # previews
+    _define(preview_verbs.LIST, READ, _preview_settings.show),
+    _define(preview_verbs.CONFIGURE, ADMINISTER, _preview_settings.configure),
+    _define(preview_verbs.OPEN, OPERATE, _previews.open_preview),
+    _define(preview_verbs.REMOVE, OPERATE, _previews.remove),
+    _define(preview_verbs.EVICT, ADMINISTER, _previews.evict, is_logged=False),
     # backups of applications
     _define(app_backup_verbs.BACKUP, ADMINISTER, app_backups.back_up),
     _define(app_backup_verbs.PLAN_TAKEOVER, ADMINISTER, app_backups.plan_takeover, is_logged=False),

@@ -45,6 +45,7 @@ from ..stored_versions import StoredVersions
 from . import app_rights, rights, route_rights
 from .access import Forbidden
 from .call import Call
+from .clone_guard import includes
 from .commands.app.app_records import rehearsals_of
 from .commands.unit.versions import read_stored
 
@@ -224,7 +225,7 @@ async def _remembered(change: _Change, key: bytes, value: bytes | None) -> None:
 async def _clone(change: _Change, key: bytes, value: bytes | None) -> None:
     """The record gives the operators of the source the clone, unless that is restricted."""
     record = CloneRecord.load(value) if value is not None else None
-    if record is None or record.is_restricted or record.source not in change.call.applications:
+    if record is None or not includes(change.call.access, record):
         change.require_application(name_in(CLONES, key))
 
 

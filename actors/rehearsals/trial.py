@@ -12,15 +12,18 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
+from fleet.apps.clones.room import NoRoom
 from fleet.apps.rehearsals.records import LINE_CHARS_MAX, LINES_MAX, Candidate, Outcome, Probe
 from fleet.causes import Cause, cause_of_old_message
 from fleet.deploy.health import is_starved
+from fleet.figures.values import SAMPLE_S
 from fleet.network.seal import REFUSED, refusal_in
 from fleet.notify.messages import one_line
 from fleet.records import ALIVE, STATES, UNITS, StateRecord, key_of
 from kernel.errors import ArgosyError, Missing
 
 from ..operator.commands.app.app_rehearsals import service_of
+from ..operator.verbs import _app_preview as preview_verbs
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_clone, app_rehearsal, app_service
 from ..operator.verbs import deploy as deploy_verbs
@@ -141,17 +144,29 @@ class Trial:
                 app_clone.CREATE(work.name, self.clone, RUN_S, backup, next_release=release), Clone, tries=1
             )
         except ArgosyError as error:
+            if isinstance(error, NoRoom) and await self._evict_preview():
+                return await self.create(backup, release)
             raise Ended(Outcome.INCONCLUSIVE, f"{work.name} cannot be cloned: {error}") from None
         about_added = clone.about_added
         while clone.record.phase is ClonePhase.COPYING:
             clone = await work.do(app_clone.SHOW(self.clone, POLL_S), Clone)
             if clone.record.phase is ClonePhase.COPYING and clone.record.progress is not None:
                 await work.step(f"{step} the clone {self.clone}: {clone.record.progress.summary}")
+        if clone.record.lacked_room and await self._evict_preview():
+            return await self.create(backup, release)
         if clone.record.copy_failed:
             return clone.record.reason.removeprefix("it could not be made: ")
         await self._require_clone()
         work.note(*about_added)
         return ""
+
+    async def _evict_preview(self) -> bool:
+        """Remove a preview to make room for the clone, and return whether there was one."""
+        work = self._work
+        has_evicted = await work.send(None, preview_verbs.EVICT(work.name), bool)
+        if has_evicted:
+            await work.pause(2 * SAMPLE_S)  # The machines must report their free memory again.
+        return has_evicted
 
     async def start_live(self, release: DeployArguments | None = None) -> None:
         """Clone the application, and wait until its live release is healthy in the clone.

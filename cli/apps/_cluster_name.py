@@ -25,7 +25,13 @@ def read_name(session: ClientSession) -> str:
 
 
 def confirm(session: ClientSession, of_project: str, of_option: str | None, as_json: bool) -> None:
-    """Print the cluster's name, or exit if ``--cluster`` names another. Without that option, the project decides."""
+    """Print the cluster's name, or exit if it is not the intended one."""
+    if name := require_intended(session, of_project, of_option):
+        click.echo(show.cell(f"cluster: {name}"), err=as_json)
+
+
+def require_intended(session: ClientSession, of_project: str, of_option: str | None) -> str:
+    """Return the cluster's name, or exit if ``--cluster`` names another. Without that option, the project decides."""
     if of_option == "":
         die("--cluster needs the name of a cluster, but it is empty", USAGE)
     name = read_name(session)
@@ -35,5 +41,4 @@ def confirm(session: ClientSession, of_project: str, of_option: str | None, as_j
         found = f"this is {name}" if name else "this one has no name ('argosy cluster name' sets it)"
         remedy = f"choose another with --context, or deploy here with '--cluster {name or ANY_CLUSTER}'"
         die(show.cell(f"{source} the cluster {wanted[:80]}, but {found}; {remedy}"), USAGE)
-    if name:
-        click.echo(show.cell(f"cluster: {name}"), err=as_json)
+    return name

@@ -123,3 +123,4 @@ class DeployOptions(ReleaseOptions, frozen=True, kw_only=True):
     allow_incompatible_data: bool = False
     verbose: bool = False
     no_block: bool = False
+    preview: str | None = None

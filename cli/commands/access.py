@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,10 +26,17 @@ from .options import answers, as_json_option, lists, pass_session
 
 #: Seconds between polls for new entries of the audit log.
 POLL_S = 0.5
+
+
+def _scopes(row: dict[str, Any]) -> list[str]:
+    applications = [f"app:{name}" for name in row.get("applications", ())]
+    return [*row["units"], *applications, *(f"previews:{name}" for name in row.get("previews", ()))]
+
+
 _COLUMNS: show.Columns = [
     ("NAME", "name"),
     ("ROLE", "role"),
-    ("UNITS", lambda row: [*row["units"], *(f"app:{name}" for name in row.get("applications", ()))]),
+    ("UNITS", _scopes),
     ("BY", lambda row: ", ".join(kind for kind in ("certificate", "token") if row[kind])),
     ("UNTIL", lambda row: show.day(row["ends"])),
     ("STATE", "state"),
@@ -54,6 +62,13 @@ def access() -> None:
     "apps",
     multiple=True,
     help="An application that an operator may deploy and manage; repeatable.",
+    shell_complete=complete.applications,
+)
+@click.option(
+    "--previews",
+    multiple=True,
+    metavar="APP",
+    help="An application of which an operator may deploy and manage only the previews; repeatable.",
     shell_complete=complete.applications,
 )
 @click.option("--ttl", default="365d", show_default=True, help="How long until the access expires.")
@@ -83,6 +98,7 @@ def access_grant(
     out: Path | None,
     wants_token: bool,
     ssh_user: str = "",
+    previews: tuple[str, ...] = (),
 ) -> Answer:
     """Grant a role to a person or program.
 
@@ -92,10 +108,17 @@ def access_grant(
         ttl_s = int(syntax.duration(ttl))
     except (ValueError, OverflowError) as error:
         die(f"--ttl {ttl}: {error}", USAGE)
+    grant = partial(
+        access_verbs.GRANT,
+        name,
+        role=role,
+        units=list(units),
+        ttl_s=ttl_s,
+        applications=list(apps),
+        previews=list(previews),
+    )
     if wants_token:
-        answer = session.call(
-            access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s, applications=list(apps))
-        )
+        answer = session.call(grant())
         return Answer(answer, answer["token"])
     from transport import ca, tls
 
@@ -109,9 +132,7 @@ def access_grant(
     if ssh_user and not tunnels:
         die("--ssh-user: your context names no ssh destinations; 'argosy machine add USER@HOST' records them", USAGE)
     request, key = ca.make_request()
-    answer = session.call(
-        access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s, applications=list(apps), request=request)
-    )
+    answer = session.call(grant(request=request))
     try:
         identity = tls.Identity(answer["authorities"], answer["certificate"], key)
         reached_at = session.reached_at()

@@ -91,6 +91,7 @@ def _lazy_commands() -> Iterator[click.Command]:
     from .app_services import COMMANDS
 
     yield from COMMANDS
+    from ._app_previews import app_previews
     from .app_backups import app_backup, app_backups, app_restore
     from .app_clone import app_clone
     from .app_maintenance import app_maintenance
@@ -98,6 +99,7 @@ def _lazy_commands() -> Iterator[click.Command]:
     from .logs import app_logs
 
     yield from (app_backup, app_backups, app_clone, app_logs, app_maintenance, app_rehearsals, app_restore, app_update)
+    yield app_previews
 
 
 @click.group(cls=LazyGroup, load=_lazy_commands)
@@ -179,6 +181,11 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 @cluster_option
 @adopt_options
 @pull_option
+@click.option(
+    "--preview",
+    metavar="NAME",
+    help="Deploy to the preview of this name, a sealed clone that is created if necessary, and print its URL.",
+)
 @click.option("--no-snapshot", is_flag=True, help="Do not snapshot replicated volumes before deploying.")
 @click.option(
     "--backup", is_flag=True, help="Run `argosy app backup` first, so that local volumes can be rolled back too."
@@ -212,6 +219,11 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     if options.tests and not options.rehearse:
         die("--test needs --rehearse", USAGE)
     session.waits_for_quorum = True
+    preview = None
+    if options.preview is not None:
+        from ..apps._previews import open_preview
+
+        options, preview = open_preview(session, options)
     release, notes = preparation.for_deployment(session, options)
     about_data = require_usable_data(session, release, options.allow_incompatible_data)
     if options.rehearse:
@@ -226,6 +238,8 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
         plan = session.fetch(app_verbs.DEPLOY.query_of(release))
     plan.warnings.extend(about_data)
     report = PlanReport(plan, Detail.of_options(options.as_json, options.verbose), notes)
+    if preview is not None:
+        report.extra |= {"preview": options.preview, "url": preview.url, "expires": preview.record.expires}
     report.print_changes()
     if options.rehearse and plan.changes:
         rehearsals.rehearse(session, release, report, options.tests, options.backup, options.no_block)
@@ -238,6 +252,8 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
         problem = left_down(session, plan.app, is_unchanged=not plan.changes)
         if problem:
             die(show.cell(problem), FAILED)
+    if preview is not None and not options.as_json:
+        click.echo(preview.url)
 
 
 @app.command("rollback")
@@ -408,6 +424,7 @@ def app_restart(session: ClientSession, name: str, no_block: bool, services: tup
 
 @app.command("remove")
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
+@click.option("--preview", metavar="NAME", help="Remove only this preview of the application, if it exists.")
 @click.option("--volumes", is_flag=True, help="Also delete its volumes, with all their data.")
 @click.option(
     "--secrets",
@@ -419,13 +436,23 @@ def app_restart(session: ClientSession, name: str, no_block: bool, services: tup
 @answers
 @pass_session
 def app_remove(
-    session: ClientSession, name: str, volumes: bool, secrets: bool, no_block: bool, yes: bool = False
+    session: ClientSession,
+    name: str,
+    volumes: bool,
+    secrets: bool,
+    no_block: bool,
+    yes: bool = False,
+    preview: str | None = None,
 ) -> Answer:
     """Remove an application with its units and releases.
 
     Its volumes, secrets, stored routes and omissions are kept, and a new deployment of the same name uses them.
     Scheduled backups stop, but existing backups are kept. A clone is always removed with its volumes and secrets.
     """
+    if preview is not None:
+        from ._app_previews import remove_preview
+
+        return remove_preview(session, name, preview, no_block)
     warn_of_outages(session, app=name)
     if volumes and not yes and show.is_for_person():
         from ..apps.removal import count_down

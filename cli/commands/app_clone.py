@@ -67,15 +67,20 @@ def await_clone(session: ClientSession, made: Clone, is_quiet: bool) -> Clone:
     """Follow a new clone until its services are up; exits if that fails."""
     name = made.record.source
     clone = made.name
-    shown = len(made.record.notes)
-    made = _await_copy(session, made)
-    _show_notes(made, shown)
-    if not made.record.is_live:
-        die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
+    made = await_data(session, made, shown=len(made.record.notes))
     reason = progress.await_release(session, clone, 1, is_quiet=is_quiet, is_new_clone=True).reason
     if reason:
         how = f"it keeps its data until it expires, so 'argosy app deploy PATH --clone {clone}' can try other files"
         die(show.cell(f"{name} does not start inside the seal of {clone}: {reason}; {how}"), FAILED)
+    return made
+
+
+def await_data(session: ClientSession, made: Clone, shown: int = 0) -> Clone:
+    """Follow a new clone until it has its data, and print its notes after the first ``shown``; exits if that fails."""
+    made = _await_copy(session, made)
+    _show_notes(made, shown)
+    if not made.record.is_live:
+        die(show.cell(f"{made.name}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
     return made
 
 

@@ -25,6 +25,7 @@ from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
 from ..unitfile import instances, names, parser, syntax
 from ..unitfile.dialect import Dialect, unmarked
 from ..unitfile.files import WRITABLE
+from ..unitfile.routes import password_secrets
 from ..unitfile.spec import DEFAULT_PRIORITY, UnitSpec
 from ..unitfile.syntax import Setting
 from ..volumes import host_paths
@@ -107,12 +108,19 @@ class Storage(NamedTuple):
 
 
 def problem(
-    application: str, unit: str, text: str, stored: str, units: Collection[str], is_restored: bool = False
+    application: str,
+    unit: str,
+    text: str,
+    stored: str,
+    units: Collection[str],
+    is_restored: bool = False,
+    routes: Collection[str] = (),
 ) -> str:
     """Why only an administrator may write a valid file; empty if it is confined.
 
     ``stored``: the unit's file so far, whose names and ports it may keep.  ``units``: those of the application.
     ``is_restored``: it is from a backup, which also brings back ports, routes, placement and time zone files.
+    ``routes``: the values of ``Route=`` that an administrator has approved for a preview.
     """
     if _keys_in(text, Dialect.LEGACY) != _keys_in(text, Dialect.CURRENT):  # one of them would not be checked
         return "its lines can be read in two ways; end them with a line feed, and continue them with one backslash"
@@ -122,7 +130,7 @@ def problem(
     own = {name for name in units if not any(sample in name for sample in _SAMPLES)}
     try:
         for name in variants(unit, text):
-            if found := _of_lines(name, text, stored, is_restored):
+            if found := _of_lines(name, text, stored, is_restored, routes):
                 return found
             if found := _of_unit(application, name, text, stored, own, is_restored):
                 return found
@@ -243,8 +251,9 @@ def _settings(unit: str, text: str) -> list[Setting]:
     return [setting for setting in syntax.read("", text).settings if instances.line_of(setting) is None]
 
 
-def _of_lines(unit: str, text: str, stored: str, is_restored: bool) -> str:
+def _of_lines(unit: str, text: str, stored: str, is_restored: bool, routes: Collection[str]) -> str:
     approved = {(s.section, s.key, s.value) for s in _settings(unit, stored)}
+    approved.update(("X-Argosy", "Route", value) for value in routes)
     settings = _settings(unit, text)
     if not unit.endswith(".timer") and not any(setting.section == "Container" for setting in settings):
         return "it runs on the machine itself, not in a container: an administrator deploys it"
@@ -357,8 +366,7 @@ def named_resources(spec: UnitSpec, inner: ContainerSpec, with_aliases: bool = T
     if spec.dump_command and (dumped := dumped_volume(spec)):
         yield "the volume {}, whose backups DumpCommand= would replace,", dumped
     yield from (("the secret {}", secret.name) for secret in (*inner.secrets, *spec.secrets))
-    passwords = filter(None, (route.options.password_secret for route in spec.routes))
-    yield from (("the secret {} in Route=", name) for name in passwords)
+    yield from (("the secret {} in Route=", name) for name in password_secrets(spec))
     for network in inner.private_networks:
         yield "the network {}", network.name
         if with_aliases:

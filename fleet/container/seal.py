@@ -67,7 +67,7 @@ def breaches_of_unit(spec: UnitSpec) -> list[tuple[str, str]]:
     given = {
         "HealthCheck": (host, f"its machine would send the health check to {host}"),
         "ExecStartPre": (service.machine_commands(spec), "it runs commands on its machine"),
-        "Route": (spec.routes, "it has a route"),
+        "Route": ([route for route in spec.routes if not route.options.is_preview], "it has a route"),
     }
     return [(key, reason) for key, (value, reason) in given.items() if value]
 

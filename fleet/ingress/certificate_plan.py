@@ -21,6 +21,7 @@ from .certificates import (
     OrderRecord,
     PauseRecord,
     Source,
+    certified,
     choose,
     hosts_of,
 )
@@ -44,6 +45,7 @@ class Inventory:
         self.certificates: dict[str, CertificateRecord] = {}  # by id
         self.orders: dict[str, OrderRecord] = {}  # by host name
         self.routes: dict[str, Tls] = {}  # by host name and path
+        self.aliases: dict[str, str] = {}  # of the routes that have the certificate of another name
         self.serving: set[bytes] = set()
 
     def put(self, key: bytes, value: bytes | None) -> bool:
@@ -65,12 +67,20 @@ class Inventory:
         elif key.startswith(ORDERS):
             self.orders[name_in(ORDERS, key)] = OrderRecord.load(value)
         elif key.startswith(ROUTES):
-            self.routes[name_in(ROUTES, key)] = RouteRecord.load(value).tls
+            self._put_route(name_in(ROUTES, key), RouteRecord.load(value))
         else:
             return False
         return True
 
+    def _put_route(self, name: str, record: RouteRecord) -> None:
+        self.routes[name] = record.tls
+        self.aliases.pop(name, None)
+        if record.options.has_wildcard_certificate:
+            self.aliases[name] = certified(name, record.options)
+
     def _drop(self, key: bytes) -> bool:
+        if key.startswith(ROUTES):
+            self.aliases.pop(name_in(ROUTES, key), None)
         for prefix, records in ((CERTIFICATES, self.certificates), (ORDERS, self.orders), (ROUTES, self.routes)):
             if key.startswith(prefix):
                 records.pop(name_in(prefix, key), None)
@@ -80,7 +90,7 @@ class Inventory:
     def hosts(self) -> dict[str, Tls]:
         """The host names that need a certificate."""
         routes = self.routes.items() if self.config is not None else ()
-        return hosts_of((host_of(name), tls) for name, tls in routes)
+        return hosts_of((host_of(self.aliases.get(name, name)), tls) for name, tls in routes)
 
     @property
     def directory(self) -> str:

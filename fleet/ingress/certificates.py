@@ -11,6 +11,7 @@ from enum import StrEnum
 
 from ..records import Record, key_of
 from .records import INGRESS, Tls
+from .route_options import RouteOptions
 
 #: :class:`CertificateRecord` by source and name: ``acme/shop.example.com``.
 CERTIFICATES = INGRESS + b"certificates/"
@@ -132,6 +133,12 @@ def hosts_of(routes: Iterable[tuple[str, Tls]]) -> dict[str, Tls]:
         if order.index(tls) < order.index(hosts.get(host, Tls.NONE)):
             hosts[host] = tls
     return hosts
+
+
+def certified(route: str, options: RouteOptions) -> str:
+    """The name of a route as far as certificates are concerned.  Previews may share that of their domain."""
+    host, slash, path = route.partition("/")
+    return names_for(host)[1] + slash + path if options.has_wildcard_certificate else route
 
 
 def names_for(host: str) -> tuple[str, str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from kernel.text import encoding_of
 
@@ -12,6 +12,8 @@ from ..unitfile.secrets import secret_of
 USERS_MAX = 1000
 #: Each user, and the hash of its password.
 Users = tuple[tuple[str, str], ...]
+#: Joins secrets in the route of a preview, which then admits only the lines that they have in common.
+_AND = "+"
 _USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,99}")
 #: What crypt(3) checks within a tenth of a second, during which a thread of HAProxy serves nobody else.
 _HASH = re.compile(
@@ -36,8 +38,30 @@ def users_in(value: bytes) -> Users:
     return tuple(users.items())
 
 
+def secrets_in(name: str) -> tuple[str, ...]:
+    """Return the secrets that a value of ``password-secret=`` names."""
+    return tuple(name.split(_AND))
+
+
+def joined(names: Iterable[str]) -> str:
+    """Return the value of ``password-secret=`` that admits only those whom all of these values admit."""
+    return _AND.join(sorted({secret for name in names for secret in secrets_in(name)}))
+
+
 def users_or_problem(name: str, secrets: Mapping[str, bytes]) -> Users | str:
-    """The users of a secret or of one of its versions, or why it has none."""
+    """The users of a value of ``password-secret=``, or why they are unknown."""
+    lists = []
+    for secret in secrets_in(name):
+        found = _of_secret(secret, secrets)
+        if isinstance(found, str):
+            return found
+        lists.append(found)
+    first, *others = lists
+    common = set(first).intersection(*others)
+    return tuple(user for user in first if user in common)
+
+
+def _of_secret(name: str, secrets: Mapping[str, bytes]) -> Users | str:
     secret = secret_of(name)
     if name not in secrets:
         again = "" if name == secret else ", and deploy the application"

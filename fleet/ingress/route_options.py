@@ -11,6 +11,7 @@ from kernel.host_port import PORT_MAX
 from ..records import Record
 from ..unitfile.secrets import check_name
 from ..unitfile.since import since
+from . import passwords
 
 #: Options without a value, those that may be repeated, and all of them.
 SWITCHES: tuple[str, ...] = (
@@ -19,6 +20,8 @@ SWITCHES: tuple[str, ...] = (
     since("0.4.0", "strip-prefix"),
     since("0.7.0", "abort-on-close"),
     since("0.7.0", "fail-open"),
+    since("0.9.0", "preview"),
+    since("0.9.0", "preview-wildcard"),
     since("0.9.0", "deliver-abandoned"),
 )
 LISTS: tuple[str, ...] = (since("0.4.0", "allow"), since("0.4.0", "header"), since("0.9.0", "auth-header"))
@@ -35,7 +38,7 @@ KEYS = (
 #: Those of a TCP route.
 TCP_KEYS = ("allow", "protocol", "rate", "timeout")
 #: The fields of :class:`RouteOptions` that keep visitors out.
-PROTECTIONS = ("allow", "password_secret", "rate", "auth")
+PROTECTIONS = ("allow", "password_secret", "rate", "auth", "is_preview")
 #: What a unit may speak: HTTP/2 without TLS, or on a TCP route the PROXY protocol.
 H2C = "h2c"
 PROXY = "proxy"
@@ -95,6 +98,13 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
     fails_open: bool = False  # instances whose checks fail get the requests while there is no healthy one
     delivers_abandoned: bool = False  # a held request is forwarded even if its client has left
     auth: SignOn | None = None
+    is_preview: bool = False  # its instances run a branch's code on production's data; see ``_preview_rules.py``
+    has_wildcard_certificate: bool = False  # the previews of a domain share it
+
+    @property
+    def asks_for_login(self) -> bool:
+        """Whether visitors must prove who they are."""
+        return bool(self.password_secret or self.auth)
 
     @property
     def protections(self) -> dict[str, object]:
@@ -119,6 +129,8 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
             ("strip-prefix", self.strips_prefix),
             ("abort-on-close", self.aborts_on_close),
             ("fail-open", self.fails_open),
+            ("preview", self.is_preview),
+            ("preview-wildcard", self.has_wildcard_certificate),
             ("deliver-abandoned", self.delivers_abandoned),
         ]
         return [f"{key}={value}" for key, value in values if value] + [key for key, is_on in switches if is_on]
@@ -139,9 +151,11 @@ def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
         raise ValueError(f"redirect={one['redirect'][:80]!r} is neither a host name nor a URL without a query")
     if "abort-on-close" in one and "deliver-abandoned" in one:
         raise ValueError("abort-on-close drops the requests that deliver-abandoned would forward; remove one of them")
+    if "preview-wildcard" in one and "preview" not in one:
+        raise ValueError("preview-wildcard needs preview; 'argosy app previews' sets both")
     return RouteOptions(
         allow=_ranges(given.get("allow", ())),
-        password_secret=check_name(one["password-secret"]) if "password-secret" in one else "",
+        password_secret=_secret(one["password-secret"], "preview" in one) if "password-secret" in one else "",
         rate=_rate(one["rate"]) if "rate" in one else None,
         headers=_headers([*given.get("header", ()), *([_HSTS] if "hsts" in one else [])]),
         redirect=one.get("redirect", "").rstrip("/"),
@@ -151,6 +165,8 @@ def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
         protocol=one.get("protocol", ""),
         aborts_on_close="abort-on-close" in one,
         fails_open="fail-open" in one,
+        is_preview="preview" in one,
+        has_wildcard_certificate="preview-wildcard" in one,
         delivers_abandoned="deliver-abandoned" in one,
         auth=_sign_on(one.get("auth"), given.get("auth-header", ())),
     )
@@ -180,6 +196,11 @@ def _identity_header(text: str) -> str:
     if plain in FRAMING or _NEEDED.fullmatch(plain):
         raise ValueError(f"auth-header={text}: the request needs its own header of that name; choose another")
     return text.lower()
+
+
+def _secret(text: str, is_preview: bool) -> str:
+    """Only the route of a preview names several secrets."""
+    return passwords.joined(map(check_name, passwords.secrets_in(text))) if is_preview else check_name(text)
 
 
 def _ranges(texts: Sequence[str]) -> tuple[str, ...]:

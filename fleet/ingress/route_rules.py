@@ -10,6 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator
 
+from . import _preview_rules as preview_rules
 from . import waiting_room
 from .maintenance_page import DEFAULT_HTML, MaintenancePage
 from .proxy import Layout, short_digest
@@ -119,6 +120,8 @@ def http_rules(layout: Layout, route: str, login: str = "") -> Iterator[str]:
     for name, value in options.headers:
         action = f"set-header {literal(name)} {_format(value)}" if value else f"del-header {literal(name)}"
         yield f"http-after-response {action}"
+    if options.is_preview:
+        yield from preview_rules.response_rules(route)
     if (page := layout.maintenance.get(route)) is not None:
         yield from _maintenance(page)
     if options.strips_prefix:
@@ -184,7 +187,8 @@ def _protections(layout: Layout, route: str, options: RouteOptions) -> Iterator[
         yield from _refuse("rate", "is_too_fast", f"retry-after {options.rate[1]}")
         yield "http-request sc-inc-gpc0(1)"
     if options.password_secret in layout.users:
-        yield from _login(route, _userlist(options.password_secret))
+        login = _login(route, _userlist(options.password_secret))
+        yield from preview_rules.hiding_password(route, login) if options.is_preview else login
     elif options.password_secret:
         yield from _refuse("secret", "TRUE")
 

@@ -121,7 +121,17 @@ def parse(text: str) -> Route:
         raise ValueError(f"strip-prefix needs a route with a path, like {route.host}/api")
     if options.redirect.lower().rpartition("://")[2] == route.host and not options.strips_prefix:
         raise ValueError(f"redirect= leads back to {route.name}; HTTP is redirected to HTTPS without it")
+    if options.is_preview:
+        require_private(route)
     return route
+
+
+def require_private(route: Route) -> None:
+    """Raise ``ValueError`` unless a route keeps strangers out, also those who can read its traffic."""
+    if not route.options.allow and (route.tls is Tls.NONE or not route.options.asks_for_login):
+        raise ValueError(
+            "a preview has production's data, so its route needs allow=, or TLS with password-secret= or auth="
+        )
 
 
 def _passed_through(location: str, words: list[str]) -> Route:

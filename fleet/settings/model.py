@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
+from ..apps.clones.records import PREVIEW_LIMIT, PREVIEW_TTL_S, PREVIEW_TTL_S_MAX, PREVIEWS_MAX, TTL_S_MIN
 from ..apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT
 from ..cluster.grace import GRACE_S_MAX
 from ..ingress.front import STOP_NOTICE_S_MAX
@@ -209,6 +210,16 @@ class VolumeSettings(_Section, frozen=True):
     size: _Size | None = None
 
 
+class PreviewSettings(_Section, frozen=True):
+    """The options of ``app previews``.  An empty ``route`` turns previews off."""
+
+    route: str | None = None
+    limit: Annotated[int, Meta(ge=1, le=PREVIEWS_MAX, extra={"initial": PREVIEW_LIMIT})] | None = None
+    ttl: (
+        Annotated[float, Meta(ge=TTL_S_MIN, le=PREVIEW_TTL_S_MAX, extra=_DURATION | {"initial": PREVIEW_TTL_S})] | None
+    ) = None
+
+
 class AppSettings(_Section, frozen=True):
     """The settings of an application that its Compose file does not have."""
 
@@ -226,6 +237,7 @@ class AppSettings(_Section, frozen=True):
     heal: _Texts | None = None
     close_ports: _Texts | None = None
     release_order: Literal["start-first", "stop-first"] | None = None
+    previews: PreviewSettings | None = None
 
 
 class Settings(_Section, frozen=True):

@@ -84,4 +84,5 @@ def void_grants(grants: Sequence[tuple[str, Access]], shows_names: bool) -> list
 
 
 def _scope(access: Access) -> list[str]:
-    return [*(f"--units={pattern}" for pattern in access.units), *(f"--app={app}" for app in access.applications)]
+    options = {"units": access.units, "app": access.applications, "previews": access.previews}
+    return [f"--{option}={value}" for option, values in options.items() for value in values]

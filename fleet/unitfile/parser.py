@@ -26,6 +26,7 @@ from .dialect import Dialect, dialect_of, unmarked
 from .draft import ANY_INSTANCE, LOCAL_SPECIFIERS, OTHER_MACHINE, Draft, MachineSpecifiers
 from .dropins import Origins
 from .keys import IGNORED, KEYS
+from .routes import password_secrets
 from .spec import UnitSpec
 from .syntax import Problem, Setting, UnitFileError
 from .timer import TimerSpec
@@ -173,7 +174,7 @@ def secret_names(spec: UnitSpec) -> list[str]:
 
 def used_secrets(spec: UnitSpec) -> list[str]:
     """The names in a unit's ``Secret=``, and those of its routes, which only the ingress reads."""
-    passwords = filter(None, (route.options.password_secret for route in spec.routes))
+    passwords = password_secrets(spec)
     return list(dict.fromkeys([*(secret.name for secret in (spec.container or spec).secrets), *passwords]))
 
 

@@ -31,6 +31,12 @@ def take(draft: Draft[UnitSpec], value: str) -> None:
         draft.route_names.add(route.name)
 
 
+def password_secrets(spec: UnitSpec) -> list[str]:
+    """The secrets with the passwords of a unit's routes.  Those of a preview are its source's, and not its own."""
+    options = (route.options for route in spec.routes)
+    return [one.password_secret for one in options if one.password_secret and not one.is_preview]
+
+
 def stored_options(spec: UnitSpec, route: routes.Route) -> RouteOptions:
     """The options of a unit's route, with the version of the secret that a release has fixed."""
     version = spec.secret_versions.get(route.options.password_secret)
@@ -44,6 +50,9 @@ def finish(spec: UnitSpec) -> list[tuple[str, str]]:
         spec.ports = [(IMPLIED_PORT, int(first) if first.isdigit() else 0)]
     names = [name for name, _ in spec.ports]
     known = f"it has {', '.join(names)}" if names else "a number names a port inside the container"
+    is_sealed = spec.container is not None and spec.container.is_sealed
+    if not is_sealed and any(route.options.is_preview for route in spec.routes):
+        return [("Route", "the option preview is only for sealed containers; 'argosy app previews' sets it")]
     return _bypassed(spec.routes) + [
         ("Route", f"port={route.port}: the unit has no such Port=; {known}")
         for route in spec.routes

@@ -70,7 +70,8 @@ async def _images(call: Call) -> int:
 
 
 async def _clones(call: Call) -> int:
-    return sum(clone.phase is not ClonePhase.ENDED for clone in all_clones(call.fleet).values())
+    clones = all_clones(call.fleet).values()
+    return sum(clone.phase is not ClonePhase.ENDED and clone.preview is None for clone in clones)
 
 
 async def _shipped_mib(call: Call) -> int:

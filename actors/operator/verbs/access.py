@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Annotated, Any
 
 from msgspec import Struct
 
+from fleet.version import HAS_PREVIEWS, Since
 from kernel.errors import BadRequest
 
 from ..arguments import Arguments
@@ -38,6 +39,7 @@ class GrantArguments(NameArguments, frozen=True, kw_only=True):
     units: list[str] = []
     request: bytes | None = None
     applications: list[str] = []  # of an operator
+    previews: Annotated[list[str], Since(HAS_PREVIEWS)] = []  # the applications of which it gets only the previews
 
 
 class AuditLogArguments(Arguments, frozen=True):

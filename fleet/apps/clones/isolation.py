@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 
 from ...container import seal
 from ...container.section import ContainerSpec
 from ...files.records import owner_of
+from ...ingress import routes
 from ...unitfile import parser
 from ...unitfile.spec import UnitSpec
 from ...volumes import usage
@@ -33,8 +34,11 @@ def obstacle(spec: UnitSpec) -> str:
     return next((reason for key, reason in found if key not in ("PublishPort", "Route")), "")
 
 
-def problem_inside(clone: str, spec: UnitSpec, is_own: Callable[[str], bool]) -> str:
-    """Why a unit must not run in a clone; empty if it may.  ``is_own`` tells the clone's units by their names."""
+def problem_inside(clone: str, spec: UnitSpec, is_own: Callable[[str], bool], granted: Collection[str] = ()) -> str:
+    """Why a unit must not run in a clone; empty if it may.
+
+    ``is_own`` tells the clone's units by their names.  ``granted`` has the routes of a preview.
+    """
     if (found := obstacle(spec)) or spec.container is None:
         return found
     inner = spec.container
@@ -44,6 +48,7 @@ def problem_inside(clone: str, spec: UnitSpec, is_own: Callable[[str], bool]) ->
         "Priority=0": not spec.priority,
     }
     forbidden = {
+        "a route that is not the preview's": set(spec.routes).difference(map(routes.parse, granted)),
         "Announce=": spec.announce,
         "Keys=": spec.keys,
         "HealthCheck=": spec.health,

@@ -9,6 +9,8 @@ from ...sizes import format_size
 
 #: :class:`CloneRecord` by the name of the clone.
 CLONES = b"/_argosy/app-clones/"
+#: :class:`PreviewSettings` by the name of the application.  Only administrators write them.
+PREVIEWS = b"/_argosy/app-previews/"
 
 #: The default, shortest and longest lifetime of a clone, in seconds.
 TTL_S = 2 * 3600.0
@@ -17,6 +19,12 @@ TTL_S_MAX = 7 * 24 * 3600.0
 #: The maximum number of clones in a cluster, and of one application.
 CLONES_MAX = 50
 OF_SOURCE_MAX = 5
+#: Previews are counted apart: the default limit of an application, and the maximum number in a cluster.
+PREVIEW_LIMIT = 5
+PREVIEWS_MAX = 50
+#: The default and the longest lifetime of a preview, in seconds.
+PREVIEW_TTL_S = 3 * 24 * 3600.0
+PREVIEW_TTL_S_MAX = 30 * 24 * 3600.0
 #: The maximum number of volumes, of secrets and of image tags in one clone.
 OWNED_MAX = 500
 #: How many records of ended clones are kept, and for how many seconds.
@@ -47,6 +55,30 @@ class CopyProgress(Record, frozen=True):
         return f"{format_size(self.done_bytes)}{total} ({self.volumes})"
 
 
+class PreviewSettings(Record, frozen=True):
+    """What an administrator has chosen for the previews of an application."""
+
+    route: str  # SERVICE=*.DOMAIN,OPTIONS
+    limit: int = PREVIEW_LIMIT
+    ttl: float = PREVIEW_TTL_S  # counted from the last deployment
+
+
+class Preview(Record, frozen=True):
+    """What makes a clone a preview.  It stays the same for the whole life of the clone."""
+
+    name: str
+    host: str
+    service: str  # the one that has the route without a path
+    setting: str  # the route in the settings that it was made with
+    #: The only routes that its units may have, by service.
+    routes: dict[str, tuple[str, ...]]
+
+    @property
+    def texts(self) -> list[str]:
+        """The routes of all services."""
+        return [text for own in self.routes.values() for text in own]
+
+
 class CloneRecord(Record, frozen=True, omit_defaults=True):
     """A clone.  Its volumes and secrets are recorded before they are created, and only those are deleted with it."""
 
@@ -75,6 +107,8 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     #: whether ``who`` had only an operator's rights; None if a host of version 0.5.0 has written the record
     by_operator: bool | None = None
     progress: CopyProgress | None = None  # of a copy that takes a while
+    preview: Preview | None = None  # hosts before 0.9.0 drop it
+    lacked_room: bool = False  # the reason is a shortage of memory or space while it was made
 
     @property
     def is_live(self) -> bool:
@@ -83,7 +117,7 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
 
     def summary(self, now: float) -> str:
         """What it is, and how long it stays."""
-        what = f"clone of {self.source}"
+        what = f"{'clone' if self.preview is None else 'preview'} of {self.source}"
         if self.backup:
             what += f" (backup {self.backup[:8]})"
         if not self.is_live:
@@ -96,6 +130,9 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     def unavailable(self, name: str) -> str:
         """Why a command cannot use it in its present phase."""
         why = f" ({self.reason})" if self.reason else ""
+        if self.phase is ClonePhase.ENDED and self.preview is not None:
+            how = f"'argosy app deploy PATH --preview {self.preview.name}' makes it again"
+            return f"the preview {name} is gone{why}; {how}"
         if self.phase is ClonePhase.ENDED:
             how = f"clone {self.source} again, or free the name with 'argosy app remove {name}'"
             return f"the clone {name} is gone{why}; {how}"

@@ -7,7 +7,7 @@ parser makes of the result.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 
 from ...container import companions
@@ -66,17 +66,18 @@ class Renaming(Namespace):
         """The clone's name for a unit."""
         return super().file_name(name.removeprefix(f"{self._origin}-"))
 
-    def rewrite(self, text: str) -> str:
-        """A file with all its drop-ins, as the clone has it."""
+    def rewrite(self, text: str, routes: Sequence[str] = ()) -> str:
+        """A file with all its drop-ins, as the clone has it.  ``routes``: the values of ``Route=`` in a preview."""
         text = unmarked(text)
-        own = (instances.section(name, self._text(one)) for name, one in instances.own_texts(text).items())
-        return self._text(text) + "".join(own)
+        own = (instances.section(name, self._text(one, routes)) for name, one in instances.own_texts(text).items())
+        return self._text(text, routes) + "".join(own)
 
-    def _text(self, text: str) -> str:
+    def _text(self, text: str, routes: Sequence[str]) -> str:
         settings = [one for one in syntax.read("", text).settings if instances.line_of(one) is None]
-        lines = list(self._lines(settings))
+        # A service with a route is reached only once it is healthy.
+        lines = [line for line in self._lines(settings) if not routes or line[:2] != ("X-Argosy", "Reachable")]
         if section := next((one.section for one in settings if one.section in companions.SECTIONS), ""):
-            lines += [(section, "Sealed", "yes"), *YIELDING]
+            lines += [(section, "Sealed", "yes"), *YIELDING, *(("X-Argosy", "Route", value) for value in routes)]
         sections = groupby(lines, lambda line: line[0])
         return "".join(f"[{name}]\n" + "".join(f"{key}={value}\n" for _, key, value in own) for name, own in sections)
 

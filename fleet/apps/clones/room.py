@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from kernel.errors import Failed
+
 from ...figures.values import MachineFigures
 from ...sizes import format_size
 from ...storage.ledger import STEP_BYTES, Ledger
@@ -16,6 +18,10 @@ from ...volumes.kept import low_mark
 #: Clones are evicted when a machine has less available memory than both this share and these bytes.
 _MEMORY_SHARE = 0.05
 _MEMORY_BYTES_MAX = 1 << 30
+
+
+class NoRoom(Failed):
+    """The cluster cannot spare the memory or the space for a clone."""
 
 
 class Demand(NamedTuple):

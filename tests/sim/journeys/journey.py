@@ -23,7 +23,7 @@ from .pool.model import Pool, PoolModel, draw_pool
 from .project import APP, NEIGHBOUR
 from .rules import Rule, Violation, require
 from .site import Setting
-from .steps import STEPS, Step
+from .steps import STEPS, STEPS_WITH_PREVIEWS, Step
 from .user import CtrlC, PowerCut, User
 
 #: The steps of a random journey.
@@ -38,7 +38,7 @@ _FAULT_SHARE = 0.2
 _THREE_MACHINES_EVERY = 9
 #: One of so many journeys of the fleet has a single site, and so perhaps fewer than three voters.
 _ONE_SITE_EVERY = 5
-#: The seeds whose projects have plain files. Those of the mutants are among them.
+#: The seeds whose projects have plain files and no previews. Those of the mutants are among them.
 _PLAIN_SEEDS = range(17, 6000)
 
 
@@ -70,7 +70,8 @@ def travel(seed: int) -> Journey:
         has_storage=bool(seed % 2),
         has_awkward_files=seed not in _PLAIN_SEEDS,
     )
-    return _run(setting, lambda model: _draw_steps(Random(seed), model, dict.fromkeys(STEPS, 1), LENGTH))
+    kinds = STEPS if seed in _PLAIN_SEEDS else STEPS_WITH_PREVIEWS
+    return _run(setting, lambda model: _draw_steps(Random(seed), model, dict.fromkeys(kinds, 1), LENGTH))
 
 
 def travel_in_pool(seed: int) -> Journey:

@@ -191,6 +191,7 @@ class Model:
     has_repository: bool = False  # commands know it without being told
     schedules: set[str] = field(default_factory=set)  # "backup" and "update"
     taken: set[str] = field(default_factory=set)  # the routes of the neighbour
+    has_previews: bool = False
 
     @property
     def is_in_maintenance(self) -> bool:

@@ -30,6 +30,10 @@ ADMIN_PATH = "/admin"
 ADMIN = HOST + ADMIN_PATH
 ALIAS = "www.test"
 ROUTE_NAMES = (HOST, ADMIN, ALIAS, ALIAS + ADMIN_PATH)
+#: The preview of a pull request, its name as an application, and the domain of previews.
+PREVIEW = "pr-7"
+PREVIEW_APP = f"{APP}--{PREVIEW}"
+PREVIEW_DOMAIN = "previews.example"
 #: The secret with the passwords of routes.
 STAFF = "staff"
 #: The mount points of the database's volume and of the web server's host path.

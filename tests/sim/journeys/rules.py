@@ -7,14 +7,28 @@ from http import HTTPStatus
 
 from ..notify.pager import Pager
 from .model import Model, Release
-from .project import APP, DATABASE_PORT, NEIGHBOUR, PORT, ROUTE_NAMES, ROWS, WEB_NAMES
+from .project import (
+    ADMIN_PATH,
+    APP,
+    DATABASE_PORT,
+    NEIGHBOUR,
+    PORT,
+    PREVIEW,
+    PREVIEW_APP,
+    PREVIEW_DOMAIN,
+    ROUTE_NAMES,
+    ROWS,
+    WEB_NAMES,
+)
 from .site import Site
-from .visitors import Response
+from .visitors import OFFICES, Response, Visitor
 
 #: What the neighbour writes, once.
 NEIGHBOURS_TEXT = "of the neighbour"
 #: Virtual seconds for which a service that a release has removed may still run.
 _STOPPING_S = 10
+#: Virtual seconds for which a preview may outlive the protections that it was made with.
+_OUTDATED_S = 10
 
 
 class Rule(Enum):
@@ -74,10 +88,15 @@ def check_all(site: Site, model: Model) -> None:
     require(seen == {ROWS: f"{ROWS} {NEIGHBOURS_TEXT}".encode()}, Rule.NEIGHBOUR, f"{NEIGHBOUR} sees {seen}")
     if model.exists:
         _check_status(site, model)
+    if model.has_previews:
+        _check_preview(site, model)
 
 
 def check_protections(site: Site, model: Model, release: Release) -> None:
     """Check that nobody gets past the protections of a release. This also holds in the middle of a command."""
+    if model.has_previews:
+        strangers = [visitor for visitor in _served_by_preview(site, model, "") if visitor.network != OFFICES[0]]
+        require(not strangers, Rule.PROTECTION, f"the preview serves {strangers[:1]}")
     if release.closes_database:
         require(not site.answers_on(DATABASE_PORT), Rule.PROTECTION, "the database's port is open again")
     for url, route in release.routes.items():
@@ -86,6 +105,28 @@ def check_protections(site: Site, model: Model, release: Release) -> None:
             refused = [visitor for visitor in model.visitors if not route.admits(visitor)]
             served = [who for who, response in site.visit(url, refused).items() if response.application == APP]
             require(not served, Rule.PROTECTION, f"{url} serves {served[:1]}")
+
+
+def _served_by_preview(site: Site, model: Model, path: str) -> list[Visitor]:
+    responses = site.visit(f"{PREVIEW}.{PREVIEW_DOMAIN}{path}", model.visitors)
+    return [visitor for (_, visitor), response in responses.items() if response.application == PREVIEW_APP]
+
+
+def _check_preview(site: Site, model: Model) -> None:
+    """Check that the preview shows a path to nobody whom production refuses there under each of its host names."""
+    live = model.live
+
+    def is_refused(visitor: Visitor, path: str) -> bool:
+        names = (live.route_for(url) for url in ROUTE_NAMES if url.partition("/")[2] == path[1:])
+        doors = [live.routes[name] for name in names if name and live.routes[name].fits]
+        return bool(doors) and not any(door.admits(visitor) for door in doors)
+
+    for _ in range(_OUTDATED_S):
+        served = ((visitor, path) for path in ("", ADMIN_PATH) for visitor in _served_by_preview(site, model, path))
+        if not (exposed := [pair for pair in served if is_refused(*pair)]):
+            return
+        site.world.run(1)
+    require(False, Rule.PROTECTION, f"the preview serves {exposed[0]}, and production does not")
 
 
 def check_window(site: Site, model: Model) -> None:

@@ -150,7 +150,13 @@ class Site(Yard):
     def as_operator(self) -> Iterator[None]:
         """Send commands with the token of an operator of the shop."""
         grant = {"name": f"ci{self.world.steps}", "role": "operator", "applications": [project.APP]}
-        self._token = self.ask("access.grant", grant)["token"]
+        with self.with_token(self.ask("access.grant", grant)["token"]):
+            yield
+
+    @contextmanager
+    def with_token(self, token: str) -> Iterator[None]:
+        """Send commands with an access token."""
+        self._token = token
         yield
         self._token = ""
 

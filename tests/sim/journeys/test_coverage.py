@@ -9,7 +9,7 @@ import click
 from cli.main import cli
 
 from .pool.steps import ORDINARY_STEPS, STEPS_WITH_SITES
-from .steps import STEPS
+from .steps import STEPS_WITH_PREVIEWS
 
 #: By the reason, the commands that have no step. Each is named, so that a new command of a group is not excused.
 EXEMPTIONS = {
@@ -87,7 +87,9 @@ def commands_of(group: click.Group, prefix: str = "") -> Iterator[str]:
 
 
 def test_each_command_has_a_step_or_an_exemption():
-    covered = {command for step in (*STEPS, *STEPS_WITH_SITES, *ORDINARY_STEPS) for command in step.COMMANDS}
+    covered = {
+        command for step in (*STEPS_WITH_PREVIEWS, *STEPS_WITH_SITES, *ORDINARY_STEPS) for command in step.COMMANDS
+    }
     exempted = {name for names in EXEMPTIONS.values() for name in names.split(", ")}
     commands = set(commands_of(cli))
     assert not commands - covered - exempted, "give each of these a step, or a reason in EXEMPTIONS"

@@ -9,7 +9,7 @@ from .journey import LENGTH, replay, shorten, travel
 from .mutants import MUTANTS, planted
 from .rules import Rule
 from .site import Setting
-from .steps import BackUp, Deploy, Restart, Restore, RollBack
+from .steps import BackUp, ClosePullRequest, Deploy, Preview, Restart, Restore, RollBack
 from .user import PowerCut
 from .visitors import OFFICES
 
@@ -50,6 +50,15 @@ def test_the_same_steps_give_the_same_output():
     first, second = (replay(Setting(1, machines=3, has_storage=True), steps) for _ in range(2))
     assert first.counts["faults"] == 1
     assert first.transcript == second.transcript
+
+
+def test_a_preview_follows_the_protections_of_production(monkeypatch):
+    protect = Deploy(route="shop.test", allow=OFFICES[1])
+    steps = [Deploy(adopts=True), Preview(), protect, Preview(), ClosePullRequest()]
+    journey = replay(Setting(1, has_storage=True), steps)
+    assert (journey.violation, journey.steps) == (None, steps), journey.report(with_output=True)
+    monkeypatch.setattr("fleet.apps.clones._preview_routes.lacks_protection", lambda present, wanted: False)
+    assert replay(Setting(1), steps[:3]).violation.rule is Rule.PROTECTION
 
 
 def test_a_failing_journey_is_shortened_and_printed_as_commands():

@@ -43,7 +43,7 @@ from fleet.volumes.backup_policy import Policy as BackupPolicy
 KEYS = {
     "exported": """
         accepted-advice name
-        electorate metrics stall-grace orders locks update-policy apps app-releases app-rehearsals
+        electorate metrics stall-grace orders locks update-policy apps app-releases app-rehearsals app-previews
         ingress network notify storage config front floating steering targets heartbeat cluster volumes
     """,
     "credentials, and who has them": "access tokens agents secrets secret-key secret-versions release-trust",
@@ -120,6 +120,7 @@ OPTIONS = {
     ),
     "app releases": (model.AppSettings, "name keep order", "again"),
     "app maintenance set": (model.AppSettings, "name page default_page", ""),
+    "app previews": (model.PreviewSettings, "name off", "again"),
     "volume replicate": (model.VolumeSettings, "name shared", ""),
     "volume resize": (model.VolumeSettings, "name", ""),
     "volume localize": (model.VolumeSettings, "name", "machine"),
@@ -128,7 +129,7 @@ OPTIONS = {
         "name removed_routes omitted included healed unhealed closed_ports opened_ports adopt_path",
         """
         path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
-        maintenance tests allow_incompatible_data allow_shared_data cluster adopt_again verbose
+        maintenance tests allow_incompatible_data allow_shared_data cluster adopt_again verbose preview
         """,
     ),
 }
@@ -140,6 +141,7 @@ VERBS = {
         lock.set-max machine.metadata network.enable notify.add release.policy storage.configure storage.connect
         cluster.rename doctor.accept
         heartbeat.set cluster.metrics storage.enable unit.destroy volume.localize volume.replicate volume.resize
+        app.configure-previews
     """,
     "moves data, so it first says how much": "storage.spread",
     "the same setting, by another verb": "ingress.enable",
@@ -166,7 +168,7 @@ VERBS = {
         release.halt release.pause release.resume release.rollout unit.reload unit.restart unit.restart-rolling
         unit.start unit.stop volume.begin volume.cancel volume.copy volume.delete volume.delete-snapshot volume.finish
         volume.forget volume.import volume.import-piece volume.init-repository volume.move volume.repair
-        volume.restore volume.start-move
+        volume.restore volume.start-move app.evict-preview app.open-preview app.remove-preview
     """,
     "a step of a backup, a restore, a clone or a rebuild": """
         app.backup-drop-moment app.backup-file app.backup-inventory app.backup-layer app.backup-moment

@@ -42,15 +42,11 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
     compared = addresses if is_direct and len(addresses) <= ADDRESSES_MAX else []
     hosts = sorted({host_of(route) for route, _ in routes[:SITES_MAX]})
     certificates = await certificates_of(call, hosts) if is_enabled else {}
-    proxy = call.host.ports.proxy
-    ports = proxy.open_ports() if proxy is not None and is_direct else []
-    http, https = ports if len(ports) == 2 else (80, 443)
+    ports = _ports(call, is_direct)
     sites = []
     for route, tls in routes[:SITES_MAX]:
         host = host_of(route)
-        scheme, port, usual = ("http", http, 80) if tls is Tls.NONE else ("https", https, 443)
-        authority = host if port == usual else f"{host}:{port}"
-        url = f"{scheme}://{authority}{route.removeprefix(host) or '/'}"
+        url = origin_of(host, tls, ports) + (route.removeprefix(host) or "/")
         state, detail = _certificate(certificates.get(host)) if tls is not Tls.NONE else ("none", "")
         if route in passed:
             state = "passthrough"
@@ -60,6 +56,24 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
             detail = "it is not served until you run 'argosy ingress enable'"
         sites.append(Site(url, host, state, detail, compared))
     return sites
+
+
+def origin_of(host: str, tls: Tls, ports: tuple[int, int]) -> str:
+    """The URL of a host name, without a path.  ``ports`` are those for HTTP and HTTPS."""
+    scheme, port, usual = ("http", ports[0], 80) if tls is Tls.NONE else ("https", ports[1], 443)
+    return f"{scheme}://{host}" if port == usual else f"{scheme}://{host}:{port}"
+
+
+async def public_ports(call: Call) -> tuple[int, int]:
+    """The ports at which visitors reach the ingress with HTTP and HTTPS."""
+    _, is_direct, _, _ = await call.read(_read, linearizable=False)
+    return _ports(call, is_direct)
+
+
+def _ports(call: Call, is_direct: bool) -> tuple[int, int]:
+    proxy = call.host.ports.proxy
+    ports = proxy.open_ports() if proxy is not None and is_direct else []
+    return (ports[0], ports[1]) if len(ports) == 2 else (80, 443)
 
 
 def _read(store: Store) -> tuple[bool, bool, tuple[str, ...], list[str]]:

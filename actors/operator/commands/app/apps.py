@@ -102,6 +102,14 @@ async def list_apps(call: Call, _: Arguments) -> list[AppRow]:
     return found
 
 
+def state_of(call: Call, name: str) -> str:
+    """The state of an application, or of a clone that is not one yet."""
+    fleet = call.fleet
+    if (record := fleet.find(AppRecord, APPS, name)) is None:
+        return _of_clone(fleet, AppRow(name, 0, "", 0, 0, "")).state
+    return _summary(fleet, name, record, fleet.index(ServiceIndex).rows(name, record)).state
+
+
 async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     """An application; with ``since``, as soon as something has changed."""
     fleet = call.fleet

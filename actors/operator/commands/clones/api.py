@@ -7,10 +7,12 @@ from collections.abc import Awaitable, Iterable
 from msgspec.structs import replace
 
 from brain import commands
+from brain.store import prefix_end
 from fleet.apps.backups import tasks
 from fleet.apps.backups.parts import warnings as backup_warnings
 from fleet.apps.clones import isolation
-from fleet.apps.clones.records import CLONES, TTL_S_MAX, TTL_S_MIN, ClonePhase, CloneRecord
+from fleet.apps.clones.records import CLONES, TTL_S_MAX, TTL_S_MIN, ClonePhase, CloneRecord, Preview
+from fleet.apps.clones.room import NoRoom
 from fleet.apps.records import APPS
 from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, Desired, key_of
@@ -35,12 +37,13 @@ from ...verbs.app_clone import (
     SecretArguments,
     ShowArguments,
 )
-from ..admission import admit, admit_and_commit
+from ..admission import admit
 from ..app import apps
 from ..app.app_records import catch_up
 from ..backup import app_backups, app_tasks
 from ..backup.app_exports import live_inventory
 from ..deployment import app_releases
+from ..unit.edits import EDIT_TRIES
 from . import names, planning, sealing, supplies, targets
 from .added_volumes import AddedVolumes, find_added
 from .copying import Copy
@@ -61,24 +64,31 @@ async def create(call: Call, args: CloneArguments) -> Clone:
 
 
 async def _create(call: Call, args: CloneArguments) -> Clone:
-    fleet = call.fleet
-    now = round(call.wall(), 3)
     for name in (args.name, args.clone):
         await catch_up(call, name)
-    fleet.require(CLONES_APPLICATIONS)
+    call.fleet.require(CLONES_APPLICATIONS)
     if not TTL_S_MIN <= args.ttl <= TTL_S_MAX:
         raise BadRequest(f"--ttl: the lifetime must be from {TTL_S_MIN:g} seconds to {TTL_S_MAX / 86400:g} days")
     if args.repository and not args.backup:
         raise BadRequest("--repository needs --from-backup")
     if args.backup and call.keeps_rights:
         raise Forbidden("only administrators can clone a backup")
+    return await record_clone(call, args)
+
+
+async def record_clone(
+    call: Call, args: CloneArguments, preview: Preview | None = None, notes: tuple[str, ...] = ()
+) -> Clone:
+    """Plan and record a clone whose arguments are valid."""
+    fleet = call.fleet
+    now = round(call.wall(), 3)
     refuse_clone(fleet, args.name, "cloned")
     key = key_of(CLONES, args.clone)
     earlier = fleet.items(CLONES).get(key)
     guards = [commands.modified_at(key, earlier.mod if earlier else 0), commands.absent(key_of(APPS, args.clone))]
-    await names.require_free(call, args.name, args.clone)
     record = CloneRecord(args.name, call.host.ports.rng.token()[:16], call.caller, now, now + args.ttl)
-    clone = Clone(args.clone, replace(record, by_operator=call.keeps_rights))
+    clone = Clone(args.clone, replace(record, by_operator=call.keeps_rights, preview=preview, notes=notes))
+    await names.require_free(call, clone.name, clone.record)
     return await (_of_backup(call, clone, args, guards) if args.backup else _of_source(call, clone, args, guards))
 
 
@@ -138,9 +148,15 @@ async def _store(
     call: Call, clone: Clone, request: Request, guards: list[commands.Compare], *more: commands.Operation
 ) -> None:
     steps = [commands.put(key_of(CLONES, clone.name), clone.record.dump()), *more]
-    if not await admit_and_commit(call, request, guards, steps):
-        raise Failed(f"another command has just taken the name {clone.name}")
-    await call.actor.events_taken()
+    for _ in range(EDIT_TRIES):  # CI asks for many previews at once, and each must count the others.
+        counted = commands.compare_range(CLONES, prefix_end(CLONES), "mod", "<", call.fleet.revision(CLONES) + 1)
+        await names.require_within_limits(call, clone.record)
+        admission = admit(call, request)
+        if await call.transaction([*guards, counted, *admission.guards], [*steps, *admission.steps]):
+            await call.actor.events_taken()
+            return
+        await catch_up(call, clone.name)
+    raise Failed(f"another command has just taken the name {clone.name}")
 
 
 async def _start(call: Call, clone: Clone, recording: Awaitable[None], copy: Copy) -> None:
@@ -231,7 +247,11 @@ async def fill(call: Call, args: FillArguments) -> None:
     if clone.record.copier:
         return
     plan = await planning.of_release(call, clone, args.inventory)
-    await planning.for_backup(call, clone, plan)
+    try:
+        await planning.for_backup(call, clone, plan)
+    except NoRoom as error:
+        await begin_removal(call, clone, f"it could not be made: {error}", lacked_room=True)
+        raise
     if not (await confirm(call, clone)).copier and args.id not in call.host.copied_clones:
 
         def with_plan(record: CloneRecord) -> CloneRecord:

@@ -88,7 +88,7 @@ class Copy:
         reason = f"it could not be made: {str(error) or 'there was no answer'}"
         while call.wall() < clone.record.expires:
             try:
-                await begin_removal(call, clone, reason, isinstance(error, StepFailed))
+                await begin_removal(call, clone, reason, isinstance(error, StepFailed), isinstance(error, room.NoRoom))
                 return
             except UNAVAILABLE as obstacle:
                 if code_of(obstacle) == Failed.code:  # somebody else has begun its removal
@@ -197,7 +197,7 @@ class Copy:
         await self._run(self._step(volume, "prepare"))
         space = (await patiently(self._call, lambda: workers_of(self._call).inspect(machine, volume))).space
         if space.free - needed < (reserve := room.disk_reserve(space.size)):
-            raise Failed(
+            raise room.NoRoom(
                 f"it needs {format_size(needed)} on {self._call.fleet.machine_name(machine)}, where "
                 f"{format_size(space.free)} are free and {format_size(reserve)} must stay free"
             )

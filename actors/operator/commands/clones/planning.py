@@ -70,6 +70,8 @@ async def of_release(call: Call, clone: Clone, inventory: Inventory, added: Mapp
     files = [UnitFile(name, part.content, name) for name, part in parts.items()]
     replicas = {name: part.replicas for name, part in parts.items() if part.replicas is not None}
     args, notes = await sealing.sealed(call, DeployArguments(files, clone.name, replicas), source, source)
+    if clone.record.preview is not None:  # The branch's release, which has routes, says what it lacks.
+        notes = []
     if inventory.omitted:
         raise Failed(f"the clone would lack data: {'; '.join(inventory.omitted[:5])}")
     plan = Plan(inventory, sealing.without_timers(*await app_contents.read_files(call, args, is_plan=True)), notes)
@@ -152,12 +154,12 @@ def require_storage(fleet: FleetMirror, ledger: Ledger, new: Mapping[str, Replic
     if (after := room.spare_storage(dataclasses.replace(ledger, volumes={**ledger.volumes, **new}))) < 0:
         needed = format_size(before - after)
         spare = format_size(max(0, before))
-        raise Failed(
+        raise room.NoRoom(
             f"the clone may need {needed} of replicated storage, and {spare} are available; "
             "remove another clone, or use --from-backup"
         )
     if why := ledger.creation_refusal(new.values()) or disk_shortage(fleet):
-        raise Failed(why)
+        raise room.NoRoom(why)
 
 
 def disk_shortage(fleet: FleetMirror) -> str:
@@ -182,7 +184,7 @@ async def _require_capacity(call: Call, plan: Plan) -> None:
             machine, refusals = placement.choose(tried, state)
             if not machine:
                 reasons = "; ".join(f"{fleet.machine_name(one)}: {why}" for one, why in list(refusals.items())[:3])
-                raise Failed(f"no machine has room for {unit}: {reasons}")
+                raise room.NoRoom(f"no machine has room for {unit}: {reasons}")
             state.place(unit, machine)
             measured = (fleet.figures.unit(one, original).memory_bytes or 0 for one in fleet.machines_of(original))
             demands.append(room.Demand(max([spec.memory, *measured]), unit, fleet.machine_name(machine)))
@@ -191,4 +193,4 @@ async def _require_capacity(call: Call, plan: Plan) -> None:
     if unknown := [one.unit for one in demands if not one.memory or one.machine not in figures]:
         plan.notes.append(f"the memory for {some(unknown)} was not checked, because there is no measurement")
     if why := room.memory_shortage(demands, figures):
-        raise Failed(f"there is not enough memory for the clone: {why}")
+        raise room.NoRoom(f"there is not enough memory for the clone: {why}")

@@ -69,7 +69,13 @@ async def update(
     raise Failed(f"the clone {clone.name} is changing too fast; try again")
 
 
-async def begin_removal(call: Call, clone: Clone, reason: str, copy_failed: bool = False) -> None:
+async def begin_removal(
+    call: Call, clone: Clone, reason: str, copy_failed: bool = False, lacked_room: bool = False
+) -> None:
     """Have the cluster delete a clone.  With a reason, its record stays for a while."""
     why = reason[:REASON_CHARS_MAX]
-    await update(call, clone, lambda one: replace(one, phase=ClonePhase.REMOVING, reason=why, copy_failed=copy_failed))
+
+    def leaving(record: CloneRecord) -> CloneRecord:
+        return replace(record, phase=ClonePhase.REMOVING, reason=why, copy_failed=copy_failed, lacked_room=lacked_room)
+
+    await update(call, clone, leaving)

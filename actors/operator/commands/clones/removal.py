@@ -33,6 +33,7 @@ from ..app.app_records import catch_up
 from ..backup.task_states import task_of
 from ..volume import volume_operations
 from ..volume.volumes import all_copies, running_on
+from ._preview_plans import why_outdated
 from .past import change_past
 from .planning import disk_shortage
 from .records import REASON_CHARS_MAX, begin_removal, find_clone, update
@@ -62,9 +63,20 @@ async def _reason_to_go(call: Call, clone: Clone) -> str:
         return "it has expired"
     if clone.record.phase is ClonePhase.COPYING and (why := await _interruption(call, clone)):
         return f"it could not be made: {why}"
-    if why := await _shortage(call, clone):
+    if why := await why_outdated(call, clone.name, clone.record):
+        return why
+    if (why := await _shortage(call, clone)) and not await _waits_for_previews(call, clone):
         return f"it was evicted, because {why}"
     return ""
+
+
+async def _waits_for_previews(call: Call, clone: Clone) -> bool:
+    """Whether previews are about to make room.  They go first, so that they do not cost a rehearsal its clone."""
+    for name, other in all_clones(call.fleet).items() if clone.record.preview is None else ():
+        is_leaving = other.phase is ClonePhase.REMOVING and not other.problem
+        if other.preview is not None and (is_leaving or (other.is_live and await _shortage(call, Clone(name, other)))):
+            return True
+    return False
 
 
 async def _interruption(call: Call, clone: Clone) -> str:
@@ -96,9 +108,14 @@ async def _shortage(call: Call, clone: Clone) -> str:
         if origin and own is not None and own.yields and own.kind == "block" and ledger.active(origin) is None:
             return f"it shares its blocks with the replicated volume {origin}, which is being deleted"
     others = [one for one in all_clones(fleet).values() if any(map(ledger.active, one.volumes))]
-    is_next = all(one.created <= record.created and (one.is_live or one.problem) for one in others)
+    is_next = all(_eviction_rank(one) <= _eviction_rank(record) and (one.is_live or one.problem) for one in others)
     is_full = disk_shortage(fleet) or (is_next and room.spare_storage(ledger) < 0)
     return "the replicated storage was running out of space" if is_full else ""
+
+
+def _eviction_rank(clone: CloneRecord) -> tuple[bool, float]:
+    """The clone with the highest rank gives up its replicated storage first."""
+    return clone.preview is not None, clone.created
 
 
 async def _units(call: Call, name: str) -> list[str]:

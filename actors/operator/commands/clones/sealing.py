@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
+from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones import isolation
-from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
+from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord, Preview
 from fleet.apps.clones.renaming import Renaming
 from fleet.apps.records import Contents
 from fleet.unitfile import limits, names
@@ -33,8 +36,13 @@ def target_of(call: Call, args: DeployArguments) -> CloneRecord | None:
     return record
 
 
-async def sealed(call: Call, args: DeployArguments, source: str, origin: str) -> tuple[DeployArguments, list[str]]:
-    """A deployment with the names of the clone ``args.name`` instead of those of ``origin``, and what it has lost."""
+async def sealed(
+    call: Call, args: DeployArguments, source: str, origin: str, preview: Preview | None = None
+) -> tuple[DeployArguments, list[str]]:
+    """A deployment with the names of the clone ``args.name`` instead of those of ``origin``, and what it has lost.
+
+    Its services get the routes of ``preview`` instead of their own.
+    """
     if excess := limits.of_command(len(args.files), args.size):
         raise BadRequest(excess)
     pace = Pace(call.actor)
@@ -52,14 +60,29 @@ async def sealed(call: Call, args: DeployArguments, source: str, origin: str) ->
     if refusals:
         raise Failed("\n".join(limits.shortened(list(refusals), MESSAGES_MAX)))
     renaming = Renaming(source, args.name, origin, texts)
+    routes = _routes_by_unit(preview, origin, texts) if preview is not None else {}
     files = []
     for name, text in texts.items():
-        files.append(UnitFile(renamed := renaming.file_name(name), renaming.rewrite(text), renamed))
+        renamed = renaming.file_name(name)
+        files.append(UnitFile(renamed, renaming.rewrite(text, routes.get(name, ())), renamed))
         await pace.spend(len(text))
     replicas = {renaming.file_name(name): count for name, count in args.replicas.items()}
-    dropped = sorted(renaming.dropped)[:MESSAGES_MAX]
+    dropped = sorted(renaming.dropped.difference(["routes"] if routes else ()))[:MESSAGES_MAX]
     notes = [f"left out of the clone: {', '.join(dropped)}"] if dropped else []
     return replace(args, files=files, replicas=replicas), notes
+
+
+def _routes_by_unit(preview: Preview, origin: str, units: Iterable[str]) -> dict[str, list[str]]:
+    """The values of ``Route=`` for each unit.  A path keeps its protection even if the branch lacks its service."""
+    services = {unit: preview_routes.service_of(origin, unit) for unit in units if unit.endswith(".service")}
+    present = set(services.values())
+    if preview.service not in present:
+        raise Failed(f"the route of the preview leads to the service {preview.service}, and this project has none")
+    by_service: dict[str, list[str]] = {}
+    for service, texts in preview.routes.items():
+        owner = service if service in present else preview.service
+        by_service.setdefault(owner, []).extend(map(preview_routes.value_of, texts))
+    return {unit: by_service[service] for unit, service in services.items() if service in by_service}
 
 
 def without_timers(files: CheckedFiles, new: Contents) -> Contents:

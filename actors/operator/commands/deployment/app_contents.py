@@ -48,7 +48,7 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
             files = await files_of(call, new)
         return files._replace(warnings=warnings), new
     _refuse_many_files(len(args.files), args.size)
-    args, notes = await sealing.sealed(call, args, clone.source, args.name)
+    args, notes = await sealing.sealed(call, args, clone.source, args.name, clone.preview)
     files, new = await read_files(call, args, is_plan)
     files.warnings.append(f"{args.name} is a sealed clone: it has its own volumes and networks, also for external ones")
     files.warnings.extend(notes)

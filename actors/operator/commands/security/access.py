@@ -9,7 +9,7 @@ from brain import commands
 from brain.store import Store, prefix_end
 from fleet.apps.project import ProjectError, check_name
 from fleet.records import ACCESS, AUDIT, REFUSALS, Access, AuditEntry, Role, key_of, name_in
-from fleet.version import HAS_APPLICATIONS, KNOWS_ROLES
+from fleet.version import HAS_APPLICATIONS, HAS_PREVIEWS, KNOWS_ROLES
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from transport.handshake import CLIENT
@@ -53,6 +53,8 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
     call.fleet.require(KNOWS_ROLES)
     if asked.applications:
         call.fleet.require(HAS_APPLICATIONS)
+    if asked.previews:
+        call.fleet.require(HAS_PREVIEWS)
     if request is not None and authority is None:
         raise BadRequest("this cluster runs without TLS and has no certificates; --token gives access to its HTTP API")
     if request is not None and authority is not None and not authority.can_sign:
@@ -95,19 +97,25 @@ def _asked(args: GrantArguments, now: float) -> Access:
     units = tuple(args.units)
     if not ACCESS_S_MIN <= ttl_s <= ACCESS_S_MAX:
         raise BadRequest(f"--ttl: {ACCESS_S_MIN} to {ACCESS_S_MAX} seconds, not {ttl_s}")
-    if (role is Role.OPERATOR) != bool(units or args.applications):
+    if (role is Role.OPERATOR) != bool(units or args.applications or args.previews):
         raise BadRequest(
-            "--units: the operator role needs a unit pattern, like 'api@*', or --app; other roles accept neither"
+            "--units: the operator role needs a unit pattern, like 'api@*', or --app or --previews; other roles accept "
+            "none of these"
         )
-    try:
-        applications = tuple(check_name(name) for name in args.applications[: PATTERNS_MAX + 1])
-    except ProjectError as error:
-        raise BadRequest(f"--app: {error}") from None
-    if len(applications) > PATTERNS_MAX:
-        raise BadRequest(f"--app: at most {PATTERNS_MAX} applications")
+    applications = _applications("--app", args.applications)
+    previews = _applications("--previews", args.previews)
     if len(units) > PATTERNS_MAX or not all(0 < len(pattern) <= PATTERN_CHARS_MAX for pattern in units):
         raise BadRequest(f"--units: at most {PATTERNS_MAX} patterns of 1 to {PATTERN_CHARS_MAX} characters")
-    return Access(role, round(now + ttl_s, 3), units, applications=applications)
+    return Access(role, round(now + ttl_s, 3), units, applications=applications, previews=previews)
+
+
+def _applications(option: str, names: list[str]) -> tuple[str, ...]:
+    if len(names) > PATTERNS_MAX:
+        raise BadRequest(f"{option}: at most {PATTERNS_MAX} applications")
+    try:
+        return tuple(map(check_name, names))
+    except ProjectError as error:
+        raise BadRequest(f"{option}: {error}") from None
 
 
 async def revoke(call: Call, args: NameArguments) -> bool:
@@ -132,6 +140,7 @@ class AccessRow(Struct):
     certificate: bool
     token: bool
     applications: tuple[str, ...]
+    previews: tuple[str, ...] = ()
 
 
 async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
@@ -155,6 +164,7 @@ async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
             certificate=bool(access.certificate) or name == FOUNDER,
             token=bool(access.token),
             applications=access.applications,
+            previews=access.previews,
         )
         for name, access in found.items()
     ]

@@ -17,6 +17,7 @@ from fleet.troubles.trouble import argosy
 from fleet.volumes import backups, host_paths
 from kernel.errors import BadRequest, Failed
 
+from ...verbs import _app_preview as preview_verbs
 from ...verbs import app as app_verbs
 from ...verbs import app_rehearsal as rehearsal_verbs
 from ...verbs import volume as volume_verbs
@@ -24,6 +25,7 @@ from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import Risk
 from ..app import app_rehearsals
 from ..app.app_records import contents, find_app
+from ..clones import _preview_plans, _preview_settings
 from .backup_steps import plan_backup
 from .planner import Planner, check_calendar, differences
 from .route_steps import plan_routes, routes_of
@@ -64,6 +66,18 @@ class AppPlanner:
             await section(f"{subject}.verify", self._plan_drills(wanted.verify, has_backup))
         if wanted.updates is not None:
             await section(f"{subject}.updates", self._plan_schedule(self._current.updates, wanted.updates))
+        if wanted.previews is not None:
+            await section(f"{subject}.previews", self._plan_previews(wanted.previews))
+
+    async def _plan_previews(self, wanted: model.PreviewSettings) -> None:
+        call = self._planner.call
+        changes = differences(self._current.previews, wanted)
+        if not changes:
+            return
+        args = preview_verbs.SettingsArguments(self._name, wanted.route, wanted.limit, wanted.ttl)
+        if wanted.route != "":
+            await _preview_settings.checked(call, args, await _preview_plans.settings_of(call, self._name))
+        self._planner.step(changes.values(), preview_verbs.CONFIGURE.of(args))
 
     async def _plan_own(self, wanted: model.AppSettings) -> None:
         planner = self._planner

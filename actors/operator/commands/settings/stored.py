@@ -10,7 +10,7 @@ from brain import locks, retention
 from brain.store import Store, prefix_end
 from fleet.apps import choices
 from fleet.apps.backups import tasks
-from fleet.apps.clones.records import CLONES
+from fleet.apps.clones.records import CLONES, PREVIEWS, PreviewSettings
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Phase, release_key
 from fleet.apps.rehearsals.records import REHEARSALS, Probe, Purpose, Rehearsals
@@ -75,6 +75,7 @@ _KEYS = (
 _PREFIXES = (
     APPS,
     CLONES,
+    PREVIEWS,
     RELEASES,
     REHEARSALS,
     REPLICATED,
@@ -240,6 +241,8 @@ class StoredSettings:
             retry_after=page.retry_after_s,
             backup=self._backup(name),
         )
+        if (previews := self._find(PreviewSettings, key_of(PREVIEWS, name))) is not None:
+            found = replace(found, previews=model.PreviewSettings(**asdict(previews)))
         schedules = (self._find(Rehearsals, key_of(REHEARSALS, name)) or Rehearsals()).schedules
         if drill := schedules.get(Purpose.DRILL):
             found = replace(found, verify=model.DrillSettings(drill.every, tests_of(drill.tests)))

@@ -32,6 +32,7 @@ from fleet.ingress.certificates import (
     CertificateRecord,
     Source,
     choose,
+    names_for,
 )
 from fleet.ingress.issuer import Issued
 from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING
@@ -85,15 +86,18 @@ async def certificates_of(call: Call, hosts: Collection[str]) -> dict[str, Certi
     """Return the certificate that serves each of these host names, without reading the routes of others."""
     unreadable = await unreadable_secrets(call)
     inventory = await call.read(partial(_inventory_of, hosts))
-    return {host: row for row in rows(inventory, call.wall(), unreadable) for host in row.serves}
+    found = {host: row for row in rows(inventory, call.wall(), unreadable) for host in row.serves}
+    return {host: row for host in hosts if (row := found.get(inventory.aliases.get(host, host))) is not None}
 
 
 def _inventory_of(hosts: Collection[str], store: Store) -> Inventory:
     keys = [CONFIG, AUTHORITY, ACCOUNT, PAUSE]
     prefixes = [SERVING, key_of(CERTIFICATES, Source.OPERATOR, "")]
     for host in hosts:
-        keys += [key_of(ROUTES, host), key_of(ORDERS, host)]
-        keys += [key_of(CERTIFICATES, source, host) for source in (Source.ACME, Source.INTERNAL)]
+        keys.append(key_of(ROUTES, host))
+        for name in names_for(host):
+            keys.append(key_of(ORDERS, name))
+            keys += [key_of(CERTIFICATES, source, name) for source in (Source.ACME, Source.INTERNAL)]
         prefixes.append(key_of(ROUTES, host, ""))
     inventory = Inventory()
     for key in keys:

@@ -16,7 +16,7 @@ from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, AppRecord, Contents, release_key
 from fleet.cluster.limits import Limit
 from fleet.ingress.claims import MARK, Claim, claims_of, conflict
-from fleet.ingress.passwords import users_or_problem
+from fleet.ingress.passwords import secrets_in, users_or_problem
 from fleet.ingress.records import CONFIG, LAST_CLAIM
 from fleet.ingress.routes import ROUTES_MAX
 from fleet.records import (
@@ -243,7 +243,8 @@ async def _about_passwords(call: Call, specs: Mapping[str, UnitSpec]) -> list[st
     machine = call.actor.system.find("machine")
     if not names or machine is None:
         return []
-    values: dict[str, bytes] = await call.ask(machine, ReadSecrets(names))
+    secrets = tuple(dict.fromkeys(secret for name in names for secret in secrets_in(name)))
+    values: dict[str, bytes] = await call.ask(machine, ReadSecrets(secrets))
     return [
         f"Route={routes[name]} will answer 503: {found}"
         for name in names

@@ -5,6 +5,7 @@ from .deploying import Deploy, DeployAsOperator, LendHost, Remove, RenameProject
 from .going_back import FollowAdvice, Rebuild, Restore, RollBack, Undo
 from .incidents import CrashLoop, Pause, Reboot
 from .operating import Apply, BackUp, BackUpCluster, Clone, Convert, Night, Restart, Stop, Window
+from .previewing import ClosePullRequest, Preview
 
 STEPS: tuple[type[Step], ...] = (
     *(Deploy, DeployAsOperator, LendHost, Remove, RenameProject, Update),
@@ -12,3 +13,4 @@ STEPS: tuple[type[Step], ...] = (
     *(CrashLoop, Pause, Reboot),
     *(Apply, BackUp, BackUpCluster, Clone, Convert, Night, Restart, Stop, Window),
 )
+STEPS_WITH_PREVIEWS: tuple[type[Step], ...] = (*STEPS, ClosePullRequest, Preview)

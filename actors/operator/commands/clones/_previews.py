@@ -1,0 +1,116 @@
+"""The commands that create, renew and remove previews."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.apps.clones import _preview_routes as preview_routes
+from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord, Preview
+from fleet.ingress import routes
+from fleet.version import HAS_PREVIEWS
+from kernel.errors import BadRequest, Failed
+
+from ...call import Call
+from ...clone_guard import all_clones
+from ...verbs import _app_preview as verbs
+from ...verbs.app import AppArguments, RemoveArguments
+from ...verbs.app_clone import Clone, CloneArguments
+from ..app.app_records import catch_up
+from ..app.app_sites import origin_of, public_ports
+from . import _preview_plans as plans
+from . import api
+from .records import as_host, begin_removal, find_clone, update
+
+#: Seconds for which a command waits for the removal of a preview that is in its way.
+_REMOVAL_S = 20.0
+
+
+async def open_preview(call: Call, args: verbs.PreviewArguments) -> verbs.Opened:
+    """Renew the lifetime of a preview, or record its clone if there is none."""
+    source = args.name
+    name = await _clone_name(call, args)
+    call.fleet.require(HAS_PREVIEWS)
+    settings = await plans.settings_of(call, source)
+    if settings is None:
+        raise Failed(
+            f"{source} has no previews; an administrator turns them on with "
+            f"'argosy app previews {source} --route SERVICE=*.DOMAIN,PROTECTION'"
+        )
+    record = _find(call, source, name)
+    if record is not None and record.is_live:
+        if why := await plans.why_outdated(call, name, record):
+            await begin_removal(as_host(call), Clone(name, record), why)
+        else:
+            record = await _renew(call, Clone(name, record), settings.ttl)
+            return await _opened(call, name, record, is_new=False)
+    if record is not None and not await _await_end(call, name):
+        return await _opened(call, name, find_clone(call.fleet, name).record, is_new=False)
+    preview, notes = await plans.plan(call, source, args.preview, settings)
+    clone = await api.record_clone(call, CloneArguments(source, name, settings.ttl), preview, notes)
+    return await _opened(call, name, clone.record, is_new=True)
+
+
+async def _renew(call: Call, clone: Clone, ttl: float) -> CloneRecord:
+    expires = round(call.wall() + ttl, 3)
+    if clone.record.phase is ClonePhase.READY:  # A copy changes the phase, and its lifetime has only just begun.
+        await update(call, clone, lambda record: replace(record, expires=expires))
+    return find_clone(call.fleet, clone.name).record
+
+
+async def _opened(call: Call, name: str, record: CloneRecord, is_new: bool) -> verbs.Opened:
+    assert record.preview is not None
+    return verbs.Opened(name, url_of(record.preview, await public_ports(call)), record, is_new)
+
+
+def url_of(preview: Preview, ports: tuple[int, int]) -> str:
+    """Return the URL of a preview, given the ingress's ports for HTTP and HTTPS."""
+    return origin_of(preview.host, routes.parse(preview.texts[0]).tls, ports)
+
+
+async def remove(call: Call, args: verbs.RemoveArguments) -> bool:
+    """Remove a preview.  It is no error if there is none, because it may have expired."""
+    name = await _clone_name(call, args)
+    record = _find(call, args.name, name)
+    if record is None or record.phase is ClonePhase.ENDED:
+        return False
+    await api.remove(call, RemoveArguments(name, args.within, args.no_block))
+    return True
+
+
+async def evict(call: Call, args: AppArguments) -> bool:
+    """Remove the preview that expires first, preferably one of this application, or wait for one that is leaving."""
+    await catch_up(call, args.name)
+    previews = [
+        Clone(name, record)
+        for name, record in all_clones(call.fleet).items()
+        if record.preview is not None and record.phase is not ClonePhase.ENDED and not record.problem
+    ]
+    if not previews:
+        return False
+    first = min(previews, key=lambda one: (one.record.is_live, one.record.source != args.name, one.record.expires))
+    if first.record.is_live:
+        await begin_removal(call, first, f"it was evicted, because a rehearsal of {args.name} needed the room")
+    await _await_end(call, first.name)
+    return True
+
+
+async def _clone_name(call: Call, args: verbs.PreviewArguments) -> str:
+    await catch_up(call, args.name)
+    try:
+        return preview_routes.clone_name(args.name, args.preview)
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+
+
+def _find(call: Call, source: str, name: str) -> CloneRecord | None:
+    """Return the record of a preview.  Any other clone that has its name does not count."""
+    record = call.fleet.find(CloneRecord, CLONES, name)
+    return record if record is not None and record.preview is not None and record.source == source else None
+
+
+async def _await_end(call: Call, name: str) -> bool:
+    def has_ended() -> bool | None:
+        record = call.fleet.find(CloneRecord, CLONES, name)
+        return record is None or record.phase is ClonePhase.ENDED or None
+
+    return bool(await call.until(has_ended, _REMOVAL_S))

@@ -1,0 +1,1 @@
+"""Previews: clones with a protected URL, which CI makes for pull requests."""

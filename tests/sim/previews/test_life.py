@@ -1,0 +1,182 @@
+"""A preview is made, renewed and removed, and yields to production and to rehearsals."""
+
+from __future__ import annotations
+
+import json
+from http import HTTPStatus
+
+import pytest
+from msgspec.structs import replace
+
+from actors.operator.commands.clones import _preview_plans, planning
+from actors.replica.messages import Propose
+from brain import commands
+from fleet.apps.clones import room
+from fleet.apps.clones.records import CLONES, OF_SOURCE_MAX
+from fleet.ingress.certificates import ORDERS, OrderRecord
+from fleet.ingress.records import CONFIG, IngressConfig
+from fleet.records import MACHINES, MachineRecord, key_of
+
+from ..journeys.project import CRASHES, ROWS, image_of
+from ..journeys.site import DAY_S
+from ..journeys.visitors import OFFICES, Visitor
+from .team import HOST, PREVIEW, ROUTE, Team
+
+
+def put(team: Team, key: bytes, value: bytes) -> None:
+    team.site.fleet.leader().host.raft.ask(Propose(commands.put(key, value), 5.0), block=False)
+    team.site.world.run(0.5)
+
+
+def test_a_branch_gets_a_protected_url_on_productions_data(team: Team) -> None:
+    site = team.site
+    team.write(2, environment={"SITE": "${ARGOSY_PREVIEW_URL:?}", "NAME": "${ARGOSY_PREVIEW_HOST:?}"})
+    assert team.preview().splitlines()[-1] == f"https://{HOST}"
+    text = site.ask("unit.cat", {"unit": f"{PREVIEW}-web.service"})
+    assert f"SITE=https://{HOST}" in text and f"NAME={HOST}" in text and "Sealed=yes" in text
+    assert site.containers.read(PREVIEW) == site.containers.read("shop") == {ROWS: b"/rows of production"}
+    images = {one.application: one.image.partition("@")[0] for one in site.containers.running()}
+    assert images == {"shop": image_of(1), PREVIEW: image_of(2)}
+    assert team.answers() == PREVIEW
+    assert team.answers(visitor=Visitor()) == HTTPStatus.UNAUTHORIZED
+    assert team.answers(f"{HOST}/admin") == HTTPStatus.FORBIDDEN
+    assert team.answers(f"{HOST}/admin", Visitor(OFFICES[0])) == HTTPStatus.UNAUTHORIZED
+    assert team.answers(f"{HOST}/admin", Visitor(OFFICES[0], password=1)) == PREVIEW
+    with team.in_pull_request():
+        (row,) = json.loads(team.app("previews", "shop", "--json"))
+        assert (row["preview"], row["url"], row["app"], row["state"]) == ("pr-7", f"https://{HOST}", PREVIEW, "running")
+        assert "pr-7 of shop is removed" in team.app("remove", "shop", "--preview", "pr-7")
+        assert "does not exist" in team.app("remove", "shop", "--preview", "pr-7")
+        team.app("remove", "shop", "--preview", "", status=2)
+    assert team.answers() == HTTPStatus.NOT_FOUND
+    assert [key for key in team.live if PREVIEW.encode() in key] == []
+    assert team.answers("shop.test") == "shop"
+
+
+def test_a_deployment_renews_a_preview_and_replaces_an_expired_one(team: Team) -> None:
+    team.app("previews", "shop", "--ttl", "2d")
+    team.preview()
+    team.site.containers.write(PREVIEW, "of the reviewer")
+    for _ in range(2):
+        team.site.skip(1.5 * DAY_S)
+        assert json.loads(team.preview("pr-7", "--json"))["url"] == f"https://{HOST}"
+    assert team.site.containers.read(PREVIEW) == {ROWS: b"/rows of the reviewer"}
+    team.site.skip(2 * DAY_S)
+    assert team.await_end() == "it has expired"
+    team.preview()
+    assert team.site.containers.read(PREVIEW) == {ROWS: b"/rows of production"}
+
+
+def test_a_broken_preview_is_no_problem_of_the_cluster(team: Team) -> None:
+    team.preview()
+    team.site.publish(image_of(3, CRASHES))
+    team.write(2, image=image_of(3, CRASHES))
+    assert "release 3 was rolled back" in team.preview(status=1)
+    assert team.answers() == PREVIEW
+    team.app("stop", PREVIEW)
+    team.site.world.run(150)
+    problems = team.site.ask("doctor", {})["problems"]
+    assert [one for one in problems if "pr-7" in str(one) and one["severity"] == "critical"] == []
+
+
+def test_previews_have_a_limit_of_their_own(team: Team) -> None:
+    team.app("previews", "shop", "--limit", "2")
+    for number in range(OF_SOURCE_MAX - 1):
+        team.site.ask("app.clone", {"name": "shop", "clone": f"trial{number}"})
+    asked = [team.start("app.open-preview", name="shop", preview=f"pr-{number}") for number in range(4)]
+    team.site.wait(lambda: all(answer.done for answer in asked))
+    assert sorted(str(answer.error)[:12] for answer in asked) == ["None", "None", "previews_max", "previews_max"]
+    team.app("clone", "shop", "last")
+
+
+def test_a_preview_takes_no_host_that_another_route_serves(team: Team) -> None:
+    assert "never give a fork's pull request a preview" in team.warnings and "cookies" not in team.warnings
+    team.app("deploy", "shop", "--route=web=www.previews.example/docs")
+    assert "share the cookies of previews.example with www.previews.example" in team.app("previews", "shop")
+    assert "is served by the route www.previews.example/docs" in team.preview("www", status=1)
+    team.app("deploy", "shop", "--name=blog")
+    team.app("previews", "blog", "--route", ROUTE)
+    team.ask("app.open-preview", name="shop", preview="pr-7")
+    assert "belongs to a preview of shop" in team.app("deploy", "shop", "--name=blog", "--preview=pr-7", status=1)
+    team.app("deploy", "shop", "--route=web=*.previews.example")
+    assert "is served by the route *.previews.example" in team.preview("pr-8", status=1)
+    assert "lower-case letters" in team.preview("PR/8", status=2)
+    assert "names the cluster staging" in team.preview("pr-8", "--cluster=staging", status=2)
+
+
+def go_back_to_0_8(team: Team) -> None:
+    item = next(item for key, item in team.live.items() if key.startswith(MACHINES))
+    put(team, key_of(MACHINES, "0" * 32), replace(MachineRecord.load(item.value), name="old", argosy="0.8.0").dump())
+
+
+def rewrite_as_0_8(team: Team) -> None:
+    put(team, key_of(CLONES, PREVIEW), replace(team.record(), preview=None).dump())
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        (lambda team: team.app("previews", "shop", "--route", f"{ROUTE},allow={OFFICES[0]}"), "has changed the route"),
+        (lambda team: team.app("previews", "shop", "--off"), "has changed the route"),
+        (lambda team: team.app("deploy", "shop", f"--route=web=shop.test/pay,allow={OFFICES[0]}"), "the protections"),
+        (lambda team: team.app("remove", "shop"), "shop was removed"),
+        (go_back_to_0_8, "old has an earlier version"),
+        (rewrite_as_0_8, "an earlier version of Argosy has changed"),
+    ],
+    ids=["stricter", "off", "production", "removed", "rolled back", "rewritten"],
+)
+def test_a_preview_ends_when_its_protection_is_outdated(team: Team, change, reason: str) -> None:
+    team.preview()
+    change(team)
+    assert reason in team.await_end()
+    assert team.answers() == HTTPStatus.NOT_FOUND
+
+
+def test_a_rehearsal_gets_the_room_of_previews(team: Team, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("pr-7", "pr-8"):
+        team.preview(name)
+    require_capacity = planning._require_capacity
+
+    async def has_room_for_three(call, plan) -> None:
+        if len(team.site.containers.running()) == 3:
+            raise room.NoRoom("there is not enough memory for the clone")
+        await require_capacity(call, plan)
+
+    monkeypatch.setattr(planning, "_require_capacity", has_room_for_three)
+    team.write(2)
+    with team.site.as_operator():
+        assert "release 2 of shop is live" in team.app("deploy", "shop", "--rehearse")
+    assert "a rehearsal of shop needed the room" in team.await_end()
+    assert team.answers("pr-8.previews.example") == "shop--pr-8"
+
+
+def test_previews_share_a_wildcard_certificate_where_one_can_be_ordered(team: Team) -> None:
+    put(team, CONFIG, IngressConfig(acme="https://acme.test/directory", acme_dns="exec").dump())
+    assert "wildcard" not in team.app("previews", "shop")
+    team.preview()
+    team.answers()
+    assert team.site.proxies["m1"].wanted.layout.options[HOST].has_wildcard_certificate
+
+
+def test_without_a_wildcard_previews_order_only_so_many_certificates(team: Team) -> None:
+    acme = "https://acme.test/directory"
+    put(team, CONFIG, IngressConfig(acme=acme).dump())
+    assert "there is no wildcard certificate" in team.app("previews", "shop")
+    assert (
+        "tls=internal"
+        not in team.ask("app.open-preview", name="shop", preview="a")["record"]["preview"]["routes"]["web"][0]
+    )
+    order = OrderRecord(acme, "", began_at=team.site.clock.time(), refused_at=(team.site.clock.time(),))
+    for number in range(_preview_plans.ORDERS_MAX):
+        put(team, key_of(ORDERS, f"old-{number}.previews.example"), order.dump())
+    assert "the cluster signs this one itself" in team.preview()
+    assert all("tls=internal" in text for text in team.record().preview.texts)
+
+
+def test_the_settings_are_exported_and_applied(team: Team) -> None:
+    team.app("previews", "shop", "--limit", "9")
+    (team.folder / "cluster.yaml").write_text(team.site.ok("cluster", "export"))
+    team.app("previews", "shop", "--off")
+    assert "shop has no previews" in team.preview(status=1)
+    team.site.ok("cluster", "apply", "cluster.yaml", cwd=team.folder)
+    assert f"up to 9 previews, for 3d each, at {ROUTE}" in team.app("previews", "shop")
