@@ -139,6 +139,7 @@ WORKS: dict[str, Work] = {
     "storage-enable": costs.enable,
     "storage-pgbench": costs.pgbench,
     "storage-clone": clones.wordpress,
+    "storage-preview": clones.preview,
     "storage-migration": migration.mediawiki,
     "storage-idle": costs.idle,
     "storage-reboots": pauses.reboots,

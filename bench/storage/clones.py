@@ -1,21 +1,30 @@
-"""The time until a clone of WordPress on replicated storage is healthy, while readers load the original."""
+"""The time until a clone or a preview of WordPress on replicated storage works, while readers load the original."""
 
 from __future__ import annotations
 
 import json
 import os
+import ssl
 import subprocess
 import time
+from contextlib import suppress
+from http.client import HTTPException
 from statistics import median
 
+from cli.demo.stage import STEP_S
+from cli.demo.wordpress.blog import Blog
 from cli.demo.wordpress.readers import Readers
 from cli.demo.wordpress.steps import APP, Steps
 
 from ..blog import running
 from ..lab import QUICK, Lab
 from ..table import Row
+from ..waiting import until
 
 GOAL_S = 20.0
+#: The seconds that a preview may take beyond the application's own start.
+PREVIEW_GOAL_S = 30.0
+_PREVIEW_HOST = "pr-7.previews.test"
 #: The uploads are files of 50 MB.
 _FILE_BYTES, _FILES, _QUICK_FILES = 50_000_000, 100, 5
 _UPLOADS = "/usr/share/wordpress/wp-content/uploads"
@@ -50,6 +59,57 @@ def wordpress(lab: Lab) -> list[Row]:
             data={"s": times, "s until the release": copies, "failures": readers.failures[:5]},
         )
     ]
+
+
+def preview(lab: Lab) -> list[Row]:
+    """A preview of WordPress with 5 GB on replicated storage, whose branch changes the service ``wordpress``."""
+    files = _QUICK_FILES if lab.effort.load_s <= QUICK.load_s else _FILES
+    with running(lab, uploads_gib=8) as demo:
+        steps = demo.steps
+        first = json.loads(_argosy(steps, "app", "releases", APP, "--json"))[0]
+        _fill(lab, steps, files)
+        _argosy(steps, "app", "previews", APP, "--route", "web=*.previews.test,allow=0.0.0.0/0")
+        branch = steps.project / "branch.yaml"
+        branch.write_text("services: {wordpress: {environment: {SITE: '${ARGOSY_PREVIEW_URL}'}}}")
+        sources = [f"--file={steps.project / name}" for name in ("compose.yaml", "compose.override.yaml", branch)]
+        trust = ssl.create_default_context(cadata=steps.authority)
+        site = Blog(next(iter(demo.cluster.machines.values())).address, trust, host=_PREVIEW_HOST)
+        with Readers(demo.blogs, demo.post) as readers:
+            begun = time.time()
+            _argosy(steps, "app", "deploy", str(steps.project), *sources, "--preview", "pr-7")
+            until("the preview's picture", lambda: _has(site, demo.post.picture), STEP_S, 0.2)
+            seconds = time.time() - begun
+        clone = json.loads(_argosy(steps, "app", "previews", APP, "--json"))[0]["app"]
+        live, changed = json.loads(_argosy(steps, "app", "releases", clone, "--json"))
+        _argosy(steps, "app", "exec", clone, "wordpress", "cmp", f"{_UPLOADS}/1", f"{_UPLOADS}/{files}")
+    failed = len(readers.failures)
+    own_start = live["ended"] - live["began"]
+    stages = {
+        "until the data": live["began"] - begun,
+        "the live release": own_start,
+        "the client's build": changed["began"] - live["ended"],
+        "the branch's release": changed["ended"] - changed["began"],
+        "production's first release": first["ended"] - first["began"],
+    }
+    return [
+        Row(
+            f"preview of WordPress with {files * _FILE_BYTES / 1e9:g} GB, until its URL answers",
+            f"{seconds:.1f} s, of which its start takes {own_start:.1f} s; "
+            f"{failed} of {readers.answers.total() + failed:,} requests failed",
+            goal=f"<= {PREVIEW_GOAL_S:g} s plus its start, none fails",
+            met=seconds - own_start <= PREVIEW_GOAL_S and not failed,
+            note="; ".join(
+                [*(f"{stage} {took:.1f} s" for stage, took in stages.items()), f"load average {os.getloadavg()[0]:.1f}"]
+            ),
+            data={"s": seconds, "stages": stages, "failures": readers.failures[:5]},
+        )
+    ]
+
+
+def _has(site: Blog, path: str) -> bool:
+    with suppress(OSError, HTTPException):
+        return bool(site.request(path)[1])
+    return False
 
 
 def _fill(lab: Lab, steps: Steps, files: int) -> None:
