@@ -7,7 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
-from fleet.network.port import NetworkError
+from fleet.network.port import NetworkError, ProgramFailed
 
 logger = logging.getLogger("argosy.network")
 
@@ -26,6 +26,8 @@ class Worker:
         def run() -> None:
             try:
                 result = work()
+            except ProgramFailed as error:
+                done(None, ProgramFailed(str(error)))
             except (NetworkError, OSError) as error:
                 done(None, NetworkError(str(error)))
             except Exception as error:  # such as a program's output in an unknown form: the units must keep their host
