@@ -95,7 +95,11 @@ class LinkWatch:
         return {name_in(UNREACHED, key): Unreached.load(item.value) for key, item in self._reports.items.items()}
 
     async def _test(self, setup: Setup) -> None:
-        """Ping the other members, and store which of them stay silent."""
+        """Ping the other members, and store which of them stay silent.
+
+        The report waits while any link is changing.  The links of an isolated machine break and return a moment
+        apart, and would otherwise look like a single broken one.
+        """
         own = self._machine
         others = {member.address: member.machine for member in _others(setup)}
         silent = await self._actor.outcome(partial(self._servers.unreached, list(others)))
@@ -103,7 +107,7 @@ class LinkWatch:
         for address, other in others.items():
             self._silences.observe((own, other), address in silent)
         report = Unreached(tuple(self._silences.peers().get(own, ())))
-        if report == self._stored().get(own, Unreached()):
+        if self._silences.is_in_doubt or report == self._stored().get(own, Unreached()):
             return
         if report.machines:
             await put_leased(self._store, own, key_of(UNREACHED, own), report.dump())

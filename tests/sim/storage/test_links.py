@@ -68,6 +68,26 @@ def test_other_faults_cause_no_detour(site: Site, fault: str) -> None:
         assert not site.ceph.detours
 
 
+@pytest.mark.parametrize("lag_s", [1.0, 2.0])
+def test_a_member_whose_links_return_one_after_the_other_causes_no_detour(site: Site, lag_s: float) -> None:
+    """Its end would mark two of the three OSDs down."""
+    cut(site, "m2", "m1")
+    cut(site, "m2", "m3")
+    site.world.run(BEGIN_S)
+    site.ceph.cuts.remove(frozenset(("m2", "m1")))
+    site.world.run(lag_s)
+    site.ceph.cuts.clear()
+    assert not site.world.run_until(lambda: site.ceph.detours, END_S)
+
+
+def test_a_member_whose_links_break_one_after_the_other_causes_no_detour(site: Site) -> None:
+    """It would keep the isolated OSD from being marked down."""
+    cut(site, "m2", "m1")
+    site.world.run(1)
+    cut(site, "m2", "m3")
+    assert not site.world.run_until(lambda: site.ceph.detours, END_S)
+
+
 @pytest.mark.parametrize("fault", ["second link", "loss of an end"])
 def test_a_further_fault_leaves_the_choice_to_ceph(site: Site, fault: str) -> None:
     detours = cut(site, "m1", "m2")
