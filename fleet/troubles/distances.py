@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 
 from ..cluster.sites import SITE_LABEL, UNLABELLED, describe_site
@@ -13,12 +14,22 @@ _PREVIEW = argosy("cluster", "rebalance", "--sites")
 _APPLY = f"{_PREVIEW} --apply"
 
 
-def of_round_trips(site: str, origin: str, round_trips_s: Mapping[str, float]) -> list[Problem]:
-    """Ask for labels if machines are distant from ``origin``, which counts as being in the same site."""
+def of_round_trips(
+    site: str,
+    origin: str,
+    round_trips_s: Mapping[str, float],
+    among_distant_s: Mapping[str, Mapping[str, float]] | None = None,
+) -> list[Problem]:
+    """Ask for labels if machines are distant from ``origin``, which counts as being in the same site.
+
+    ``among_distant_s`` has the round trips from each of those machines to the others.
+    """
     distant = sorted(name for name, seconds in round_trips_s.items() if seconds > DISTANT_S)
     if not distant:
         return []
     first = distant[0]
+    places = _places(distant, among_distant_s or {})
+    commands = (argosy("machine", "metadata", name, f"{SITE_LABEL}={place}") for name, place in places.items())
     state = "have no site label" if site == UNLABELLED else f"are all in {describe_site(site)}"
     problem = Problem(
         check=Check.NETWORK,
@@ -28,9 +39,18 @@ def of_round_trips(site: str, origin: str, round_trips_s: Mapping[str, float]) -
         reason=f"{origin} is far from {some(distant)}: a round trip to {first} takes {_in_ms(round_trips_s[first])}; "
         "services may be placed far from their data, and the loss of either place is not judged",
         remedy="Give the machines of each place a common label, with a name of your choice; no unit moves",
-        fix=argosy("machine", "metadata", first, f"{SITE_LABEL}={first}"),
+        fix=" && ".join(commands),
     )
     return [problem]
+
+
+def _places(machines: Sequence[str], round_trips_s: Mapping[str, Mapping[str, float]]) -> dict[str, str]:
+    """Return the place of each machine, which is named after the first one there. An unmeasured way counts as far."""
+    places: dict[str, str] = {}
+    for name in machines:
+        measured = round_trips_s.get(name, {})
+        places[name] = next((place for place in places.values() if measured.get(place, math.inf) <= DISTANT_S), name)
+    return places
 
 
 def _in_ms(seconds: float) -> str:

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from fleet.cluster.geography import DISTANCES, GEOGRAPHY, SITES_MAX
+from fleet.cluster.survey import DISTANT_S
 from fleet.container.mounts import PATH_VOLUME
 from fleet.records import UNITS
 from fleet.scheduling import placement, relocation
@@ -64,21 +65,43 @@ async def check_sites(call: Call, findings: Findings, silent: set[str]) -> None:
 
 
 async def _wrong_labels(call: Call, sites: dict[str, dict[str, str]]) -> list[Problem]:
-    """Have the first machine of each site measure the way to an even sample of the others."""
+    """Have the first machine of each site measure the way to an even sample of the others.
+
+    Those that are far from it then measure the ways among themselves, so that each place gets one label.
+    """
     name = call.fleet.machine_name
-    requests = {}
-    for site, addresses in sites.items():
-        if len(addresses) > 1:
-            sample = islice(addresses.items(), 0, None, math.ceil(len(addresses) / SITES_MAX))
-            requests[site] = (next(iter(addresses)), ROUND_TRIPS_HERE(dict(sample)))
+    origins = {site: next(iter(addresses)) for site, addresses in sites.items() if len(addresses) > 1}
+    samples = {}
+    for site, origin in origins.items():
+        addresses = sites[site]
+        samples[origin] = dict(islice(addresses.items(), 0, None, math.ceil(len(addresses) / SITES_MAX)))
+    round_trips_s = await _measure(call, samples)
+    neighbours = {}
+    for origin, sample in samples.items():
+        measured = round_trips_s.get(name(origin), {})
+        distant = {
+            machine: address for machine, address in sample.items() if measured.get(name(machine), 0) > DISTANT_S
+        }
+        if len(distant) > 1:
+            neighbours |= dict.fromkeys(distant, distant)
+    among_distant_s = await _measure(call, neighbours)
     problems = []
-    answers = await call.on_all(list(requests.values()), MEASURE_S) if requests else []
-    for (site, (origin, _)), answer in zip(requests.items(), answers, strict=True):
+    for site, origin in origins.items():
+        problems += distances.of_round_trips(site, name(origin), round_trips_s.get(name(origin), {}), among_distant_s)
+    return problems
+
+
+async def _measure(call: Call, targets: dict[str, dict[str, str]]) -> dict[str, dict[str, float]]:
+    """Have machines measure the ways to others, which are given with their addresses. The result has only names."""
+    name = call.fleet.machine_name
+    requests = [(origin, ROUND_TRIPS_HERE(addresses)) for origin, addresses in targets.items()]
+    answers = await call.on_all(requests, MEASURE_S) if requests else []
+    found = {}
+    for (origin, addresses), answer in zip(targets.items(), answers, strict=True):
         with suppress(msgspec.ValidationError):  # The check of the network reports a host that does not answer.
             measured = msgspec.convert(answer, dict[str, float]).items()
-            by_name = {name(machine): seconds for machine, seconds in measured if machine in sites[site]}
-            problems += distances.of_round_trips(site, name(origin), by_name)
-    return problems
+            found[name(origin)] = {name(machine): seconds for machine, seconds in measured if machine in addresses}
+    return found
 
 
 async def _bunched_services(call: Call) -> list[str]:

@@ -170,6 +170,16 @@ def test_labels_change_neither_places_nor_traffic_until_the_doctors_offer_is_tak
     assert sites.traffic("a1", "new") == ({"a1", "a2"}, [1, NEAR_WEIGHT, NEAR_WEIGHT])
 
 
+def test_the_doctor_offers_one_label_for_each_place(start):
+    sites = start("abc+b", is_labelled_late=True)
+    for command in sites.findings()["site-labels"]["fix"].split(" && "):
+        sites.ok(*shlex.split(command)[1:])
+    labels = {row["name"]: row["metadata"].get("site") for row in sites.ask("machine.list", {})}
+    assert len(set(labels.values())) == 3
+    assert labels["m2"] == labels["a1"]
+    assert not [finding for finding in sites.findings() if finding.startswith("site-labels")]
+
+
 def test_an_upgrade_moves_nothing(start, monkeypatch):
     monkeypatch.setattr("actors.local.identity.VERSION", "0.7.0")
     sites = start("a+bc")
