@@ -16,10 +16,10 @@ from msgspec.structs import replace
 from .._output import withheld
 from ..ingress.claims import family
 from ..records import MachineRecord
-from ..troubles._incidents import has_own_remedy
+from ..troubles._incidents import BLOCKED_WRITES, has_own_remedy
 from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
 from ..troubles.planned import OUTAGES
-from ..troubles.trouble import Incident, Kind, Severity, Subject, Trouble, Troubles, by_consequence
+from ..troubles.trouble import Incident, Kind, Subject, Trouble, Troubles, by_consequence
 from ..version import REPORTS_OUTAGES, lacking
 from .messages import INCIDENT, NOUNS, SITE_DOWN, one_line
 from .records import Entry, Group, Notice, Open, Reported, Waiting
@@ -166,13 +166,10 @@ class Damper:
         lasting = {_matter(seen.trouble) for seen in present.values()}
         # A reported outage does not end because somebody begins to work on it.
         lasting |= {_matter(_seen(one).trouble) for one in troubles.troubles if one.is_planned}
-        incidents = {incident.id for incident in troubles.incidents}
         for key, one in reported.open.items():
             is_hidden = (
                 one.kind not in (Kind.MACHINE_LOST, Kind.UNIT_UNPLACED) and one.machine in lost and key not in moved
             )
-            # The end of an outage is news. Other consequences end together with their incident.
-            is_hidden |= one.incident in incidents and one.kind not in OUTAGES
             is_known = one.kind not in NOUNS or troubles.is_complete(Kind(one.kind))
             if key not in self._last_seen or is_hidden or not is_known or _matter(one) in lasting:
                 self._last_seen[key] = now
@@ -222,8 +219,8 @@ def _below(incident: Incident | None, trouble: Trouble) -> _Seen:
     if incident is None:
         return seen
     opened = replace(seen.trouble, incident=incident.id, incident_summary=one_line(incident.summary))
-    blocks_writes = trouble.kind is Kind.STORAGE and trouble.severity is Severity.CRITICAL
-    return seen._replace(trouble=opened, incident=incident, is_urgent=trouble.kind in OUTAGES or blocks_writes)
+    is_urgent = trouble.kind in OUTAGES or trouble.id == BLOCKED_WRITES
+    return seen._replace(trouble=opened, incident=incident, is_urgent=is_urgent)
 
 
 def _seen(trouble: Trouble) -> _Seen:
@@ -264,6 +261,12 @@ def _change(
     replaced = {key for key, one in reported.open.items() if key not in present and _matter(one) in matters}
     still = {key: one for key, one in reported.open.items() if key not in ended and key not in replaced}
     resolved = {key: seen for key, seen in ended.items() if key not in removed}
+    if BLOCKED_WRITES in replaced and any(
+        seen.incident and seen.trouble.kind == Kind.STORAGE for seen in begun.values()
+    ):
+        # What takes its place is only a consequence, so nothing else would say that writes continue.
+        blocked = reported.open[BLOCKED_WRITES]
+        resolved[BLOCKED_WRITES] = _Seen(blocked, Entry(blocked.summary))
     machines = {ended[key].trouble.machine for key in ended.keys() & removed}
     over = {seen.trouble.incident: seen.trouble.incident_summary for seen in resolved.values()}
     over = {incident: summary for incident, summary in over.items() if incident and incident not in incidents}
@@ -274,7 +277,8 @@ def _change(
         *_groups({key: seen for key, seen in resolved.items() if seen.trouble.incident not in over}, True),
         *_removals(machines),
     )
-    still |= {key: replace(one, incident="", incident_summary="") for key, one in still.items() if one.incident in over}
+    past = {seen.trouble.incident for seen in ended.values()}.difference(incidents)
+    still |= {key: replace(one, incident="", incident_summary="") for key, one in still.items() if one.incident in past}
     still |= {key: seen.trouble for key, seen in begun.items()}
     number = reported.number + 1 if groups else reported.number
     newest = dict(sorted(recent.items(), key=lambda pair: pair[1])[-ENDED_MAX:])

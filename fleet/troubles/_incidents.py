@@ -8,24 +8,36 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from ..cluster.sites import describe_site
 from ..network.check import Step
 from ..problem_codes import ProblemCode
 from ..storage.daemons import STORAGE_UNITS
 from ..storage.status import Health, StorageStatus
 from .broken_paths import REPAIR_TUNNEL
-from .report import some
+from .report import Problem, Report, by_incident, some
 from .trouble import Incident, Kind, Subject, Trouble, argosy, id_of
 
 #: With more broken links than this, the problems of the single machines say more than a list of the links would.
 LINKS_MAX = 10
 _QUORUM_MARGIN = "quorum-margin"
-_OF_MISSING_MEMBERS = (id_of(Kind.STORAGE, "copies"), id_of(Kind.STORAGE, "writes"))
+#: The id of the trouble that the storage accepts no writes.
+BLOCKED_WRITES = id_of(Kind.STORAGE, "writes")
+_OF_MISSING_MEMBERS = (id_of(Kind.STORAGE, "copies"), BLOCKED_WRITES)
 _CRASHES = (Kind.RESTART_LOOP, Kind.UNIT_FAILED)
 #: What a machine reports, or the leader observes, if the machine's link to another one is broken.
 _OF_LINKS = (
     ProblemCode.LINK_BROKEN,
     ProblemCode.TUNNEL_BROKEN,
+    ProblemCode.INGRESS_SILENT,
+    ProblemCode.STORAGE_UNREACHABLE,
+)
+#: What a machine reports, or the leader observes, if an update has broken one of the machine's programs.
+_OF_PROGRAMS = (
+    ProblemCode.ENGINE_DOWN,
+    ProblemCode.ENGINE_FIREWALL_UNSUPPORTED,
+    ProblemCode.ENGINE_RULES_LOST,
     ProblemCode.INGRESS_SILENT,
     ProblemCode.STORAGE_UNREACHABLE,
 )
@@ -41,6 +53,17 @@ class Link(NamedTuple):
 def has_own_remedy(finding_id: str) -> bool:
     """Return whether a consequence keeps its advice, because that helps while the cause lasts."""
     return finding_id.partition("/")[0] == Kind.UNIT_UNPLACED
+
+
+def with_common_remedies(report: Report) -> list[Problem]:
+    """Return the findings for a view that does not group them: a consequence names its cause, and has its remedy."""
+    revised = {}
+    for incident, problems in by_incident(report).items():
+        remedy = f"{incident.summary[:1].upper()}{incident.summary[1:]}. {incident.remedy}"
+        for problem in problems:
+            if not has_own_remedy(problem.id):
+                revised[problem.id] = replace(problem, remedy=remedy, fix=incident.fix, fix_on="")
+    return [revised.get(finding.id, finding) for finding in report.findings]
 
 
 def of_site(
@@ -88,22 +111,28 @@ def of_links(
     unheard = sorted({name for link in links for name in link})
 
     def follows(trouble: Trouble) -> bool:
-        if trouble.kind is Kind.MACHINE_PROBLEM:
-            return trouble.machine in ends and trouble.id.rpartition("/")[2] in _OF_LINKS
+        if _code_of(trouble) in _OF_LINKS:
+            return trouble.machine in ends
         return trouble.kind is Kind.UNIT_UNPLACED and trouble.machine in unheard
 
     consequences = [trouble.id for trouble in troubles if follows(trouble)]
-    consequences += _of_storage(storage, ends)
+    members = {member.name for member in storage.members}
+    separated = {name for link in broken if members.issuperset(link) for name in link}
+    leaseless = {trouble.machine for trouble in troubles if _code_of(trouble) == ProblemCode.LINK_BROKEN}
+    consequences += _of_storage(storage, separated | leaseless)
     consequences += _of_network_checks(broken, unheard)
     if links:
         consequences += _of_quorum(troubles, ())
     pairs = some(f"{one} and {other}" for one, other in broken)
     symptom = "they cannot connect to each other" if links else "the private network carries nothing between them"
+    remedy = "Check the routes and firewalls between them. To see their addresses" if links else REPAIR_TUNNEL
+    if leaseless:  # Such a machine is listed as lost.
+        remedy = f"Do not remove {some(sorted(leaseless))} or restore its data. {remedy}"
     return Incident(
         id="link-broken",
         summary=f"the link between {pairs} is broken" if len(broken) == 1 else f"the links between {pairs} are broken",
         reason=f"these machines are up, but {symptom}",
-        remedy="Check the routes and firewalls between them. To see their addresses" if links else REPAIR_TUNNEL,
+        remedy=remedy,
         fix=argosy("machine", "list") if links else argosy("network", "check", *broken[0]),
         consequences=tuple(consequences),
     )
@@ -116,7 +145,7 @@ def of_update(
 
     def follows(trouble: Trouble) -> bool:
         is_of_daemon = trouble.kind in _CRASHES and trouble.unit in STORAGE_UNITS and trouble.count == 1
-        return trouble.machine == machine and (is_of_daemon or trouble.kind is Kind.MACHINE_PROBLEM)
+        return trouble.machine == machine and (is_of_daemon or _code_of(trouble) in _OF_PROGRAMS)
 
     explained = _of_storage(storage, [machine])
     consequences = [trouble.id for trouble in troubles if follows(trouble) or trouble.id in explained]
@@ -132,6 +161,11 @@ def of_update(
         details=halted.details,
         consequences=(halted.id, *consequences),
     )
+
+
+def _code_of(trouble: Trouble) -> str:
+    """Return the code of a machine's problem, or an empty string for any other trouble."""
+    return trouble.id.rpartition("/")[2] if trouble.kind is Kind.MACHINE_PROBLEM else ""
 
 
 def _of_storage(storage: StorageStatus, machines: Collection[str]) -> tuple[str, ...]:

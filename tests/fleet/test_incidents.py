@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
-from fleet.notify.damping import END_S, GROUP_S
+from fleet.notify.damping import END_S, FLAP_S, GROUP_S, Departures
 from fleet.notify.messages import compose
 from fleet.records import Orders
 from fleet.records.machines import Turn
@@ -14,7 +15,7 @@ from fleet.troubles import _incidents as incidents
 from fleet.troubles import ingress, machines, planned, units
 from fleet.troubles._incidents import LINKS_MAX, Link
 from fleet.troubles.excuses import REGROUP_S
-from fleet.troubles.trouble import Kind, Severity, Trouble
+from fleet.troubles.trouble import Kind, Severity, Trouble, Troubles
 from fleet.troubles.units import Copy
 
 from .test_notify import MAIL, Leader, trouble
@@ -23,8 +24,8 @@ NOW = 10_000.0
 A1 = machines.lost("1", "a1", Orders())
 A2 = machines.lost("2", "a2", Orders())
 ROUTE = ingress.route_down("shop.test", Copy("shop-web.service", "shop"))
-DEGRADED = replace(trouble("copies", Kind.STORAGE), severity=Severity.WARNING)
-BLOCKED = trouble("writes", Kind.STORAGE)
+DEGRADED = replace(trouble("copies", Kind.STORAGE), name="c1", severity=Severity.WARNING)
+BLOCKED = replace(trouble("writes", Kind.STORAGE), name="c1")
 OSD_LOOP = trouble(Daemon.DISK.unit, Kind.RESTART_LOOP, unit=Daemon.DISK.unit, machine="b1")
 HALTED = trouble("round", Kind.REBOOTS_HALTED, fix="argosy machine reboot --cancel")
 
@@ -77,6 +78,61 @@ def test_a_later_consequence_is_reported_only_if_something_stops_working() -> No
     waiting = units.unplaced(Copy("shop-db.service", "shop", "a1"), "shop.rows")
     assert see_lost_site(leader, 100, A1, A2, BLOCKED, waiting) == ["site a is lost"]
     assert last_lines(leader)[-1].endswith(waiting.fix)
+
+
+def test_the_end_of_blocked_writes_is_reported_while_the_site_stays_lost() -> None:
+    leader = Leader()
+    assert see_lost_site(leader, 100, A1, A2, BLOCKED) == ["site a is lost"]
+    assert see_lost_site(leader, 100, A1, A2, DEGRADED) == ["resolved: storage problem in the cluster"]
+    assert last_lines(leader) == ["Resolved: writes is bad"]
+
+
+def test_a_link_that_stays_broken_does_not_silence_the_next_fault_of_the_storage() -> None:
+    lasting, passing = Link("x1", "y1"), Link("a1", "b1")
+    (tunnel,) = machines.of_problems("9", "y1", ["tunnel broken: x"], False)
+    leader = Leader()
+
+    def see(links: list[Link], status: StorageStatus, *troubles: Trouble) -> list[str]:
+        return leader.see(100, *troubles, incidents=[incidents.of_links([], links, troubles, status)])
+
+    assert see([lasting, passing], storage("a1", "b1"), tunnel, DEGRADED)
+    titles = see([lasting], storage(), tunnel) + see([lasting], storage("c1"), tunnel, DEGRADED)
+    assert titles == ["resolved: storage problem in the cluster", "storage problem in the cluster"]
+
+
+def test_a_site_that_was_rebuilt_is_reported_when_it_is_lost_again() -> None:
+    leader = Leader()
+    assert see_lost_site(leader, 100, A1, DEGRADED) == ["site a is lost"]
+    removal = Departures(removed=frozenset([A1.id]))
+    leader.now += FLAP_S
+    leader.reported = leader.damper.observe(
+        Troubles([DEGRADED]), leader.reported, leader.now, leader.now, removal
+    ).reported
+    assert see_lost_site(leader, 100, A2, DEGRADED) == ["site a is lost"]
+
+
+@pytest.mark.parametrize("links", [[Link("a1", "x1")], [Link("a1", "x1"), Link("b1", "y1")]])
+def test_a_link_to_a_machine_without_copies_explains_no_fault_of_the_storage(links: list[Link]) -> None:
+    assert BLOCKED.id not in incidents.of_links(links, links, [BLOCKED], storage("a1")).consequences
+
+
+def test_a_link_that_costs_a_member_its_lease_explains_the_storage_and_warns_against_a_removal() -> None:
+    troubles = machines.of_problems("1", "a1", ["link broken: x"], False)
+    incident = incidents.of_links([Link("a1", "x1")], [], troubles, storage("a1"))
+    assert DEGRADED.id in incident.consequences
+    assert incident.remedy.startswith("Do not remove")
+
+
+@pytest.mark.parametrize("problem", ["disk fault", "store damaged", "link broken", "old machine running"])
+def test_a_failed_update_does_not_silence_a_later_fault_of_its_machine(problem: str) -> None:
+    leader = Leader()
+
+    def see(*problems: str) -> list[str]:
+        troubles = [HALTED, *machines.of_problems("2", "b1", problems, False)]
+        return leader.see(100, *troubles, incidents=[incidents.of_update(HALTED, "b1", [], troubles, storage())])
+
+    assert see("engine down: x") == ["an update has failed on b1"]
+    assert see("engine down: x", f"{problem}: y") == ["problem on b1"]
 
 
 def test_a_problem_that_may_have_another_cause_is_no_consequence() -> None:

@@ -94,7 +94,16 @@ export function advicePanel(advice = [], unchecked = [], others = []) {
 
 const acceptance = ({ id }) => h("div", { class: "fix" }, faint("Or accept the risk:"), command(`argosy doctor --accept ${quoted(id)}`));
 
-export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map((trouble) => card(trouble)));
+/** The consequence of an incident names that, and has its remedy. Only a unit without a machine keeps its own. */
+function withCommonRemedy(trouble) {
+  const cause = askTroubles().value?.incidents?.find(({ consequences }) => consequences.includes(trouble.id));
+  if (!cause || trouble.kind === "unit-unplaced") return trouble;
+  const summary = cause.summary[0].toUpperCase() + cause.summary.slice(1);
+  return { ...trouble, remedy: `${summary}. ${cause.remedy}`, fix: cause.fix, fix_on: "" };
+}
+
+export const troubleList = (troubles) => troubles.length > 0
+  && h("ul", { class: "troubles" }, troubles.map((trouble) => card(withCommonRemedy(trouble))));
 
 /** The troubles of which `concerns(trouble)` is true, for the head of a view. */
 export function troublesOf(concerns) {

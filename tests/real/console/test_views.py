@@ -11,7 +11,12 @@ import pytest
 from msgspec import to_builtins
 from playwright.sync_api import Browser, Page, Route, expect
 
+from fleet.storage.status import StorageStatus
+from fleet.troubles import ingress, units
+from fleet.troubles._incidents import of_site
 from fleet.troubles.survival import DomainSurvival, Obstacle, ObstacleKind, Survival
+from fleet.troubles.trouble import Troubles
+from fleet.troubles.units import Copy
 
 from ...browser import chromium, open_tab
 from ...pictures.views import NARROW, show
@@ -177,6 +182,29 @@ def test_graphs_and_earlier_trouble_say_that_events_are_missing(browser: Browser
         for view, title in (("", "Earlier problems"), ("machines/m1", "Usage")):
             page.goto(f"{url}#/{view}")
             expect(page.locator("section").filter(has_text=title)).to_contain_text("Events may be missing")
+        page.unroute_all(behavior="ignoreErrors")
+
+
+def test_a_consequence_shows_the_remedy_of_its_cause(browser: Browser, url: str) -> None:
+    down = ingress.route_down("shop.test", Copy("shop-web.service", "shop"))
+    waiting = units.unplaced(Copy("shop-db.service", "shop", "a1"), "shop.rows")
+    incident = of_site("a", ["a1"], {"shop": ()}, [down, waiting], StorageStatus())
+
+    def answer(route: Route) -> None:
+        command: Any = route.request.post_data_json
+        if command["verb"] == "troubles":
+            route.fulfill(json=to_builtins(Troubles([down, waiting], incidents=[incident])))
+        else:
+            route.fallback()
+
+    with open_tab(browser, f"{url}#/nothing") as tab:
+        page = tab.page
+        page.route("**/ui/v1/call", answer)
+        page.goto(f"{url}#/")
+        cards = page.locator(".trouble")
+        expect(cards.nth(0)).to_contain_text("Site a is lost. Restore the site's power")
+        expect(cards.nth(0)).not_to_contain_text("Restart")
+        expect(cards.nth(1)).to_contain_text(waiting.fix)
         page.unroute_all(behavior="ignoreErrors")
 
 

@@ -31,6 +31,9 @@ def test_a_lost_site_is_named_with_the_move_of_its_application(tmp_path) -> None
         assert f"{OFFICE} is moving to " in message.body
         assert "Consequence: the route office.test answers 503" in message.body
         assert "unit restart" not in message.body
+        status = user.enter("app", "status", OFFICE).output
+        assert f"{summary.capitalize()}. Restore the site's power" in status
+        assert "unit restart" not in status
         check_only_failure(user, summary)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from fleet.troubles._incidents import with_common_remedies
 from kernel.errors import ArgosyError
 
 from ...arguments import Arguments
@@ -26,6 +27,6 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     if args.findings and not status.clone_of and not call.fleet.is_outdated:
         with suppress(ArgosyError):  # The quorum was lost just now.
             report = await check_application(call, args.name, status.survival.all_obstacles)
-            status.findings = report.findings
+            status.findings = with_common_remedies(report)
             status.unchecked = list(dict.fromkeys(gap.reason for gap in report.unchecked))
     return status
