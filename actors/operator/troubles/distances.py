@@ -76,7 +76,7 @@ async def _wrong_labels(call: Call, sites: dict[str, dict[str, str]]) -> list[Pr
         addresses = sites[site]
         samples[origin] = dict(islice(addresses.items(), 0, None, math.ceil(len(addresses) / SITES_MAX)))
     round_trips_s = await _measure(call, samples)
-    neighbours = {}
+    neighbours: dict[str, dict[str, str]] = {}
     for origin, sample in samples.items():
         measured = round_trips_s.get(name(origin), {})
         distant = {
