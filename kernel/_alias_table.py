@@ -274,6 +274,7 @@ NAMES = {
     "actors.agent.agent:LOOK_S": "actors.agent.agent:POLL_S",
     "actors.agent.desk:Desk": "actors.agent.server:AgentServer",
     "actors.agent.rights:AGENTS_MAX": "actors.agent._own_keys:AGENTS_MAX",
+    "actors.agent.server:is_known": "actors.agent._own_keys:is_known",
     "actors.company:Company": "actors.host_actors:HostActors",
     "actors.ingress.route_keeper:RETRY_S": "actors.leader.leader_actor:REPEAT_S",
     "actors.leader.electorate:Electorate": "actors.leader.voter_manager:VoterManager",

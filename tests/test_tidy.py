@@ -42,7 +42,7 @@ FLOORS = """
     unit unit_manager machine figures update
     operator
     rehearsals
-    host_actors stand_in
+    _store_actors host_actors stand_in
 """.split()
 #: The folders of ``fleet/`` that import each other.  Do not add a pair: move the shared code into one of the two.
 MUTUAL_IN_FLEET = {

@@ -181,6 +181,8 @@ unit submit shop.service
 unit start shop
 app deploy site
 app routes site
+app previews site --route web=*.previews.test,allow=10.0.0.0/8
+app previews site --off
 app maintenance set site --retry-after 60
 app maintenance on site
 app maintenance off site
