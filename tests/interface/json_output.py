@@ -181,8 +181,6 @@ unit submit shop.service
 unit start shop
 app deploy site
 app routes site
-app previews site --route web=*.previews.test,allow=10.0.0.0/8
-app previews site --off
 app maintenance set site --retry-after 60
 app maintenance on site
 app maintenance off site
@@ -216,6 +214,7 @@ release rollback m1 --cancel
 #: Commands with ``--json`` that the simulator cannot run.
 NOT_RUN = {
     **dict.fromkeys(("app backup", "app backups", "app restore"), "needs restic, run by a real unit"),
+    "app previews": "needs containers on a simulated bridge; tests/sim/previews checks its keys",
     "app logs": "it prints what unit logs does",
     "cluster move-store": "needs etcd",
     "cluster rebuild": "needs restic, run by a real unit",

@@ -39,9 +39,12 @@ class Routers:
     """
 
     def __init__(
-        self, entry_points: EntryPoints, defined: Mapping[str, Mapping[str, Labels]], hosts: Mapping[str, str]
+        self,
+        entry_points: EntryPoints,
+        defined: Mapping[str, Mapping[str, Labels]],
+        hosts: Mapping[str, str] | None = None,
     ) -> None:
-        self._hosts = hosts
+        self._hosts = hosts or {}
         self._entry_points = entry_points
         self._defined = defined
 

@@ -44,6 +44,7 @@ def test_a_branch_gets_a_protected_url_on_productions_data(team: Team) -> None:
     assert team.answers(f"{HOST}/admin", Visitor(OFFICES[0], password=1)) == PREVIEW
     with team.in_pull_request():
         (row,) = json.loads(team.app("previews", "shop", "--json"))
+        assert row.keys() >= {"preview", "app", "url", "state", "who", "expires"}
         assert (row["preview"], row["url"], row["app"], row["state"]) == ("pr-7", f"https://{HOST}", PREVIEW, "running")
         assert "pr-7 of shop is removed" in team.app("remove", "shop", "--preview", "pr-7")
         assert "does not exist" in team.app("remove", "shop", "--preview", "pr-7")

@@ -88,7 +88,7 @@ async def record_clone(
     guards = [commands.modified_at(key, earlier.mod if earlier else 0), commands.absent(key_of(APPS, args.clone))]
     record = CloneRecord(args.name, call.host.ports.rng.token()[:16], call.caller, now, now + args.ttl)
     clone = Clone(args.clone, replace(record, by_operator=call.keeps_rights, preview=preview, notes=notes))
-    await names.require_free(call, clone.name, clone.record)
+    await names.require_free(call, clone.record.source, clone.name, clone.record.preview)
     return await (_of_backup(call, clone, args, guards) if args.backup else _of_source(call, clone, args, guards))
 
 
@@ -150,7 +150,7 @@ async def _store(
     steps = [commands.put(key_of(CLONES, clone.name), clone.record.dump()), *more]
     for _ in range(EDIT_TRIES):  # CI asks for many previews at once, and each must count the others.
         counted = commands.compare_range(CLONES, prefix_end(CLONES), "mod", "<", call.fleet.revision(CLONES) + 1)
-        await names.require_within_limits(call, clone.record)
+        await names.require_within_limits(call, clone.record.source, clone.record.preview)
         admission = admit(call, request)
         if await call.transaction([*guards, counted, *admission.guards], [*steps, *admission.steps]):
             await call.actor.events_taken()

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from brain.store import Store, prefix_end
 from fleet.apps.clones import isolation
-from fleet.apps.clones.records import CLONES_MAX, OF_SOURCE_MAX, PREVIEWS_MAX, ClonePhase, CloneRecord
+from fleet.apps.clones.records import CLONES_MAX, OF_SOURCE_MAX, PREVIEWS_MAX, ClonePhase, Preview
 from fleet.apps.project import image_prefix, scoped
 from fleet.apps.records import APPS, RELEASES, Contents
 from fleet.apps.rehearsals.records import REHEARSALS
@@ -32,37 +32,36 @@ from ._preview_plans import settings_of
 _RANDOM_NAMES = 8
 
 
-async def require_free(call: Call, name: str, new: CloneRecord) -> None:
+async def require_free(call: Call, source: str, name: str, preview: Preview | None = None) -> None:
     """Raise :class:`Failed` if the name is taken, or if there are too many clones."""
     clones = all_clones(call.fleet)
-    source = new.source
     if name in clones and (clones[name].phase is not ClonePhase.ENDED or clones[name].source != source):
         raise Failed(f"{name} is already a clone of {clones[name].source}; 'argosy app remove {name}' removes it")
-    await require_within_limits(call, new)
+    await require_within_limits(call, source, preview)
     if user := await user_of(call, source, name):
         raise taken(name, user)
 
 
-async def require_within_limits(call: Call, new: CloneRecord) -> None:
+async def require_within_limits(call: Call, source: str, preview: Preview | None) -> None:
     """Raise :class:`Failed` if there are too many clones of its kind.  Previews and other clones are counted apart."""
-    settings = await settings_of(call, new.source) if new.preview is not None else None
+    settings = await settings_of(call, source) if preview is not None else None
     present = [one for one in all_clones(call.fleet).values() if one.phase is not ClonePhase.ENDED]
-    sources = [one.source for one in present if (one.preview is None) == (new.preview is None)]
-    if new.preview is None:
-        if len(sources) >= CLONES_MAX or sources.count(new.source) >= OF_SOURCE_MAX:
+    sources = [one.source for one in present if (one.preview is None) == (preview is None)]
+    if preview is None:
+        if len(sources) >= CLONES_MAX or sources.count(source) >= OF_SOURCE_MAX:
             raise Failed(
                 f"clones_max: an application has at most {OF_SOURCE_MAX} clones, and a cluster {CLONES_MAX}; remove one"
             )
         return
     limit = settings.limit if settings is not None else 0
-    if len(sources) >= PREVIEWS_MAX or sources.count(new.source) >= limit:
+    if len(sources) >= PREVIEWS_MAX or sources.count(source) >= limit:
         raise Failed(
-            f"previews_max: {new.source} has at most {limit} previews, and a cluster {PREVIEWS_MAX}; remove one, or "
-            f"have an administrator run 'argosy app previews {new.source} --limit N'"
+            f"previews_max: {source} has at most {limit} previews, and a cluster {PREVIEWS_MAX}; remove one, or "
+            f"have an administrator run 'argosy app previews {source} --limit N'"
         )
     for other in present:
-        if other.preview is not None and other.preview.host == new.preview.host and other.source != new.source:
-            raise Failed(f"{new.preview.host} belongs to a preview of {other.source}; choose another name")
+        if other.preview is not None and other.preview.host == preview.host and other.source != source:
+            raise Failed(f"{preview.host} belongs to a preview of {other.source}; choose another name")
 
 
 async def user_of(call: Call, source: str, name: str) -> str:
