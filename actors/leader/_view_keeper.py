@@ -154,6 +154,8 @@ class ViewKeeper(LeaderActor):
         if self._view is None or self._is_reading:
             return None
         work = RunningWork(self._view)
+        if message.is_automatic:
+            return work.awaited_by(message.machine)
         return work.jobs_of(message.units) if message.units else work.interrupted_by(message.machine)
 
     @handles(Standings)

@@ -6,6 +6,8 @@ An agent can read only its own orders, so the answer is stored there. See ``flee
 from __future__ import annotations
 
 import logging
+from collections import defaultdict
+from collections.abc import Collection
 from functools import partial
 
 from msgspec.structs import replace
@@ -18,23 +20,24 @@ from fleet.records import (
     ROLLOUTS_OF_RELEASES,
     Desired,
     Drain,
+    MachineRecord,
     Orders,
     ReleaseRollout,
     key_of,
 )
-from fleet.records.clearances import Clearance
+from fleet.records.clearances import Clearance, Doubt, DrainRequest
 from fleet.records.machines import Quarantine
 from fleet.scheduling.placement import Candidate
 from fleet.troubles.report import some
 from fleet.updates.fitness import UNITS_MAX
 from fleet.updates.second_test import Arrival, Condition, SecondTest
-from fleet.version import JUDGES_UPDATES, older_voters
+from fleet.version import JUDGES_UPDATES, WEIGHS_EVIDENCE, lacking, older_voters
 
+from . import _doubts
 from ._arrivals import describe_arrival
 from ._eviction import Eviction, Urgency, evict, has_unnamed_volumes
 from .decisions import Pass
 from .new_jobs import awaited_reboot, is_job, reboot_hold
-from .relations import awaited_job
 from .running_work import RunningWork, offered_by
 from .successors import drain_targets
 from .view import View
@@ -51,7 +54,7 @@ class Clearances:
     """Keeps the clearances of all machines up to date during one term."""
 
     def __init__(self) -> None:
-        self._tests: dict[str, SecondTest] = {}
+        self._tests: dict[str, defaultdict[str, SecondTest]] = {}  # by machine and application
         self._due_at = 0.0
 
     def review(self, turn: Pass, now: float) -> None:
@@ -76,20 +79,20 @@ class Clearances:
     def _review(self, turn: Pass, machine: str, order: Orders, work: RunningWork, now: float) -> None:
         view = turn.view
         drain = order.drain if order.drain is not None and order.drain.by == BY_UPDATER else None
-        clearance = _with_work(view, machine, order, work)
+        clearance = replace(_with_work(view, machine, order, work), doubts=dict(_doubts.open_doubts(view, order)))
         if drain is not None and order.request and drain.since != clearance.drain_since and not clearance.work:
-            listed = clearance.services | _movable_services(view, machine)
-            clearance = replace(clearance, drain_since=drain.since, services=listed, passed=())
+            clearance = replace(
+                clearance, drain_since=drain.since, services=_listed(view, machine, order, clearance), passed=()
+            )
             self._tests.pop(machine, None)
 
-        test = self._tests.setdefault(machine, SecondTest())
-        services = [unit for unit, file_hash in clearance.services.items() if _is_wanted(view, unit, file_hash)]
+        services = [unit for unit, file_hash in clearance.services.items() if _doubts.is_wanted(view, unit, file_hash)]
         tested = [unit for unit in services if _has_left(view, unit, machine) or view.machine_of_relief(unit)]
-        arrivals = [describe_arrival(view, unit) for unit in tested]
-        passed = test.observe(arrivals, now)
-        if _is_companion_leaving(view, machine, services, arrivals):
-            test.await_departure(now)
-        if failures := test.failures(arrivals, now):
+        arrivals = [describe_arrival(view, unit)._replace(is_relief=(machine, unit) in view.places) for unit in tested]
+        leaving = [unit for unit in services if (machine, unit) not in view.places and unit not in tested]
+        passed, failures = self._judge(view, machine, arrivals, leaving, now) if services else ([], [])
+        if failures:
+            self._tests.pop(machine)
             _take_back(turn, machine, replace(order, clearance=clearance), arrivals, failures)
             return
         if _is_over(drain, view.now) and not arrivals:
@@ -103,11 +106,47 @@ class Clearances:
             passed=(*clearance.passed, *passed),
             recalled=clearance.recalled if returning and view.now < clearance.recalled_until else (),
         )
-        is_needed = order.request or clearance.services or clearance.recalled
-        following = replace(order, clearance=clearance if is_needed else None)
+        following = replace(order, clearance=clearance)
+        if clearance.doubts:
+            following = self._weigh(view, machine, following, [one for one in arrivals if one.unit in passed], now)
+        if not (order.request or clearance.services or clearance.recalled or clearance.doubts):
+            following = replace(following, clearance=None)
         if following != order:
             turn.steps.add([view.unchanged(ORDERS, machine)], [commands.put(key_of(ORDERS, machine), following.dump())])
             turn.held_drains.add(machine)
+
+    def _judge(
+        self, view: View, machine: str, arrivals: list[Arrival], leaving: Collection[str], now: float
+    ) -> tuple[list[str], list[Arrival]]:
+        """Return the services that pass now, and those that fail. Each waits only for its own application."""
+        tests = self._tests.setdefault(machine, defaultdict(SecondTest))
+        groups: dict[str, list[Arrival]] = {application: [] for application in tests}
+        for arrival in arrivals:
+            groups.setdefault(view.specs[arrival.unit].application, []).append(arrival)
+        incomplete = {view.specs[unit].application for unit in leaving}
+        passed = []
+        failures = []
+        for application, group in groups.items():
+            passed += tests[application].observe(group, now)
+            if group and application in incomplete:
+                tests[application].await_departure(now)
+            failures += tests[application].failures(group, now)
+        return passed, failures
+
+    def _weigh(self, view: View, machine: str, order: Orders, passed: list[Arrival], now: float) -> Orders:
+        """Follow the services in doubt: on their old machine, or on the witnesses of a second drain."""
+        clearance = order.clearance
+        assert clearance is not None
+        doubts = dict(clearance.doubts)
+        for arrival in passed:
+            doubt = doubts.pop(arrival.unit, None)
+            if doubt is not None and doubt.witness == arrival.machine:
+                return _doubts.convict(order, doubt)
+        order = replace(order, clearance=replace(clearance, doubts=doubts))
+        if clearance.services:
+            return order
+        returned, failed = self._judge(view, machine, _doubts.returns_to(view, machine, clearance), (), now)
+        return _doubts.settle(view, machine, order, returned, failed)
 
 
 def _is_at_rest(order: Orders) -> bool:
@@ -115,7 +154,7 @@ def _is_at_rest(order: Orders) -> bool:
     clearance = order.clearance
     if clearance is None or clearance.request != order.request:
         return False
-    return clearance.request.is_suspended and not clearance.services and not clearance.recalled
+    return clearance.request.is_suspended and not clearance.services and not clearance.is_taking_back
 
 
 def _is_over(drain: Drain | None, now: float) -> bool:
@@ -138,10 +177,8 @@ def _with_work(view: View, machine: str, order: Orders, work: RunningWork) -> Cl
         for name in offered_by(view, units.union(clearance.services)):
             view.departures.endangered.setdefault(name, set()).add(machine)
         found = work.interrupted_by(machine, clearance.services)
-        for unit in sorted(units) if not found and order.drain is None else ():
-            if awaited := awaited_job(view, unit, machine):
-                kind = "job" if is_job(view, awaited) else "service"
-                found.append(f"the {kind} {awaited}, without which {unit} could not start again")
+        if not found and order.drain is None:
+            found = work.awaited_by(machine)
     return replace(clearance, request=order.request, work=some(found))
 
 
@@ -177,9 +214,15 @@ def _movable_services(view: View, machine: str) -> dict[str, str]:
     return {unit: view.units[unit].hash for unit in services[:UNITS_MAX]}
 
 
-def _is_wanted(view: View, unit: str, file_hash: str) -> bool:
-    """A service that somebody has stopped or changed says nothing about its new machine."""
-    return unit in view.specs and view.units[unit].desired is Desired.LAUNCHED and view.units[unit].hash == file_hash
+def _listed(view: View, machine: str, order: Orders, clearance: Clearance) -> dict[str, str]:
+    """Return the services that a new drain tests, with their hashes."""
+    listed = clearance.services | _movable_services(view, machine)
+    if order.turn is None or order.turn.round != clearance.request.round:
+        return listed
+    if order.turn.is_forced:
+        return {}
+    listed |= {unit: clearance.doubts[unit].file_hash for unit in clearance.witnesses}
+    return {unit: file_hash for unit, file_hash in listed.items() if unit not in order.turn.excused}
 
 
 def _has_left(view: View, unit: str, machine: str) -> bool:
@@ -189,37 +232,30 @@ def _has_left(view: View, unit: str, machine: str) -> bool:
     return unit not in view.by_machine.get(machine, ()) and all(operation.phase.is_over for operation in operations)
 
 
-def _is_companion_leaving(view: View, machine: str, services: list[str], arrivals: list[Arrival]) -> bool:
-    """Return whether another service of an arrival's application has been told to stop, but has not left yet."""
-    applications = {view.specs[arrival.unit].application for arrival in arrivals}
-    return any(
-        (machine, unit) not in view.places and not _has_left(view, unit, machine)
-        for unit in services
-        if view.specs[unit].application in applications
-    )
-
-
 def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival], failures: list[Arrival]) -> None:
-    """End the drain, recall the services, and halt the round or the rollout, all in one transaction."""
+    """End the drain and recall the services. Halt the round or the rollout, unless the update may be innocent."""
     view = turn.view
     machines = view.placements.machines
     assert order.clearance is not None
     request = order.clearance.request
+    tried = order.clearance.witnesses
     blamed = [failure for failure in failures if failure.machine and failure.condition is not Condition.WAITING]
-    on_updated = [failure for failure in blamed if request.update in machines[failure.machine].updates]
+    on_updated = [failure for failure in blamed if _is_updated(view, failure.machine, request)]
     first = (on_updated or failures)[0]
-    place = f"on {machines[first.machine].name}" if first.machine else "elsewhere"
-    why = f"it has taken its services back, because {first.unit} does not work {place}: {first.reason}"
+    why = f"it has taken its services back, because {_describe(view, first)}"
     logger.warning("%s: %s", machines[machine].name, why)
 
     recalled = _recalled(view, [arrival.unit for arrival in arrivals], order.clearance.passed)
     clearance = Clearance(request, recalled=recalled, recalled_until=round(view.now + _RECALL_S, 3))
-    order = replace(order, request=None, clearance=clearance)
-    if order.drain is not None and order.drain.by == BY_UPDATER:
-        order = replace(order, drain=None)
     if order.turn is not None and order.turn.round == request.round:
-        suspects = sorted({failure.machine for failure in on_updated})
-        order = replace(order, turn=replace(order.turn, failure=why, suspects=tuple(suspects)))
+        records = (MachineRecord.load(item.value) for item in view.items(MACHINES).values())
+        has_failed_twice = any(failure.unit in tried for failure in on_updated)
+        if order.turn.installs and not has_failed_twice and not lacking(WEIGHS_EVIDENCE, records):
+            doubts = _new_doubts(view, machine, recalled, failures, on_updated)
+            clearance = replace(clearance, doubts=order.clearance.doubts | doubts)
+        else:
+            order = _doubts.with_failed_turn(order, why, {failure.machine for failure in on_updated})
+    order = replace(_doubts.without_drain(order), clearance=clearance)
     guards = [view.unchanged(ORDERS, machine)]
     changes = [commands.put(key_of(ORDERS, machine), order.dump())]
     item = view.kept(ROLLOUTS_OF_RELEASES, request.channel)
@@ -235,6 +271,27 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
     turn.steps.add(guards, changes)
     turn.held_drains.add(machine)
     turn.waiting.update(recalled)
+
+
+def _is_updated(view: View, machine: str, request: DrainRequest) -> bool:
+    if request.round:
+        return _doubts.is_changed(view, machine, request.round)
+    return request.update in view.placements.machines[machine].updates
+
+
+def _describe(view: View, failure: Arrival) -> str:
+    place = f"on {view.placements.machines[failure.machine].name}" if failure.machine else "elsewhere"
+    return f"{failure.unit} does not work {place}: {failure.reason}"
+
+
+def _new_doubts(
+    view: View, machine: str, recalled: tuple[str, ...], failures: list[Arrival], on_updated: list[Arrival]
+) -> dict[str, Doubt]:
+    doubts = {unit: Doubt(view.units[unit].hash, still_runs=(machine, unit) in view.places) for unit in recalled}
+    for failure in failures:
+        suspects = (failure.machine,) if failure in on_updated else ()
+        doubts[failure.unit] = replace(doubts[failure.unit], reason=_describe(view, failure), suspects=suspects)
+    return doubts
 
 
 def _recalled(view: View, unwell: list[str], passed: tuple[str, ...]) -> tuple[str, ...]:

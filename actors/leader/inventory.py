@@ -169,7 +169,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
 
 def _updates(about: MachineRecord, order: Orders) -> tuple[str, ...]:
     names = [update_name(version=about.version)]
-    if order.turn is not None and order.turn.is_over and not order.turn.failure:
+    if order.turn is not None and order.turn.has_succeeded:
         names.append(update_name(order.turn.round))
     return tuple(names)
 

@@ -15,13 +15,13 @@ def leave_quarantined(turn: Pass) -> None:
     """Move a service that is down, or cut off from the private network, if a sound machine can run it."""
     view = turn.view
     for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
-        quarantine = view.order(machine).quarantine if machine in view.impaired else None
+        failed = view.order(machine).failed_probes if machine in view.impaired else None
         spec = view.specs.get(unit)
-        if not quarantine or spec is None or not is_service(view, unit):
+        if failed is None or spec is None or not is_service(view, unit):
             continue
         if view.units[unit].desired is not Desired.LAUNCHED or machine in view.draining:
             continue
         turn.waiting.add(unit)  # Its failure would not cause a pass.
-        is_down = MachineProbe.NETWORK in quarantine.probes or not view.is_well(unit)
+        is_down = MachineProbe.NETWORK in failed or not view.is_well(unit)
         if is_down and machine in view.states(unit):
             relocate(turn, spec, machine, is_sound, "an update has failed on its machine", "constraint")

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, Turn, key_of, name_in
+from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, Orders, Turn, key_of, name_in
 from fleet.updates import quarantines, rounds
 from fleet.updates.order import canary_first
 from fleet.updates.policy import Policy
 from fleet.updates.rounds import ROUND, Cluster, RebootRound
 from fleet.version import REBOOTS_MACHINES, lacking
 
+from ..images.messages import UNAVAILABLE
 from ..operator.verbs.machine import REBOOT_OUTAGE_HERE
 from .inventory import orders
 from .leader_actor import LeaderActor, Round
+from .running_work import InterruptedWork
 from .standings import ask_standings
 
 logger = logging.getLogger("argosy.leader")
@@ -29,6 +32,10 @@ LOOK_S = 15.0
 _ENROLL_S = 60.0
 #: Seconds to wait for the list of what a reboot would stop.
 _OUTAGE_S = 60.0
+#: Seconds for which a machine waits for work before it lets another go first, and how many of those are examined.
+_WORK_S = 30.0
+_SUBSTITUTES_MAX = 20
+_SCHEDULER_S = 5.0
 
 
 def round_of(item: Item | None) -> RebootRound:
@@ -44,9 +51,22 @@ def policy_of(item: Item | None) -> Policy:
 def cluster_of(items: Callable[[bytes], Mapping[bytes, Item]], policy: Policy, now: float) -> Cluster:
     """What a round depends on, from the items below each prefix."""
     machines = {name_in(MACHINES, key): MachineRecord.load(item.value) for key, item in items(MACHINES).items()}
-    turns = {name_in(ORDERS, key): turn for key, item in items(ORDERS).items() if (turn := orders(item).turn)}
-    quarantined = [machine for machine in machines if orders(items(ORDERS).get(key_of(ORDERS, machine))).quarantine]
-    return Cluster(machines, {name_in(ALIVE, key) for key in items(ALIVE)}, turns, policy, now, quarantined)
+    stored = {name_in(ORDERS, key): orders(item) for key, item in items(ORDERS).items()}
+    return Cluster(
+        machines=machines,
+        alive={name_in(ALIVE, key) for key in items(ALIVE)},
+        turns={machine: order.turn for machine, order in stored.items() if order.turn},
+        policy=policy,
+        now=now,
+        quarantined=[machine for machine, order in stored.items() if order.quarantine and machine in machines],
+        waiting=[machine for machine, order in stored.items() if _has_waited(order, now)],
+    )
+
+
+def _has_waited(order: Orders, now: float) -> bool:
+    if order.request is None or order.clearance is None or order.drain is not None:
+        return False
+    return bool(order.clearance.work) and now >= order.request.since + _WORK_S
 
 
 class Reboots(LeaderActor):
@@ -70,10 +90,16 @@ class Reboots(LeaderActor):
         """Take one step of the round."""
         if not self.is_busy:
             return Round()
-        cluster = cluster_of(self.items, self._policy(), self._ports.clock.wall())
+        cluster = self._cluster()
+        substitute = await self._first_without_work(round_of(self.items(ROUND).get(ROUND)), cluster)
+        if substitute is not None:
+            cluster = self._cluster()
         item = self.items(ROUND).get(ROUND)
         current = round_of(item)
-        following, turns = rounds.advance(current, cluster)
+        if substitute and substitute in rounds.substitutes(current, cluster):
+            following, turns = rounds.give_way(current, substitute, cluster)
+        else:
+            following, turns = rounds.advance(current, cluster)
         is_held_back = following.number != current.number and lacking(REBOOTS_MACHINES, cluster.machines.values())
         if current.left or not following.left:
             self._due_since = None
@@ -82,7 +108,7 @@ class Reboots(LeaderActor):
         if is_held_back or (following == current and not turns):
             return Round(again_s=LOOK_S)
         for machine, turn in turns.items():
-            if turn.installs and not turn.is_canceled:
+            if turn.installs and not turn.is_canceled and not turn.reason:  # It is new.
                 turns[machine] = await self._with_outage(machine, turn)
         if following.number != current.number and not following.has_canary:
             standings = await ask_standings(self)
@@ -100,6 +126,21 @@ class Reboots(LeaderActor):
             guards.append(commands.modified_at(key, stored.mod if stored is not None else 0))
             changes.append(commands.put(key, replace(orders(stored), **changed).dump()))
         return Round([(guards, changes)])
+
+    def _cluster(self) -> Cluster:
+        return cluster_of(self.items, self._policy(), self._ports.clock.wall())
+
+    async def _first_without_work(self, current: RebootRound, cluster: Cluster) -> str | None:
+        """Return a substitute that would not have to wait itself. It is None if there was nobody to ask about."""
+        substitutes = rounds.substitutes(current, cluster)
+        scheduler = self.system.find("scheduler")
+        if not substitutes or scheduler is None:
+            return None
+        with suppress(*UNAVAILABLE):
+            for machine in substitutes[:_SUBSTITUTES_MAX]:
+                if await self.ask(scheduler, InterruptedWork(machine, is_automatic=True), _SCHEDULER_S) == []:
+                    return machine
+        return ""
 
     def _awaits_machines(self, cluster: Cluster) -> bool:
         """Just after updates are enabled, a round would leave out the slower machines, and so have no second test."""

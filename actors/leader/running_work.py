@@ -13,7 +13,7 @@ from fleet.scheduling.dependencies import Phase
 from fleet.volumes import operations
 
 from .new_jobs import is_job, needs_of, running_release
-from .relations import phase_of
+from .relations import awaited_job, phase_of
 from .view import View
 
 
@@ -24,6 +24,8 @@ class InterruptedWork:
     machine: str
     #: If given, the reply has only the running jobs that a stop of these units would interrupt.
     units: tuple[str, ...] = ()
+    #: If set, the reply has all that an automatic drain would wait for.
+    is_automatic: bool = False
 
 
 def offered_by(view: View, units: Iterable[str]) -> set[str]:
@@ -82,6 +84,17 @@ class RunningWork:
             if is_concerned and not operation.phase.is_over and not operation.is_automatic:
                 found.add(f"the {operations.title(operation)} of {operation.volume}")
         return sorted(found)
+
+    def awaited_by(self, machine: str) -> list[str]:
+        """Describe what an automatic drain waits for before it begins."""
+        view = self._view
+        if found := self.interrupted_by(machine):
+            return found
+        for unit in sorted(view.placements.on.get(machine, ())):
+            if awaited := awaited_job(view, unit, machine):
+                kind = "job" if is_job(view, awaited) else "service"
+                found.append(f"the {kind} {awaited}, without which {unit} could not start again")
+        return found
 
     def jobs_of(self, units: Collection[str]) -> list[str]:
         """Describe the running jobs that are among these units, or may need one of them."""

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import UPDATE_POLICY, DistributionState
-from fleet.updates.distribution import Distribution
+from fleet.records._way_back import WayBack
+from fleet.updates.distribution import Distribution, Selection
 from fleet.updates.policy import Policy
 from fleet.updates.restarts import HOST_SERVICES
 
@@ -57,7 +58,7 @@ class DistributionWatch:
             self._problem = ""
             self.searched_at = -math.inf
         self._problem = await self._run(lambda: self.port.manage(is_enabled)) or self._problem
-        await self._refresh()
+        await self.refresh()
         if self.state.is_managed and self._actor.now() >= self.searched_at + self._pause_s():
             await self.search()
         self._is_looking = False
@@ -72,15 +73,28 @@ class DistributionWatch:
     async def search(self) -> None:
         """Look for updates; the state names a failure."""
         self._problem = await self._run(self.port.search)
-        await self._refresh()
+        await self.refresh()
         self.searched_at = self._actor.now()
         self._searched_digest = self.state.digest
         self._failures = self._failures + 1 if self.state.problem else 0
 
+    async def select(self, allowed: Collection[str] | None) -> Selection:
+        """Choose the updates for the next installation. There are none if that fails, and the state says why."""
+        try:
+            selection: Selection = await self._actor.outcome(
+                lambda done: self.port.call(lambda: self.port.select(allowed), done)
+            )
+        except OSError as error:
+            logger.warning("%s", error)
+            self._problem = str(error)
+            await self.refresh()
+            return Selection({}, WayBack())
+        return selection
+
     async def install(self) -> str:
-        """Install the updates; returns why that has failed."""
+        """Install the selected updates; returns why that has failed."""
         failure = await self._run(self.port.install)
-        await self._refresh()
+        await self.refresh()
         self._searched_digest = self.state.digest
         return failure
 
@@ -92,7 +106,7 @@ class DistributionWatch:
             logger.warning("restarting %s, because an update has replaced its files", " and ".join(own))
             failure = await self._run(lambda: self.port.restart(own))
         await self._run(self.port.rescan)
-        await self._refresh()
+        await self.refresh()
         return failure
 
     async def _reload_ingress(self) -> str:
@@ -110,7 +124,8 @@ class DistributionWatch:
             return str(error)
         return ""
 
-    async def _refresh(self) -> None:
+    async def refresh(self) -> None:
+        """Read the state again."""
         try:
             state = await self._actor.outcome(lambda done: self.port.call(self.port.state, done))
         except OSError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Collection, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -13,7 +14,8 @@ from msgspec.structs import replace as changed
 
 from fleet.records import BY_UPDATER, UPDATES, UpdateStatus, name_in
 from fleet.records.machines import Quarantine
-from fleet.updates import fitness, probes
+from fleet.updates import fitness, probes, rounds
+from fleet.updates.policy import extra_probing_s
 from fleet.updates.probes import PROBE_S, WITNESSES_MAX, Examination, MachineProbe, Results
 from fleet.updates.rounds import ROUND, RebootRound
 from fleet.updates.states import Facts
@@ -28,8 +30,11 @@ from .own_lock import OwnLock
 
 logger = logging.getLogger("argosy.updater")
 
-#: Seconds before probes are repeated.
+#: Seconds before probes are repeated, at first and after ``trial_limit``.
 _PAUSE_S = 2.0
+_LATE_PAUSE_S = 10.0
+#: Seconds beyond ``trial_limit`` for probes that hang on a release that cannot be rolled back. All storage may pause.
+_HANG_S = 300.0
 
 
 class Judge:
@@ -42,6 +47,7 @@ class Judge:
         self._lock = lock
         self._occasion: Hashable = None
         self._examination = Examination((), 0.0, 0.0)
+        self._has_asked_witnesses = False
         self._unfinished: set[str] = set()  # the probes that gave no answer in the last attempt
 
     async def baseline(self) -> tuple[str, ...]:
@@ -65,6 +71,7 @@ class Judge:
             return facts
         if occasion != self._occasion:
             self._occasion = occasion
+            self._has_asked_witnesses = False
             self._examination = Examination(required, facts.trial_limit, facts.commit_after)
         return replace(
             facts,
@@ -73,27 +80,62 @@ class Judge:
             trial_for=facts.trial_for - self._examination.spent_s,  # The probes have a limit of their own.
         )
 
-    def quarantine(self, update: str) -> Quarantine:
-        """Return the record that blames the verdict on an update, or on the one behind an earlier quarantine."""
+    def quarantine(self, blame: Quarantine) -> Quarantine:
+        """Add the verdict to the record that names an update, or to that of an earlier quarantine."""
         earlier = self._stored.orders()[0].quarantine
-        if earlier:
-            update = earlier.update
-        return Quarantine(update, self._examination.verdict, tuple(self._examination.failures))
+        return changed(earlier or blame, reason=self._examination.verdict, probes=tuple(self._examination.failures))
+
+    async def passes(self, quarantine: Quarantine) -> bool:
+        """Return whether the probes behind a quarantine pass, and none of the others fails."""
+        results = await self._probe_here([probe.value for probe in MachineProbe if probe in quarantine.required])
+        return not any(results.values()) and results.keys() >= set(quarantine.probes)
 
     async def probe(self, facts: Facts) -> None:
-        """Run the pending probes once.  If their time is up, find out whether the update is to blame."""
+        """Run the pending probes once.  If they have failed for long, find out whether the update is to blame."""
         examination = self._examination
         if examination.is_ready_for_ingress:
             await self._admit_ingress()
             examination.add_ingress()
         began = self._actor.now()
-        await self._actor.sleep(_PAUSE_S)
+        await self._actor.sleep(_LATE_PAUSE_S if examination.is_overdue else _PAUSE_S)
         results = await self._probe_here(examination.due)
         examination.note(results, self._actor.now() - began)
+        is_release = facts.trial or facts.returning
         if examination.is_overdue:
-            await self._conclude(examination, facts)
-        elif not examination.pending and self._recovered_probes():
+            is_final = self._is_final(facts)
+            if is_final or not self._has_asked_witnesses:
+                await self._ask_witnesses(examination, is_release)
+            if is_final:
+                examination.conclude()
+        if not is_release and not examination.verdict:
+            await self._actor.events_taken()
+            await self._store_failing(facts)
+        if not examination.pending and self._recovered_probes():
             await self._lock.change_orders({"quarantine": msgspec.UNSET})
+
+    def _is_final(self, facts: Facts) -> bool:
+        """A release on trial is rolled back at once. Where there is no way back, an early verdict gains nothing."""
+        if facts.trial:
+            return True
+        if facts.returning:
+            is_hang = self._unfinished.issuperset(self._examination.failures)
+            return not is_hang or self._examination.spent_s > facts.trial_limit + _HANG_S
+        turn = self._stored.orders()[0].turn
+        return turn is None or (bool(turn.failing) and facts.now >= turn.deadline)
+
+    async def _store_failing(self, facts: Facts) -> None:
+        """Let units avoid the machine from ``trial_limit`` on, and set the deadline of the probes."""
+        examination = self._examination
+        turn = self._stored.orders()[0].turn
+        if turn is None or (examination.pending and not examination.is_overdue):
+            return
+        failing = tuple(examination.failures)
+        if failing == turn.failing:
+            return
+        limit_s = rounds.RETURN_S + extra_probing_s(facts.trial_limit, facts.commit_after)
+        deadline = min(turn.deadline or math.inf, round(facts.now - examination.spent_s + limit_s, 3))
+        deadline = deadline if failing else max(turn.deadline, round(facts.now + rounds.VERDICT_S, 3))
+        await self._lock.change_orders({"turn": changed(turn, failing=failing, deadline=deadline)})
 
     def _recovered_probes(self) -> tuple[str, ...]:
         """Return the probes behind a quarantine if all have passed.  They count as pending until its end is stored.
@@ -105,22 +147,16 @@ class Judge:
             return quarantine.probes
         return ()
 
-    async def _conclude(self, examination: Examination, facts: Facts) -> None:
-        is_release = facts.trial or facts.returning
+    async def _ask_witnesses(self, examination: Examination, is_release: bool) -> None:
         witnesses = self._without_release() if is_release else await self._later_in_round()
         failed = list(examination.failures)
-        answers = await self._probe_on(witnesses[:WITNESSES_MAX], failed)
-        excuses = probes.excused(failed, answers)
-        hangs_elsewhere = all(results.get(probe) != "" for results in answers for probe in failed)
-        # The launcher would not wait for a release on trial, and a rollback is safe.
-        if not facts.trial and excuses != failed and examination.postpone(self._unfinished, hangs_elsewhere):
-            logger.warning("these probes get more time, since the whole storage may hang: %s", ", ".join(failed))
-            return
+        excuses = probes.excused(failed, await self._probe_on(witnesses[:WITNESSES_MAX], failed))
         if excuses:
             logger.warning("these probes also fail on machines without the update: %s", ", ".join(excuses))
             if not is_release:
                 await self._store_excuses(excuses)
-        examination.conclude(excuses)
+        examination.excuse(excuses)
+        self._has_asked_witnesses = True
 
     async def _admit_ingress(self) -> None:
         drain = self._stored.orders()[0].drain

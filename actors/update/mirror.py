@@ -5,6 +5,7 @@ from __future__ import annotations
 import fnmatch
 import json
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 
 from brain.store import Item
 from fleet.records import (
@@ -33,7 +34,9 @@ from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS
 from fleet.storage.judgement import reboot_blocker
 from fleet.storage.status import STATUS, StorageStatus
+from fleet.unitfile import parser
 from fleet.updates import policy as update_policy
+from fleet.updates.fitness import UNITS_MAX
 from fleet.updates.policy import Policy
 from fleet.updates.states import State
 
@@ -116,14 +119,22 @@ class UpdateMirror:
         return files
 
     def condition(self) -> tuple[tuple[str, ...], bool, dict[str, bool]]:
-        """This machine's problems, whether its engine answers, and whether each of its started units is healthy."""
+        """This machine's problems, whether its engine answers, and whether each started unit works.
+
+        Jobs are left out. So is a unit that has ended well, since it may be one that a timer starts.
+        """
         units = {}
         for key, item in self.items(self._placements).items():
             place = PlaceRecord.load(item.value)
             unit = names_in(PLACES, key)[1]
-            state = self.items(self._states).get(self._states + unit.encode())
-            if place.launched and not place.is_done:
-                units[unit] = state is not None and StateRecord.load(state.value).is_well(place.run_id)
+            if not place.launched or place.is_done or _is_job(unit, place.content):
+                continue
+            reported = self.items(self._states).get(self._states + unit.encode())
+            state = StateRecord.load(reported.value) if reported is not None else None
+            if state is None or not state.is_well(place.run_id):
+                units[unit] = False
+            elif not state.is_over:
+                units[unit] = True
         if (stored := self.items(self._record).get(self._record)) is None:
             return (), False, units
         record = MachineRecord.load(stored.value)
@@ -154,6 +165,14 @@ class UpdateMirror:
             if is_named and StateRecord.load(item.value).active not in ("inactive", "failed"):
                 return f"{unit} runs here"
         return ""
+
+
+@lru_cache(maxsize=UNITS_MAX)
+def _is_job(unit: str, content: str) -> bool:
+    try:
+        return "oneshot" in content and parser.load_shared(unit, content).is_expected_to_end(has_timer=False)
+    except ValueError:  # A host with another version of Argosy has accepted the file.
+        return False
 
 
 def updates_of(channel: str, items: Mapping[bytes, Item]) -> dict[str, UpdateStatus]:

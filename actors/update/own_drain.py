@@ -68,7 +68,7 @@ class OwnDrain:
             draining=drain is not None,
             drained_by_operator=drain is not None and drain.by != BY_UPDATER,
             left=left,
-            blocker=facts.blocker or ("it is taking its services back" if clearance.recalled else ""),
+            blocker=facts.blocker or ("it is taking its services back" if clearance.is_taking_back else ""),
             work=clearance.work,
             awaited_service=clearance.awaited,
             awaited_image=images.summary,

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from msgspec.structs import replace
 
 from fleet.records import Turn
+from fleet.records._way_back import WayBack
 from fleet.records.machines import Quarantine
-from fleet.updates import restarts, versions
+from fleet.updates import quarantines, restarts, versions
+from fleet.updates.distribution import Selection, is_disruptive
 from fleet.updates.fitness import fitness, regression
 from fleet.updates.policy import extra_probing_s
-from fleet.updates.rounds import INSTALL_S, RETURN_S
+from fleet.updates.rounds import INSTALL_S, RETURN_S, TESTED_MAX
 from fleet.updates.states import Facts
 from fleet.updates.turns import TurnFacts
 
@@ -43,7 +46,10 @@ class OwnTurn:
         self._stored = stored
         self._boot_id = boot_id
         self._change_orders = change_orders
-        self._began = self._fit_since = actor.now()
+        self._fit_since = actor.now()
+        self._selection = Selection({}, WayBack())
+        self._selected_at = -math.inf
+        self._selected_from: tuple[str, ...] | None = None
 
     @property
     def record(self) -> Turn:
@@ -63,13 +69,19 @@ class OwnTurn:
         """The current facts."""
         turn = self.record
         now = self._actor.now()
-        worse = regression(turn.before, *self._stored.condition()) if turn.before is not None else ""
+        problems, has_engine, units = self._stored.condition()
+        judged = {} if turn.is_forced else {unit: works for unit, works in units.items() if unit not in turn.excused}
+        worse = regression(turn.before, problems, has_engine, judged) if turn.before is not None else ""
         if worse or (facts.draining and not facts.drained_by_operator):
             self._fit_since = now
-        has_searched = self.watch.searched_at >= (now - FRESH_S if facts.token else self._began)
+        is_fresh = self._selected_at > (now - FRESH_S if facts.token else -math.inf)
+        has_searched = is_fresh and self._selected_from == turn.allowed
         has_rebooted = turn.boot_id not in ("", self._boot_id)
         needs_reboot = restarts.needs_reboot(self.watch.state, turn, self._stored.policy())
-        system = replace(self.watch.state, needs_reboot=needs_reboot)
+        selected = self._selection.versions
+        system = replace(
+            self.watch.state, needs_reboot=needs_reboot, updates=len(selected), is_disruptive=is_disruptive(selected)
+        )
         return TurnFacts(turn, system, has_searched, has_rebooted, worse, now - self._fit_since)
 
     async def change(self, **fields: object) -> None:
@@ -80,18 +92,26 @@ class OwnTurn:
         """Record what works, to compare with it afterwards."""
         await self.change(before=replace(fitness(*self._stored.condition()), probes=probes))
 
+    async def search(self, _: Facts) -> None:
+        """Look for updates, and select those that the leader allows."""
+        await self.watch.search()
+        allowed = self.record.allowed
+        self._selection = await self.watch.select(allowed)
+        self._selected_from = allowed
+        self._selected_at = self._actor.now()
+
     async def install(self, facts: Facts) -> None:
-        """Install the updates."""
-        packages = self.record.packages or self.watch.state.packages  # An interrupted attempt has installed some.
-        deadline = _deadline(facts, INSTALL_S)
-        await self.change(deadline=deadline, packages=packages, has_stopped_units=facts.has_stopped_units)
+        """Install the selected updates."""
+        turn = self.record  # An interrupted attempt may have installed some.
+        await self.change(
+            deadline=_deadline(facts, INSTALL_S),
+            packages=tuple(dict.fromkeys(turn.packages + versions.listed(self._selection.versions)))[-TESTED_MAX:],
+            way_back=self._selection.way_back.after(turn.way_back),
+            has_stopped_units=facts.has_stopped_units,
+        )
         failure = await self.watch.install()
         self._fit_since = self._actor.now()
         await self.change(is_installed=True, failure=failure)
-
-    async def refer(self, _: Facts) -> None:
-        """End the turn, so that the canary gets the new versions first."""
-        await self.change(untested=versions.untested(self.watch.state, self.record))
 
     async def restart(self, facts: Facts) -> None:
         """Reload the ingress and restart Argosy, as needed.  The next host process continues the turn."""
@@ -109,11 +129,23 @@ class OwnTurn:
         deadline = round(facts.now + limit_s, 3)
         return replace(self.record, boot_id=self._boot_id, deadline=deadline, has_stopped_units=facts.has_stopped_units)
 
+    def blame(self) -> Quarantine:
+        """Return a quarantine that names what this turn has done, and what would have to pass for it to end."""
+        turn = self.record
+        return Quarantine(
+            update=quarantines.update_of(turn),
+            reason="",
+            way_back=turn.way_back,
+            fingerprint=self.watch.state.fingerprint,
+            required=self.required_probes,
+        )
+
     async def fail(self, quarantine: Quarantine) -> None:
         """End the probes, halt the round and keep units away, all in one write."""
         turn = self.record
         assert turn.before is not None
-        failed = replace(turn, failure=turn.failure or quarantine.reason, before=replace(turn.before, probes=()))
+        before = replace(turn.before, probes=())
+        failed = replace(turn, failure=turn.failure or quarantine.reason, before=before, failing=())
         await self._change_orders({"turn": failed, "quarantine": quarantine})
 
 

@@ -18,11 +18,12 @@ from msgspec.structs import replace as changed
 
 from brain import commands
 from fleet.records import ORDERS, UPDATES, Orders, UpdateResult, UpdateStatus, key_of
+from fleet.records.machines import Quarantine
 from fleet.storage.daemons import ROLE_KEY
-from fleet.updates import probes, quarantines, states, turns, waves
+from fleet.updates import probes, states, turns, waves
 from fleet.updates.policy import extra_probing_s
 from fleet.updates.release import Statement
-from fleet.updates.rounds import INSTALL_S, RETURN_S
+from fleet.updates.rounds import INSTALL_S, RETURN_S, VERDICT_S
 from fleet.updates.states import Decision, Facts, State, Step
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref, handles
@@ -38,6 +39,7 @@ from ..ports import Ports
 from ..replica.messages import ReplicaError
 from ..storage.ceph_version import installed_ceph, probes_after_commit, probes_of_trial
 from ..store_client import StoreClient
+from ._recovery import Recovery
 from .chunks import in_slots
 from .distribution import DistributionWatch
 from .download import Download
@@ -133,11 +135,13 @@ class Updater(StoreClient):
 
     def _on_orders(self, *_: object) -> None:
         item = self._orders.items.get(self._orders.prefix)
-        turn = Orders.load(item.value).turn if item is not None else None
-        has_turn = turn is not None and not turn.is_over
+        orders = Orders.load(item.value) if item is not None else Orders()
+        has_turn = orders.turn is not None and not orders.turn.is_over
         self._polls_until = float("inf") if has_turn else min(self._polls_until, self.now() + LINGER_S)
-        if has_turn and not self._is_running:
+        if (has_turn or orders.quarantine) and not self._is_running:
             self._begin()
+        if orders.quarantine:
+            self._recovery.start()
 
     @property
     def _is_polling(self) -> bool:
@@ -153,6 +157,9 @@ class Updater(StoreClient):
         self._lock = OwnLock(self, self.identity, self._stored)
         self._drain = OwnDrain(self, self._stored, self._lock)
         self._judge = Judge(self, self._router, self._stored, self._lock)
+        if self._watch is not None:
+            wall = self._ports.clock.wall
+            self._recovery = Recovery(self, self._stored, self._lock, self._judge, self._watch, wall)
         self._started = self.now()
         self.start_task(self._run())
 
@@ -437,7 +444,7 @@ class Updater(StoreClient):
 
     async def _quarantine(self, facts: Facts) -> None:
         assert self._boot.last is not None
-        quarantine = self._judge.quarantine(f"the system release {self._boot.last.version}")
+        quarantine = self._judge.quarantine(Quarantine(f"the system release {self._boot.last.version}", ""))
         await self._lock.change_orders({"quarantine": quarantine})
         await self._change_record(lambda record: record.fail_after_trial(facts.verdict))
 
@@ -453,12 +460,11 @@ class Updater(StoreClient):
     def _steps_of(self, turn: OwnTurn) -> _Steps:
         return {
             Step.REPORT: lambda _: turn.change(reason=self.decision.reason),
-            Step.SEARCH: lambda _: turn.watch.search(),
+            Step.SEARCH: turn.search,
             Step.BEGIN: partial(self._begin_turn, turn),
-            Step.QUARANTINE: lambda _: turn.fail(self._judge.quarantine(quarantines.update_of(turn.record))),
+            Step.QUARANTINE: lambda _: turn.fail(self._judge.quarantine(turn.blame())),
             Step.GIVE_UP: partial(self._call_off, turn),
             Step.INSTALL: partial(self._install, turn),
-            Step.REFER: turn.refer,
             Step.RESTART: turn.restart,
             Step.REBOOT: partial(self._reboot_machine, turn),
             Step.UNDRAIN: self._drain.end,
@@ -486,7 +492,9 @@ class Updater(StoreClient):
     async def _reboot_machine(self, turn: OwnTurn, facts: Facts) -> None:
         limit = RETURN_S + extra_probing_s(facts.trial_limit, facts.commit_after)
         away = turn.rebooting(facts, limit)
-        if await self._lock.announce_reboot(facts, limit, {"rebooting": self.identity.version, "turn": away}):
+        if await self._lock.announce_reboot(
+            facts, limit + VERDICT_S, {"rebooting": self.identity.version, "turn": away}
+        ):
             await self.outcome(lambda done: turn.watch.port.reboot())  # never returns
 
     async def _finish(self, turn: OwnTurn, facts: Facts) -> None:

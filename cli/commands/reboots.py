@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 
 import click
@@ -54,10 +55,17 @@ def _updater(system: DistributionState) -> str:
 @click.option(
     "--cancel", is_flag=True, help="Cancel the current round of reboots or security updates, even if it has halted."
 )
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Reboot even if the services do not work elsewhere. A machine that a round has skipped installs its updates.",
+)
 @no_block_option
 @answers
 @pass_session
-def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, cancel: bool, no_block: bool) -> Answer:
+def machine_reboot(
+    session: ClientSession, names: tuple[str, ...], all_: bool, cancel: bool, no_block: bool, force: bool = False
+) -> Answer:
     """Drain and reboot machines, one at a time.
 
     Each machine holds the reboot lock until it and its units are healthy again. If a machine does not come back, no
@@ -73,7 +81,7 @@ def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, c
         )
     for text in session.fetch(machine_verbs.OUTAGES.query(machines=list(names), all=all_)):
         warn(text)
-    begun = session.fetch(machine_verbs.REBOOT.query(machines=list(names), all=all_))
+    begun = session.fetch(machine_verbs.REBOOT.query(machines=list(names), all=all_, force=force))
     if no_block:
         return Answer(msgspec.to_builtins(begun), _describe(begun), hint="'argosy machine updates' shows the progress")
     end = _RoundFollower(session, begun).follow().round
@@ -126,14 +134,17 @@ def _describe(status: RoundStatus) -> str:
     metavar="TIME",
     help="How long the first updated machine must run before the next is updated; initially 10min.",
 )
+@click.option("--now", is_flag=True, help="Begin a round now, and let it ignore the windows. The soak still applies.")
 @answers
 @pass_session
-def machine_updates(session: ClientSession, choice: str | None, soak: str | None) -> Answer:
+def machine_updates(session: ClientSession, choice: str | None, soak: str | None, now: bool = False) -> Answer:
     """Show, enable or disable the distribution's security updates.
 
     Machines install them with unattended-upgrades, one at a time, and reload, restart or reboot what still runs
     the old files. Packages are not rolled back. The maintenance windows and blockers of `release policy` apply.
     """
+    if now and choice == "disable":
+        die("--now cannot be used with disable", USAGE)
     changes: dict[str, object] = {"security_updates": choice == "enable"} if choice else {}
     try:
         changes |= {"soak": syntax.duration(soak)} if soak else {}
@@ -142,11 +153,25 @@ def machine_updates(session: ClientSession, choice: str | None, soak: str | None
     warnings = session.fetch(machine_verbs.OUTAGES.query(all=True, is_automatic=True)) if choice == "enable" else []
     if changes and not session.fetch(release_verbs.POLICY.query(policy=changes)).windows and choice == "enable":
         warnings.append("machines may reboot at any time; 'argosy release policy --window' limits that")
+    if now:
+        session.fetch(machine_verbs.REBOOT.query(for_updates=True))
     updates = session.fetch(machine_verbs.UPDATES.query())
     warnings.extend(map(show.cell, list(_unpatched(updates))[: show.PROBLEMS_SHOWN]))
     lines = [*_likeness(updates), f"security updates are {'enabled' if updates.enabled else 'disabled'}"]
     lines += [_describe(updates.round)] if updates.round.number else []
+    lines += [_next_round(updates)] if updates.enabled and not updates.round.left else []
     return Answer(msgspec.to_builtins(updates), Table.of(updates.machines, _COLUMNS), *lines, warnings=warnings)
+
+
+def _next_round(updates: Updates) -> str:
+    if updates.quarantined:
+        return show.cell(f"no round begins while {some(updates.quarantined)} is in quarantine; see 'argosy doctor'")
+    if updates.next_round_at is None:
+        return "the next round begins when a machine finds an update; with --now, they all look at once"
+    if updates.next_round_at <= time.time() + POLL_S:
+        return "the next round begins now"
+    begins = time.strftime("%H:%M %Z", time.localtime(updates.next_round_at))
+    return f"the next round begins at {begins}; 'argosy machine updates --now' begins it now"
 
 
 def _unpatched(updates: Updates) -> Iterator[str]:

@@ -36,6 +36,27 @@ def update_name(round_number: int = 0, version: str = "") -> str:
     return f"round {round_number}" if round_number else f"version {version}"
 
 
+class Doubt(Record, frozen=True, omit_defaults=True):
+    """A service has been taken back, and it is not known yet whether the update is to blame."""
+
+    file_hash: str
+    #: Where and how it has failed. It is empty if the service has only been taken back with others.
+    reason: str = ""
+    #: The updated machines among those on which it has failed.
+    suspects: tuple[str, ...] = ()
+    #: Its old instance was never stopped.
+    still_runs: bool = False
+    #: The unchanged machine to which the next drain sends it.
+    witness: str = ""
+    #: It works where it is, and not on an unchanged machine.
+    is_stuck: bool = False
+
+    @property
+    def is_returning(self) -> bool:
+        """Whether it has yet to be judged on its old machine."""
+        return not self.witness and not self.is_stuck
+
+
 class Clearance(Record, frozen=True, omit_defaults=True):
     """The leader's answer to a :class:`DrainRequest`. It outlasts the request while services are tested or return."""
 
@@ -53,3 +74,14 @@ class Clearance(Record, frozen=True, omit_defaults=True):
     #: The services that return because one of them has failed, and when they are free to run anywhere again.
     recalled: tuple[str, ...] = ()
     recalled_until: float = 0.0
+    doubts: dict[str, Doubt] = {}
+
+    @property
+    def is_taking_back(self) -> bool:
+        """Whether services are returning, so that no drain may begin."""
+        return bool(self.recalled) or any(doubt.is_returning for doubt in self.doubts.values())
+
+    @property
+    def witnesses(self) -> dict[str, str]:
+        """The machine on which each service in doubt is tried next."""
+        return {unit: doubt.witness for unit, doubt in self.doubts.items() if doubt.witness}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import UNSET, UnsetType
 
+from ._way_back import WayBack
 from .base import Record
 from .clearances import Clearance, DrainRequest
 
@@ -27,6 +28,14 @@ class DistributionState(Record, frozen=True):
     digest: str = ""  # of the names and versions of all installed packages
     is_image: bool = False  # it boots Argosy's system image, which only a release updates
     packages_date: int = 0  # of the newest package in that image, in seconds since 1970; 0 if it is not known
+    missing_since: int = 0  # when it first saw the oldest update that it lacks, in seconds since 1970; 0 without one
+    oldest_missing: str = ""  # the package of that update
+    changed_at: float = 0.0  # when a package was last installed, reinstalled, removed or put on hold
+
+    @property
+    def fingerprint(self) -> str:
+        """A text that changes whenever anything is done to the packages."""
+        return f"{self.digest} {self.changed_at}"
 
 
 class Devices(Record, frozen=True, omit_defaults=True):
@@ -156,10 +165,21 @@ class Turn(Record, frozen=True, omit_defaults=True):
     packages: tuple[str, ...] = ()  # what it installs, as alerts name it
     suspects: tuple[str, ...] = ()  # the ids of the updated machines that its failure is blamed on
     allowed: tuple[str, ...] | None = None  # the packages that the leader lets it install; None for a canary
-    untested: tuple[str, ...] = ()  # the other packages that it has found, and left to the canary
+    untested: tuple[str, ...] = ()  # the other packages that it has found; only 0.8.0 ends its turn for them
     outage: str | None = None  # what a reboot would stop, as the leader has found; None if that is not known
     is_restarted: bool = False  # it has reloaded the ingress or restarted Argosy
     has_stopped_units: bool = False  # its drain has stopped units that no other machine has taken
+    ignores_windows: bool = False  # the leader sets this field and the next three
+    is_forced: bool = False  # its services are not judged
+    excused: tuple[str, ...] = ()  # the services that fail without the update too
+    skipped: str = ""  # how a service has failed that still runs here; the turn is canceled for it
+    failing: tuple[str, ...] = ()  # the probes that still fail after ``trial_limit``
+    way_back: WayBack | None = None
+
+    @property
+    def has_succeeded(self) -> bool:
+        """Whether the machine is through with its turn."""
+        return self.is_over and not self.failure and not self.is_canceled
 
     @property
     def has_changed_machine(self) -> bool:
@@ -178,6 +198,10 @@ class Quarantine(Record, frozen=True):
     update: str  # with its packages or its version
     reason: str
     probes: tuple[str, ...] = ()  # those that have failed
+    way_back: WayBack | None = None
+    #: It ends by itself if these probes pass for a whole soak, and the packages still have this fingerprint.
+    required: tuple[str, ...] = ()
+    fingerprint: str = ""
 
 
 class Orders(Record, frozen=True):
@@ -202,10 +226,17 @@ class Orders(Record, frozen=True):
 
     @property
     def is_on_probation(self) -> bool:
-        """Whether the drain has ended before the probes, so that the machine is avoided as if in quarantine."""
+        """Whether probes keep failing, or the drain has ended before them. It is avoided as if in quarantine."""
         if self.drain is not None or self.turn is None or self.turn.is_over:
             return False
-        return self.turn.has_stopped_units and bool(self.turn.deadline)
+        return bool(self.turn.failing) or (self.turn.has_stopped_units and bool(self.turn.deadline))
+
+    @property
+    def failed_probes(self) -> tuple[str, ...] | None:
+        """The probes behind a quarantine, or those that keep failing in a turn. None means that there is neither."""
+        if self.quarantine:
+            return self.quarantine.probes
+        return self.turn.failing if self.turn is not None and self.turn.failing and not self.turn.is_over else None
 
     @property
     def is_updating(self) -> bool:

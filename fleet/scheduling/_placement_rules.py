@@ -86,13 +86,13 @@ def ingress_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> st
 
 
 def _recall_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """Refuse all other machines for a unit that its former machine takes back, provided that it still can."""
+    """Refuse all other machines for a unit that has failed in a drain, if the one that is to try it next can."""
     former = state.machines.get(state.recalled.get(spec.name.full, ""))
-    if former is None or former.id == machine.id:
+    if former is None or former.id == machine.id or machine.draining:
         return ""
     if condition_refusal(spec, former, state) or room_refusal(spec, former, state):
         return ""
-    return f"it returns to {former.name}, whose drain has failed"
+    return f"it has failed in a drain, and goes to {former.name}"
 
 
 def _return_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:

@@ -24,7 +24,7 @@ class Departures:
         state = self._state
         former = self.orders.pop(machine, None)
         if former is not None and former.clearance:
-            for unit in former.clearance.recalled:
+            for unit in (*former.clearance.recalled, *former.clearance.witnesses):
                 state.recalled.pop(unit, None)
         evacuees = self._evacuees.pop(machine, set())
         state.evacuees -= evacuees
@@ -36,6 +36,7 @@ class Departures:
             evacuees.update(orders.clearance.services)
         if orders.request and orders.drain is not None and orders.drain.by == BY_UPDATER:
             evacuees.update(units)
+            state.recalled.update(orders.clearance.witnesses if orders.clearance else {})
             self._evacuees[machine] = evacuees
             state.evacuees |= evacuees
             state.set_update(orders.request.update)

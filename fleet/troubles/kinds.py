@@ -200,7 +200,8 @@ KINDS = {
     Kind.UPDATES_OVERDUE: Row(
         Check.VERSIONS,
         ("overdue update of", "overdue updates"),
-        "A security update is skipped, or needs a reboot that no round will do. A round or a system release has not "
+        "A security update is skipped, or needs a reboot that no round will do. A machine lacks an update after the "
+        "first window that follows its soak, or is skipped for a service that cannot move. A system release has not "
         "advanced for a whole window, or for six hours in which it was allowed to. An image cannot be pulled for a "
         "system release's drain. A system image's packages are 60 days old. An automatic reboot has waited for work "
         "until its window ended, or for six hours.",

@@ -1,32 +1,20 @@
-"""Describes machines that stay without their updates, and says how long they may wait."""
+"""Describes machines that stay without their updates, and the way back from a bad one."""
 
 from __future__ import annotations
 
-import math
 import shlex
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from ..records import ReleaseRollout
-from ..updates.policy import DAY_S, Policy, window
+from ..records._way_back import WayBack
 from .report import some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
-#: Seconds without progress after which updates are overdue: while they are allowed, and whatever the windows are.
-_STALLED_S = 6 * 3600.0
-_STALLED_S_MAX = 35 * DAY_S
 #: The age in days at which a system image is reported.
 IMAGE_DAYS_MAX = 60
 #: How machines that boot the system image get their updates.
 IMAGE_REMEDY = "Let a weekly CI job run examples/os/update-image.py, which builds and rolls out a release. To get it"
 _DETAILS = argosy("machine", "updates")
-
-
-def overdue_at(since: float, policy: Policy) -> float:
-    """Return when updates that last advanced at ``since`` have missed a whole window, or six hours of one."""
-    if not policy.windows:
-        return since + _STALLED_S
-    end = min(period.opens(since) + min(period.length, _STALLED_S) for period in map(window, policy.windows))
-    return since + _STALLED_S if end == math.inf else min(end, since + _STALLED_S_MAX)
 
 
 def failing(cluster: str, problems: Mapping[str, str]) -> Trouble:
@@ -72,17 +60,49 @@ def not_restarted(machine: str, programs: Collection[str], obstacle: str) -> Tro
     )
 
 
-def stalled_round(cluster: str, reason: str) -> Trouble:
-    """A round has not advanced in time."""
+def late(cluster: str, missing: Iterable[str], progress: str) -> Trouble:
+    """Machines lack an update after the first window that follows its soak. ``progress`` is that of the round."""
     return _trouble(
         Kind.UPDATES_OVERDUE,
         "round",
         name=cluster,
         summary="security updates are overdue",
-        reason=reason,
-        remedy="Remove what the round is waiting for. To see the windows and the blockers",
+        reason="; ".join(filter(None, (some(missing), progress))),
+        remedy="Remove what the round is waiting for, or run 'argosy machine updates --now'. "
+        "To see the windows and the blockers",
         fix=argosy("release", "policy"),
     )
+
+
+def skipped_machine(machine: str, failure: str) -> Trouble:
+    """A round has left a machine out, because one of its services might not start again."""
+    return _trouble(
+        Kind.UPDATES_OVERDUE,
+        "stuck",
+        machine,
+        name=machine,
+        subject=Subject.MACHINE,
+        summary=f"the security updates of {machine} are skipped",
+        reason=f"a service still runs there, but cannot move, even without the update: {failure}",
+        remedy="Repair the service. To update and reboot the machine anyway, which may leave the service down",
+        fix=argosy("machine", "reboot", "--force", machine),
+    )
+
+
+def way_back(machine: str, previous: WayBack | None) -> str:
+    """Return sentences that say how to undo a machine's update."""
+    if previous is None:
+        return ""
+    text = ""
+    if previous.available:
+        install = ("apt-get", "install", "--allow-downgrades", *map("=".join, previous.available.items()))
+        hold = ("apt-mark", "hold", *previous.available)
+        text += f"To go back, run this on {machine}, and its second half on all others: "
+        text += f"{shlex.join(install)} && {shlex.join(hold)} . "
+    if previous.lost:
+        lost = some(map("=".join, previous.lost.items()))
+        text += f"apt no longer has {lost}; look in /var/cache/apt/archives, or in your distribution's archive. "
+    return text
 
 
 def halted_rollout(cluster: str, channel: str, rollout: ReleaseRollout, reason: str) -> Trouble:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol, TypeVar
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import NamedTuple, Protocol, TypeVar
 
 from ..records import DistributionState
+from ..records._way_back import WayBack
 
 T = TypeVar("T")
 #: Packages whose upgrade restarts or replaces what runs containers and serves volumes.
@@ -16,6 +17,14 @@ _DISRUPTIVE = re.compile(r"docker\.io|docker-ce|moby-engine|(moby-)?containerd(\
 def is_disruptive(packages: Iterable[str]) -> bool:
     """Whether a machine must be drained before these packages are upgraded, and rebooted afterwards."""
     return any(_DISRUPTIVE.fullmatch(name) for name in packages)
+
+
+class Selection(NamedTuple):
+    """What the next installation will change."""
+
+    #: The new version of each package.
+    versions: dict[str, str]
+    way_back: WayBack
 
 
 class Distribution(Protocol):
@@ -34,10 +43,13 @@ class Distribution(Protocol):
         """Take the installation of updates over from the distribution's timer, or give it back."""
 
     def search(self) -> None:
-        """Find and download the pending updates."""
+        """Find and download the pending updates.  A source that fails does not hide those of the others."""
+
+    def select(self, allowed: Collection[str] | None) -> Selection:
+        """Limit the next installation to these versions, each as ``NAME VERSION``.  None selects all pending ones."""
 
     def install(self) -> None:
-        """Install them.  This continues if the host process ends."""
+        """Install the selected updates.  This continues if the host process ends."""
 
     def rescan(self) -> None:
         """Let the next :meth:`state` look again for programs that run replaced files."""

@@ -32,10 +32,6 @@ class MachineProbe(StrEnum):
 
 #: A daemon that crashes soon after each start would pass a single probe.
 _OF_DAEMONS = (MachineProbe.INGRESS, MachineProbe.STORAGE)
-#: These hang on all machines while the storage pauses.
-_OF_VOLUMES = (MachineProbe.BLOCK_VOLUME, MachineProbe.SHARED_VOLUME)
-#: How often such a hang postpones the verdict, each time by ``PROBE_S``.
-_POSTPONEMENTS_MAX = 5
 
 
 def longest_s(limit_s: float, steady_s: float) -> float:
@@ -75,8 +71,6 @@ class Examination:
         self._steady_s = steady_s
         self._placed_by_s = 0.0
         self._passing_since: dict[str, float] = {}
-        self._postponements = 0
-        self._is_last_chance = False
 
     @property
     def pending(self) -> list[str]:
@@ -110,23 +104,13 @@ class Examination:
         self.due = [probe for probe in self.due if not self._is_settled(probe)]
         self.passed.update(self._passing_since.keys() - self.due)
 
-    def postpone(self, unfinished: Collection[str], hangs_elsewhere: bool) -> bool:
-        """Grant more time if a hang of the whole storage may explain the failures, and return whether it does.
-
-        Witnesses that answer may have seen the end of the hang, so the probes then get a last chance.
-        """
-        is_hang = all(probe in _OF_VOLUMES and probe in unfinished for probe in self.failures)
-        if not is_hang or self._is_last_chance or self._postponements == _POSTPONEMENTS_MAX:
-            return False
-        self._postponements += 1
-        self._is_last_chance = not hangs_elsewhere
-        self._limit_s = self.spent_s + PROBE_S
-        return True
-
-    def conclude(self, excuses: Collection[str]) -> None:
-        """Drop the excused probes, and fail the update if another one has failed."""
+    def excuse(self, excuses: Collection[str]) -> None:
+        """Drop probes that fail without the update too."""
         self.due = [probe for probe in self.due if probe not in excuses]
         self.failures = {probe: why for probe, why in self.failures.items() if probe not in excuses}
+
+    def conclude(self) -> None:
+        """Fail the update if a probe has failed."""
         self.verdict = "; ".join(f"the {probe} probe fails: {why}" for probe, why in self.failures.items())
 
     def _is_settled(self, probe: str) -> bool:

@@ -26,19 +26,17 @@ def update_of(turn: Turn) -> str:
 def after_halt(halted: RebootRound, cluster: Cluster) -> dict[str, Quarantine]:
     """Return the quarantines for a failure that no probe has found.  A lost machine may have nothing wrong with it."""
     return {
-        machine: Quarantine(update_of(cluster.turns[machine]), halted.failure)
+        machine: Quarantine(update_of(turn), halted.failure, way_back=turn.way_back)
         for machine in _suspects(halted, cluster)
-        if machine in cluster.alive and machine in cluster.turns and machine not in cluster.quarantined
+        if (turn := cluster.turns.get(machine)) and machine in cluster.alive and machine not in cluster.quarantined
     }
 
 
 def _suspects(halted: RebootRound, cluster: Cluster) -> tuple[str, ...]:
-    if halted.canary:
-        return (halted.canary,)
     machine = halted.left[0]
-    turn = cluster.turns.get(machine)
-    if turn is None or turn.round != halted.number:
-        return ()
+    turn = halted.present_turn(cluster.turns)
+    if turn is None:
+        return (halted.canary,) if halted.canary else ()
     if turn.failure:
         changed = {other for other, its_turn in cluster.turns.items() if its_turn.has_changed_machine}
         return tuple(suspect for suspect in turn.suspects if suspect in changed)

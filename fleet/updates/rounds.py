@@ -5,7 +5,7 @@ One machine of the cluster has its turn at a time, whatever the groups and slots
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -14,17 +14,19 @@ from ..records import DistributionState, MachineRecord, Record, Turn
 from . import restarts
 from .fitness import regression
 from .policy import Policy
-from .versions import PACKAGES_MAX, platform_of
+from .versions import PACKAGES_MAX, named, platform_of
 
 ROUND = b"/_argosy/reboot-round"  # RebootRound
 #: Seconds that a machine has to return healthy from a reboot, and to install updates.
 RETURN_S = 900.0
 INSTALL_S = 3600.0
-#: Seconds from the end of a round until the next may begin by itself.
+#: Seconds beyond its deadline in which a machine whose probes fail gives its own verdict.
+VERDICT_S = 240.0
+#: Seconds from the end of a round until the next begins, unless the round was done and there are newer versions.
 REST_S = 3600.0
 CANCEL = "argosy machine reboot --cancel"
 #: The most packages that a round remembers for each platform.
-_TESTED_MAX = 3 * PACKAGES_MAX
+TESTED_MAX = 3 * PACKAGES_MAX
 
 
 class Canary(Record, frozen=True):
@@ -46,6 +48,13 @@ class RebootRound(Record, frozen=True):
     failure: str = ""  # why it has halted
     is_canceled: bool = False
     canaries: dict[str, Canary] = {}  # by distribution and architecture
+    again: tuple[str, ...] = ()  # those of ``left`` that have had a turn in it, and get another
+    #: The machines that have a turn during the soak, each with the versions for which no canary has had a use.
+    early: dict[str, tuple[str, ...]] = {}
+    earlier: dict[str, Canary] = {}  # those of the last round, if that has ended while machines waited for work
+    urgent_until: int = 0  # the last round that ignores the windows
+    is_forced: bool = False  # its machines get no second test
+    interrupted: RebootRound | None = None  # the round of updates that continues after this one of reboots
 
     @property
     def subject(self) -> str:
@@ -57,6 +66,11 @@ class RebootRound(Record, frozen=True):
         """``running``, ``halted``, ``canceled`` or ``done``."""
         return "halted" if self.failure else "running" if self.left else "canceled" if self.is_canceled else "done"
 
+    def present_turn(self, turns: Mapping[str, Turn]) -> Turn | None:
+        """Return the turn of the first machine that is left, if it has been given."""
+        turn = turns.get(self.left[0]) if self.left and self.left[0] not in self.again else None
+        return turn if turn is not None and turn.round == self.number else None
+
 
 class Cluster(NamedTuple):
     """What the leader knows, by the ids of machines."""
@@ -67,6 +81,7 @@ class Cluster(NamedTuple):
     policy: Policy
     now: float
     quarantined: Collection[str] = ()
+    waiting: Collection[str] = ()  # those whose drain has waited for work for a while
 
 
 def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[str, Turn]]:
@@ -76,74 +91,220 @@ def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[s
         if not turn.is_canceled and (turn.round != current.number or not current.left or current.failure):
             return current, {machine: replace(turn, is_canceled=True)}
     if not current.left:
-        return _begin(current, cluster), {}
+        return _begin(current, cluster)
     if current.installs and not cluster.policy.security_updates:
         return canceled(current, cluster.now), {}
-    if current.failure:
-        return current, {}
     machine = current.left[0]
+    own = current.present_turn(cluster.turns)
+    if current.failure:
+        has_recovered = own is not None and own.has_succeeded and not cluster.quarantined
+        return replace(current, failure="") if has_recovered else current, {}
     if machine not in cluster.machines:
         return replace(current, left=current.left[1:]), {}
-    if (own := cluster.turns.get(machine)) is not None and own.round == current.number:
+    if own is not None:
+        if current.number <= current.urgent_until and not own.ignores_windows and not own.is_over:
+            return current, {machine: replace(own, ignores_windows=True)}
         return _follow(current, own, cluster), {}
     if obstacle(current, cluster):
         return current, {}
-    if current.canary:
-        return _judge_canary(current, cluster), {}
-    return current, {machine: Turn(current.number, current.installs, allowed=_allowed(current, cluster))}
+    if current.canary and machine not in current.early:
+        return _judge_canaries(current, cluster), {}
+    return replace(current, again=_without(current.again, machine)), {machine: _next_turn(current, cluster)}
 
 
 def canceled(current: RebootRound, now: float) -> RebootRound:
     """The round without further turns, and without its failure."""
-    return replace(current, left=(), failure="", canary="", since=now, is_canceled=True)
+    return replace(current, left=(), failure="", canary="", since=now, is_canceled=True, urgent_until=0)
 
 
 def obstacle(current: RebootRound, cluster: Cluster) -> str:
     """Why the next machine does not get its turn yet."""
     for machine, turn in cluster.turns.items():
         is_busy = not turn.is_over and machine in cluster.alive and machine in cluster.machines
-        if is_busy and machine != current.left[0]:
+        if is_busy and (machine != current.left[0] or machine in current.again):
             return f"{cluster.machines[machine].name} has not finished: {turn.reason}"
-    if current.canary in cluster.machines and cluster.now < current.since + cluster.policy.soak:
+    if _awaits_soak(current, current.left[0], cluster):
         return f"the canary {cluster.machines[current.canary].name} must run for {cluster.policy.soak:g} s"
     return ""
 
 
-def _begin(last: RebootRound, cluster: Cluster) -> RebootRound:
+def _awaits_soak(current: RebootRound, machine: str, cluster: Cluster) -> bool:
+    is_soaking = current.canary in cluster.machines and cluster.now < current.since + cluster.policy.soak
+    return is_soaking and machine not in current.early
+
+
+# -- the beginning of a round ---------------------------------------------------------------------------
+
+
+def next_round_at(last: RebootRound, cluster: Cluster) -> float | None:
+    """Return when a round of security updates follows one that has ended, or None if none is due."""
+    if not cluster.policy.security_updates or cluster.quarantined:  # It would bring the same packages to the next one.
+        return None
+    if last.interrupted is not None or last.number < last.urgent_until:
+        return last.since if _managed(cluster) else None
+    due = _due(cluster)
+    if not due:
+        return None
+    is_done = last.installs and not last.is_canceled
+    is_prompt = not last.number or (is_done and any(_has_newer(last, machine, cluster) for machine in due))
+    return last.since + (0.0 if is_prompt else REST_S)
+
+
+def hurried(current: RebootRound) -> RebootRound:
+    """Let the pending updates ignore the windows. Those that a canary has missed need the next round too."""
+    takes_all = bool(current.left) and current.installs and not current.has_canary
+    return replace(current, urgent_until=current.number + (not takes_all))
+
+
+def of_reboots(last: RebootRound, machines: Iterable[str], cluster: Cluster, *, is_forced: bool) -> RebootRound:
+    """Return a round that a person has ordered. Forcing machines that were skipped completes their updates."""
+    left = tuple(machines)
+    turns = [cluster.turns.get(machine) for machine in left]
+    were_skipped = all(turn is not None and turn.skipped for turn in turns)
+    installs = is_forced and were_skipped and cluster.policy.security_updates
+    return RebootRound(
+        number=last.number + 1,
+        left=left,
+        installs=installs,
+        since=cluster.now,
+        urgent_until=last.number + 1 if installs else 0,
+        is_forced=is_forced,
+        interrupted=last if last.left and last.has_canary else last.interrupted,
+    )
+
+
+def _begin(last: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[str, Turn]]:
+    begins_at = next_round_at(last, cluster)
+    if begins_at is None or cluster.now < begins_at:
+        return last, {}
+    if last.interrupted is None:
+        return _new_round(last, cluster), {}
+    number = last.number + 1
+    resumed = replace(last.interrupted, number=number, again=(), urgent_until=last.urgent_until)
+    # The second test knows the updated machines by the round of their turns.
+    canaries = {canary.machine for canary in resumed.canaries.values()}.intersection(cluster.turns)
+    return resumed, {machine: replace(cluster.turns[machine], round=number) for machine in canaries - set(resumed.left)}
+
+
+def _new_round(last: RebootRound, cluster: Cluster) -> RebootRound:
     """All machines take part, since they look for updates at different times; those that know of some go first."""
-    if not cluster.policy.security_updates or (last.number and cluster.now < last.since + REST_S):
-        return last
-    if cluster.quarantined:  # A new round would bring the same packages to the next machine.
-        return last
-    is_due = {
-        machine: bool(state.updates or state.needs_reboot)
-        or restarts.is_due(state, cluster.turns.get(machine), cluster.policy)
-        for machine, state in _managed(cluster).items()
-    }
-    if not any(is_due.values()):
-        return last
-    order = sorted(is_due, key=lambda one: (not is_due[one], cluster.machines[one].role != "agent", one))
-    return RebootRound(last.number + 1, tuple(order), installs=True, since=cluster.now)
+    due = _due(cluster)
+    order = sorted(_managed(cluster), key=lambda one: (one not in due, cluster.machines[one].role != "agent", one))
+    return RebootRound(last.number + 1, tuple(order), installs=True, since=cluster.now, urgent_until=last.urgent_until)
+
+
+def _due(cluster: Cluster) -> set[str]:
+    """Return the machines that are a reason for a round. One that was skipped is not: each try may stop its service."""
+    due = set()
+    for machine, system in _managed(cluster).items():
+        last = cluster.turns.get(machine)
+        has_need = system.updates or system.needs_reboot or restarts.is_due(system, last, cluster.policy)
+        if has_need and not (last is not None and last.skipped):
+            due.add(machine)
+    return due
+
+
+def _has_newer(current: RebootRound, machine: str, cluster: Cluster) -> bool:
+    """Return whether a machine knows of a version that the round has not offered."""
+    system = cluster.machines[machine].distribution
+    canary = _canary_of(current, machine, cluster)
+    pending = named(system.packages).values() if system is not None else ()
+    return not set(pending) <= set(canary.packages if canary is not None else ())
+
+
+# -- machines that wait for work ------------------------------------------------------------------------
+
+
+def substitutes(current: RebootRound, cluster: Cluster) -> list[str]:
+    """Return the machines that could use the turn of one that waits for work, the best first."""
+    own = current.present_turn(cluster.turns)
+    if not current.installs or current.failure or own is None or own.is_canceled or own.failure or own.deadline:
+        return []
+    if current.left[0] not in cluster.waiting or current.is_forced:
+        return []
+    due = _due(cluster)
+    found = [one for one in current.left[1:] if one in due and not _awaits_soak(current, one, cluster)]
+    if not current.canary:
+        found += sorted(one for one in due.difference(current.left) if _has_newer(current, one, cluster))
+    return found
+
+
+def give_way(current: RebootRound, substitute: str, cluster: Cluster) -> tuple[RebootRound, dict[str, Turn]]:
+    """Cancel the present turn in favor of a substitute. If that has had its turn, the next round begins."""
+    machine = current.left[0]
+    turns = {machine: replace(cluster.turns[machine], is_canceled=True)}
+    if substitute in current.left:
+        left = (substitute, *_without(current.left, substitute))
+        return replace(current, left=left, again=(*current.again, machine)), turns
+    early: dict[str, tuple[str, ...]] = dict.fromkeys(current.left, ())
+    return replace(_new_round(current, cluster), early=early, earlier=current.canaries), turns
+
+
+# -- turns ----------------------------------------------------------------------------------------------
+
+
+def _next_turn(current: RebootRound, cluster: Cluster) -> Turn:
+    machine = current.left[0]
+    turn = Turn(
+        round=current.number,
+        installs=current.installs,
+        allowed=_allowed(current, cluster),
+        ignores_windows=current.number <= current.urgent_until,
+        is_forced=current.is_forced,
+    )
+    last = cluster.turns.get(machine)
+    if current.installs and last is not None and last.is_canceled and not (last.failure or last.boot_id):
+        return replace(turn, packages=last.packages, way_back=last.way_back)  # They have yet to meet a reboot.
+    return turn
+
+
+def _allowed(current: RebootRound, cluster: Cluster) -> tuple[str, ...] | None:
+    """Return what the next machine may install, or None if it is the canary."""
+    machine = current.left[0]
+    if current.is_forced:
+        return cluster.turns[machine].allowed if current.installs else None
+    canary = _canary_of(current, machine, cluster)
+    if canary is None or canary.machine == machine:
+        return None
+    earlier = current.earlier.get(platform_of(cluster.machines[machine]), Canary(""))
+    return earlier.packages + current.early.get(machine, canary.packages)
 
 
 def _follow(current: RebootRound, turn: Turn, cluster: Cluster) -> RebootRound:
     machine = current.left[0]
-    left = current.left[1:]
     name = cluster.machines[machine].name
     is_alive = machine in cluster.alive
     if turn.failure:
         return replace(current, failure=f"{name}: {turn.failure}")
     if turn.is_over:
-        following = replace(current, left=left, since=cluster.now)
-        if turn.untested:
-            return _back_to_canary(following, machine, cluster)
-        if current.installs and turn.before is not None:
-            return _after_update(following, machine, turn, cluster)
-        return following
-    if turn.deadline and cluster.now > turn.deadline:
+        following = _after_turn(current, turn, cluster)
+        return replace(following, left=tuple(sorted(following.left, key=lambda one: one not in following.early)))
+    if turn.deadline and cluster.now > turn.deadline + (VERDICT_S if turn.failing and is_alive else 0.0):
         why = f"has not finished in time: {turn.reason}" if is_alive else "has not returned"
         return replace(current, failure=f"{name} {why}")
     return current
+
+
+def _after_turn(current: RebootRound, turn: Turn, cluster: Cluster) -> RebootRound:
+    machine = current.left[0]
+    following = replace(
+        current,
+        left=current.left[1:],
+        since=current.since if current.canary else cluster.now,
+        early={other: packages for other, packages in current.early.items() if other != machine},
+    )
+    if not current.installs or current.is_forced or turn.is_canceled:
+        return following
+    if turn.allowed is None:
+        return _after_canary(following, machine, turn, cluster) if turn.before is not None else following
+    if machine not in current.early:
+        return following
+    own = current.early[machine]
+    following = replace(_offering(following, machine, own, cluster), left=current.left, again=(*current.again, machine))
+    return replace(following, canary=machine, since=cluster.now) if set(own) & set(turn.packages) else following
+
+
+# -- canaries -------------------------------------------------------------------------------------------
 
 
 def _canary_of(current: RebootRound, machine: str, cluster: Cluster) -> Canary | None:
@@ -152,39 +313,44 @@ def _canary_of(current: RebootRound, machine: str, cluster: Cluster) -> Canary |
     return canary if canary is not None and canary.machine in cluster.machines else None
 
 
-def _allowed(current: RebootRound, cluster: Cluster) -> tuple[str, ...] | None:
-    """Return what the next machine may install.  That includes what it has left to a canary that had no use for it."""
-    machine = current.left[0]
-    canary = _canary_of(current, machine, cluster)
-    if canary is None or canary.machine == machine:
-        return None
-    last = cluster.turns.get(machine)
-    return canary.packages + (last.untested if last is not None else ())
+def _offering(current: RebootRound, machine: str, packages: tuple[str, ...], cluster: Cluster) -> RebootRound:
+    """Add versions to those that the machines of a platform get after the soak."""
+    canary = _canary_of(current, machine, cluster) or Canary(machine)
+    canary = replace(canary, packages=tuple(dict.fromkeys(canary.packages + packages))[-TESTED_MAX:])
+    return replace(current, canaries=current.canaries | {platform_of(cluster.machines[machine]): canary})
 
 
-def _back_to_canary(current: RebootRound, machine: str, cluster: Cluster) -> RebootRound:
-    """Begin a new round with the canary, because a machine has found versions that the canary has not run."""
-    canary = _canary_of(current, machine, cluster)
-    first = (canary.machine, machine) if canary is not None else (machine,)
-    return replace(current, number=current.number + 1, left=tuple(dict.fromkeys(first + current.left)))
+def _after_canary(current: RebootRound, machine: str, turn: Turn, cluster: Cluster) -> RebootRound:
+    """Begin the soak. The first machine that needs a package which no canary has run soaks at the same time."""
+    current = _offering(current, machine, turn.packages, cluster)
+    covered = {platform: set(named(canary.packages)) for platform, canary in current.canaries.items()}
+    systems = _managed(cluster)
+    early = dict(current.early)
+    for other in filter(systems.__contains__, current.left):
+        known = covered.setdefault(platform_of(cluster.machines[other]), set())
+        pending = named(systems[other].packages)
+        if own := tuple(entry for package, entry in pending.items() if package not in known):
+            early[other] = own
+            known.update(pending)
+    canary = machine if current.left else ""
+    return replace(current, has_canary=True, canary=canary, since=cluster.now, early=early)
 
 
-def _after_update(current: RebootRound, machine: str, turn: Turn, cluster: Cluster) -> RebootRound:
-    """Let a machine soak if it is the first of its platform, or the first with one of its packages."""
-    known = _canary_of(current, machine, cluster)
-    if known is not None and set(turn.packages) <= set(known.packages):
-        return current
-    platform = platform_of(cluster.machines[machine])
-    canary = known or Canary(machine)
-    packages = tuple(dict.fromkeys(canary.packages + turn.packages))[-_TESTED_MAX:]
-    left = current.left
-    if known is not None and known.machine == machine:  # Those that have had their turn lack the new versions, too.
-        peers = sorted(
-            peer for peer in _managed(cluster) if peer != machine and platform_of(cluster.machines[peer]) == platform
-        )
-        left = tuple(dict.fromkeys((*left, *peers)))
-    canaries = current.canaries | {platform: replace(canary, packages=packages)}
-    return replace(current, left=left, has_canary=True, canary=machine if left else "", canaries=canaries)
+def _judge_canaries(current: RebootRound, cluster: Cluster) -> RebootRound:
+    """End the soak, or halt the round."""
+    for machine in sorted({current.canary, *(canary.machine for canary in current.canaries.values())}):
+        record = cluster.machines.get(machine)
+        turn = cluster.turns.get(machine)
+        if record is not None and turn is not None and turn.before is not None:
+            why = regression(turn.before, record.problems, bool(record.engine_version), {})
+            if why or machine not in cluster.alive:
+                failure = f"the canary {record.name} has failed: {why or 'it is lost'}"
+                return replace(current, canary=machine, failure=failure)
+    return replace(current, canary="", early={}, since=cluster.now)
+
+
+def _without(machines: tuple[str, ...], machine: str) -> tuple[str, ...]:
+    return tuple(other for other in machines if other != machine)
 
 
 def _managed(cluster: Cluster) -> dict[str, DistributionState]:
@@ -194,13 +360,3 @@ def _managed(cluster: Cluster) -> dict[str, DistributionState]:
         for machine, record in cluster.machines.items()
         if record.distribution is not None and record.distribution.is_managed and machine in cluster.alive
     }
-
-
-def _judge_canary(current: RebootRound, cluster: Cluster) -> RebootRound:
-    record = cluster.machines.get(current.canary)
-    turn = cluster.turns.get(current.canary)
-    if record is not None and turn is not None and turn.before is not None:
-        why = regression(turn.before, record.problems, bool(record.engine_version), {})
-        if why or current.canary not in cluster.alive:
-            return replace(current, failure=f"the canary {record.name} has failed: {why or 'it is lost'}")
-    return replace(current, canary="")

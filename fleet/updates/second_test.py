@@ -18,7 +18,8 @@ STEADY_S = 3.0
 BROKEN_S = 20.0
 #: Seconds for which they may be broken after one has become healthy. Its clients may notice only at their next start.
 _RECOVERY_S = 75.0
-#: Seconds that a service gets while it pulls its image, or is within the start period of its health check.
+#: Seconds that a service gets while it pulls its image, or is within the start period of its health check. No file can
+#: extend that.
 _SLOW_START_S = 1800.0
 
 
@@ -42,6 +43,8 @@ class Arrival(NamedTuple):
     #: The seconds that it may take to become healthy.
     limit_s: float
     restarts: int = 0
+    #: Its old instance still serves, so no other service waits for it.
+    is_relief: bool = False
 
 
 def arrival_of(unit: str, machine: str, wanted: UnitRecord, state: StateRecord | None, limit_s: float) -> Arrival:
@@ -60,7 +63,7 @@ def arrival_of(unit: str, machine: str, wanted: UnitRecord, state: StateRecord |
 
 
 class SecondTest:
-    """Keeps the times of one drain, on a monotonic clock. A new leader starts them again."""
+    """Keeps the times of one application in one drain, on a monotonic clock. A new leader starts them again."""
 
     def __init__(self) -> None:
         self._left: set[str] = set()
@@ -100,9 +103,9 @@ class SecondTest:
         broken = [arrival for arrival in arrivals if arrival.condition is Condition.BROKEN]
         if not arrivals or now < self._patient_until:
             return []
-        if broken and not starting:
+        if broken and all(arrival.is_relief for arrival in starting):
             return broken
-        if now - self._progress_at > max(arrival.limit_s for arrival in arrivals):
+        if now - self._progress_at > min(_SLOW_START_S, max(arrival.limit_s for arrival in arrivals)):
             return broken + starting or list(arrivals)
         return []
 

@@ -49,7 +49,6 @@ class Step(StrEnum):
     # only in a turn; see ``turns.py``
     REPORT = "report"
     SEARCH = "search"
-    REFER = "refer"  # leave new versions to the canary
     INSTALL = "install"
     RESTART = "restart"  # what runs replaced files, and needs no reboot
     UNDRAIN = "undrain"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from ..records import DistributionState, Turn
-from . import restarts, states, versions
+from . import restarts, states
 from .states import Decision, Facts, State, Step
 
 
@@ -18,8 +18,8 @@ class TurnFacts:
     """What a turn depends on besides :class:`Facts`."""
 
     turn: Turn
-    system: DistributionState
-    has_searched: bool  # lately, so that ``system`` has the updates that would be installed
+    system: DistributionState  # with only the updates that the turn has selected
+    has_searched: bool  # lately, so that those are the ones that would be installed
     has_rebooted: bool
     regression: str
     fit_for: float  # seconds without one since the drain has ended
@@ -46,12 +46,10 @@ def _decide(facts: Facts, own: TurnFacts) -> Decision:
     if may_install and not own.has_searched:
         return Decision(State.DOWNLOADING, "looking for updates", Step.SEARCH)
     must_install = may_install and bool(system.updates)
-    if must_install and versions.untested(system, turn):
-        return Decision(State.WAIT_PERMIT, "leaving new versions to the canary", Step.REFER)
     must_restart = not must_install and bool(restarts.in_place(system, turn))
     if turn.installs and not must_install and not must_restart and not system.needs_reboot:
         return _ending(facts, own)
-    window = facts.window if turn.installs else ""
+    window = facts.window if turn.installs and not turn.ignores_windows else ""
     decision = states.decide(replace(facts, target=turn.purpose, staged=True, window=window))
     if decision.step is Step.GIVE_UP and facts.probing and not has_drain_failed(facts):
         # The reboot is postponed, but the packages are installed.

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
-from ..records import DistributionState, MachineRecord, Turn
+from ..records import MachineRecord
 
 #: The most packages that a record names.
 PACKAGES_MAX = 100
@@ -24,9 +24,18 @@ def listed(versions: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(packages)
 
 
-def untested(system: DistributionState, turn: Turn) -> tuple[str, ...]:
-    """Return the pending packages that must go to the canary first."""
-    return () if turn.allowed is None else tuple(sorted(set(system.packages).difference(turn.allowed)))
+def select(
+    pending: Mapping[str, str], kept: Iterable[tuple[str, str]], allowed: Collection[str] | None
+) -> dict[str, str]:
+    """Return the newest allowed version of each pending package.  ``kept`` has earlier ones too, the oldest first."""
+    if allowed is None or set(listed(pending)) <= set(allowed):
+        return dict(pending)
+    return {name: version for name, version in kept if name in pending and f"{name} {version}".strip() in allowed}
+
+
+def named(packages: Iterable[str]) -> dict[str, str]:
+    """Return the entries of a list from :func:`listed` by the names of their packages, without its digest."""
+    return {entry.partition(" ")[0]: entry for entry in packages if entry.count(" ") <= 1}
 
 
 def platform_of(machine: MachineRecord) -> str:

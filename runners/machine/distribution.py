@@ -14,16 +14,18 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
 from fleet.programs import PROGRAMS
 from fleet.records import DistributionState
-from fleet.updates import versions
-from fleet.updates.distribution import Distribution, is_disruptive
+from fleet.records._way_back import WayBack
+from fleet.updates import _backlog, versions
+from fleet.updates.distribution import Distribution, Selection, is_disruptive
 
 from . import needrestart
+from ._kept_updates import KEEP, KeptUpdates
 from .facts import os_release
 from .programs import version_of
 
@@ -51,15 +53,16 @@ _SET_UP = """
 echo unattended-upgrades unattended-upgrades/enable_auto_updates boolean false | debconf-set-selections
 apt-get install -qy --no-install-recommends --no-remove unattended-upgrades
 """
-#: Prints each update from the allowed origins, with its version and whether it is on hold.  A dry run names neither the
-#: versions nor what it leaves out.  This runs in the distribution's Python.
+#: Prints each update from the allowed origins, with its version, whether it is on hold, the installed version, and
+#: whether a source still has that.  A dry run names none of them.  This runs in the distribution's Python.
 _LIST_UPDATES = """
 import apt_pkg, json, runpy, shutil
 cache = runpy.run_path(shutil.which("unattended-upgrade"))["UnattendedUpgradesCache"](rootdir="/")
 for package in cache:
     if newer := cache.find_better_version(package):
         is_held = package._pkg.selected_state == apt_pkg.SELSTATE_HOLD
-        print("update:", json.dumps([package.name, newer.version, is_held]))
+        old = package.installed
+        print("update:", json.dumps([package.name, newer.version, is_held, old.version, old.downloadable]))
 """
 _UPDATE = re.compile(r"^update: (.*)$", re.MULTILINE)
 _EDITED = re.compile(r"^Package (\S+) has conffile prompt", re.MULTILINE)
@@ -83,6 +86,9 @@ class HostDistribution(Distribution):
         self._is_image = is_image
         self._pending: dict[str, str] | None = None  # versions by package; None until a search has succeeded
         self._skipped: dict[str, str] = {}
+        self._kept = KeptUpdates()
+        self._selected: dict[str, str] = {}
+        self._replaced = WayBack()  # of all pending packages
         self._listing_problem = ""
         self._changed_at = 0.0  # when dpkg last ran, in seconds since 1970
         self._digest = ""
@@ -112,6 +118,8 @@ class HostDistribution(Distribution):
             self._read_packages()
         if is_managed and time.monotonic() >= self._scan_at and shutil.which(needrestart.PROGRAM):
             self._scan()
+        pending = self._pending or {}
+        missing_since, oldest_missing = _backlog.oldest(self._kept.backlog if is_managed else {})
         return DistributionState(
             name=f"{release['ID']} {release.get('VERSION_ID', '')}".strip(),
             kernel=os.uname().release,
@@ -119,16 +127,19 @@ class HostDistribution(Distribution):
             is_managed=is_managed,
             has_timer=self._has_apt and _has_timer(),
             updates=len(self._pending) if self._pending is not None else None,
-            is_disruptive=is_disruptive(self._pending or ()),
+            is_disruptive=is_disruptive(pending),
             programs={one.name: version for one in PROGRAMS if (version := version_of(one))},
             problem=self._listing_problem or self._scan_problem,
-            packages=versions.listed(self._pending or {}),
+            packages=versions.listed(pending),
             skipped=self._skipped,
             outdated=self._outdated,
             has_booted_since_update=self._has_apt and self._changed_at < needrestart.booted_at(),
             digest=self._digest,
             is_image=self._is_image,
             packages_date=_packages_date() if self._is_image else 0,
+            missing_since=round(missing_since),
+            oldest_missing=oldest_missing,
+            changed_at=self._changed_at,
         )
 
     def _read_packages(self) -> None:
@@ -160,6 +171,7 @@ class HostDistribution(Distribution):
             return
         if not is_managed:
             _SETTINGS_FILE.unlink(missing_ok=True)
+            self._kept.clear()
             self._pending = None
             self._skipped = {}
             self._outdated = ()
@@ -170,7 +182,13 @@ class HostDistribution(Distribution):
 
     def search(self) -> None:
         self._pending = None
-        _check("apt-get update", _run("apt-get", "update", "-q", "--error-on=any"))
+        refresh = _run("apt-get", "update", "-q", "--error-on=any")
+        try:
+            self._search_lists()
+        finally:  # apt has refreshed the sources that work.
+            _check("apt-get update", refresh)
+
+    def _search_lists(self) -> None:
         if shutil.which(_PROGRAM) is None:
             _check("the installation of unattended-upgrades", _run("sh", "-ec", _SET_UP))
         self.rescan()
@@ -181,27 +199,41 @@ class HostDistribution(Distribution):
         finally:  # Updates do not wait for needrestart.
             self._find_updates()
 
+    def select(self, allowed: Collection[str] | None) -> Selection:
+        self._selected = {}
+        chosen = versions.select(self._pending or {}, self._kept.versions(), allowed)
+        if chosen and chosen != self._pending:  # Some may depend on versions that are not allowed.
+            installable, _ = _dry_run(self._seeing_only(chosen))
+            chosen = {name: chosen[name] for name in installable if name in chosen}
+        self._selected = chosen
+        return Selection(chosen, self._replaced.of(chosen))
+
     def install(self) -> None:
-        if is_disruptive(self._pending or ()):  # first: the next host process would not know
+        prefix = () if self._selected == self._pending else self._seeing_only(self._selected)
+        if is_disruptive(self._selected):  # first: the next host process would not know
             _REBOOT_REQUIRED.touch()
-        done = _run(_PROGRAM, "--verbose")
+        done = _run(*prefix, _PROGRAM, "--verbose")
         if "All upgrades installed" not in done.stdout:  # it also fails if it has left out a package
             _check(_PROGRAM, done)
         self._find_updates()
 
+    def _seeing_only(self, chosen: Mapping[str, str]) -> tuple[str, ...]:
+        """Return the beginning of a command for which apt has no other versions than these."""
+        prefix = ("env", f"APT_CONFIG={self._kept.offer(chosen)}")
+        _check("reading the kept updates", _run(*prefix, "apt-get", "update", "-q", "--error-on=any"))
+        return prefix
+
     def _find_updates(self) -> None:
-        trial = _run(_PROGRAM, "--dry-run", "--verbose", "--no-minimal-upgrade-steps")
-        found = _PENDING.search(trial.stdout)
-        if found is None:
-            _check(_PROGRAM, trial)
-        self._pending = dict.fromkeys(found[1].split() if found else (), "")
-        listing = _run("/usr/bin/python3", "-I", "-c", _LIST_UPDATES)
+        names, edited = _dry_run()
+        self._pending = dict.fromkeys(names, "")
+        listing = _run("/usr/bin/python3", "-I", "-c", _LIST_UPDATES + KEEP, str(self._kept.folder), *names)
         self._listing_problem = _failure("the search for skipped updates", listing)
-        edited = _EDITED.findall(trial.stdout)
         skipped = {}
-        for name, version, is_held in map(json.loads, _UPDATE.findall(listing.stdout)):
+        self._replaced = WayBack()
+        for name, version, is_held, old, is_available in map(json.loads, _UPDATE.findall(listing.stdout)):
             if name in self._pending:
                 self._pending[name] = version
+                (self._replaced.available if is_available else self._replaced.lost)[name] = old
             elif is_held:
                 skipped[name] = "it is on hold"
             elif name in edited:
@@ -209,6 +241,16 @@ class HostDistribution(Distribution):
             else:
                 skipped[name] = "unattended-upgrades excludes it, or a package that it needs"
         self._skipped = dict(sorted(skipped.items())[:_SKIPPED_MAX])
+        self._kept.note(self._pending, self._replaced.available | self._replaced.lost)
+
+
+def _dry_run(prefix: Sequence[str] = ()) -> tuple[list[str], list[str]]:
+    """Download the updates.  Return their packages, and those that are left out for an edited configuration file."""
+    trial = _run(*prefix, _PROGRAM, "--dry-run", "--verbose", "--no-minimal-upgrade-steps")
+    found = _PENDING.search(trial.stdout)
+    if found is None:
+        _check(_PROGRAM, trial)
+    return found[1].split() if found else [], _EDITED.findall(trial.stdout)
 
 
 def _packages_date() -> int:

@@ -6,11 +6,11 @@ from msgspec.structs import replace
 
 from fleet.records import MACHINES, ORDERS, key_of, name_in
 from fleet.records.machines import Quarantine
-from fleet.troubles import distributions
+from fleet.troubles import distributions, unpatched
 from fleet.troubles.report import some
 from fleet.troubles.trouble import Trouble, argosy
 from fleet.updates.quarantines import update_of
-from fleet.updates.rounds import CANCEL, ROUND
+from fleet.updates.rounds import CANCEL, ROUND, RebootRound
 
 from ...leader.reboots import round_of
 from ..fleet_mirror import FleetMirror
@@ -20,17 +20,33 @@ def failed_updates(cluster: str, fleet: FleetMirror) -> list[Trouble]:
     """Return one trouble if a round has halted or a machine is in quarantine, so that a person gets one alert."""
     current = round_of(fleet.items(ROUND).get(ROUND))
     trouble = distributions.halted(cluster, current)
-    if quarantines := _quarantines(fleet):
+    if quarantines := quarantines_of(fleet):
         return [_with_quarantines(trouble, quarantines, current.failure)]
     if not current.failure:
-        return []
-    turn = fleet.orders(current.canary or current.left[0]).turn if current.left else None
+        return _of_doubts(trouble, current, fleet)
+    turns = {one: turn for one in (current.canary, *current.left[:1]) if one and (turn := fleet.orders(one).turn)}
+    machine = current.left[0] if current.present_turn(turns) else current.canary
+    turn = turns.get(machine)
     if turn is not None and turn.packages:
-        trouble = replace(trouble, reason=f"{current.failure}, after {update_of(turn)}")
+        remedy = unpatched.way_back(fleet.machine_name(machine), turn.way_back) + trouble.remedy
+        trouble = replace(trouble, reason=f"{current.failure}, after {update_of(turn)}", remedy=remedy)
     return [trouble]
 
 
-def _quarantines(fleet: FleetMirror) -> dict[str, Quarantine]:
+def _of_doubts(halted: Trouble, current: RebootRound, fleet: FleetMirror) -> list[Trouble]:
+    """Report a service that is down after it has failed on an updated machine, without waiting for the verdict."""
+    clearance = fleet.orders(current.left[0]).clearance if current.left else None
+    for doubt in clearance.doubts.values() if clearance is not None else ():
+        turn = fleet.orders(doubt.suspects[0]).turn if doubt.suspects else None
+        if turn is not None and not doubt.still_runs:
+            remedy = "The round goes on by itself if the service fails without the update too. "
+            remedy += unpatched.way_back(fleet.machine_name(doubt.suspects[0]), turn.way_back)
+            reason = f"{doubt.reason}, after {update_of(turn)}"
+            return [replace(halted, reason=reason, remedy=f"{remedy}To see the verdict", fix=argosy("doctor"))]
+    return []
+
+
+def quarantines_of(fleet: FleetMirror) -> dict[str, Quarantine]:
     """Return the quarantines by the names of their machines."""
     found = {}
     for key, item in fleet.items(ORDERS).items():
@@ -49,7 +65,8 @@ def _with_quarantines(halted: Trouble, quarantines: dict[str, Quarantine], failu
     if failure and quarantine.reason not in failure:
         reason += f"; {failure}"
     repair = f"Repair it and run '{CANCEL}'" if failure else "Repair it"
-    remedy = f"It takes only units that no other machine can run, and security updates wait. {repair}. Then"
+    remedy = "It takes only units that no other machine can run, and security updates wait. "
+    remedy += f"{unpatched.way_back(name, quarantine.way_back)}{repair}. Then"
     if quarantine.probes:
         remedy += " reboot it, which ends the quarantine if its probes pass"
         fix = argosy("machine", "reboot", name)

@@ -21,6 +21,7 @@ from fleet.records import (
 from fleet.troubles import unpatched
 from fleet.troubles.trouble import Trouble
 from fleet.updates import release, waves
+from fleet.updates._backlog import overdue_at
 from fleet.updates.policy import DAY_S, Policy
 from fleet.updates.states import State
 
@@ -93,7 +94,7 @@ def _of_channel(
     if has_failures and (reason := waves.verdict_of(rollout, target, statuses, alive, now).halted):
         return halted(reason)
     since = max([rollout.began, *(result.at + soak for result in results)])
-    if reasons := _blocked(behind, is_overdue=bool(behind) and now >= unpatched.overdue_at(since, policy)):
+    if reasons := _blocked(behind, is_overdue=bool(behind) and now >= overdue_at(since, policy)):
         return unpatched.blocked_rollout(cluster, channel, rollout, reasons)
     is_old = now > target.created + unpatched.IMAGE_DAYS_MAX * DAY_S
     if is_old and any(_has_undated_image(call, machine) for machine in alive):

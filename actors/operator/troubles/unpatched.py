@@ -9,6 +9,7 @@ from fleet.troubles import unpatched
 from fleet.troubles.postponed_reboots import postponed
 from fleet.troubles.trouble import Trouble
 from fleet.updates import restarts
+from fleet.updates._backlog import late_at
 from fleet.updates.policy import DAY_S, Policy
 from fleet.updates.rounds import ROUND, RebootRound
 
@@ -16,6 +17,7 @@ from ...leader.reboots import policy_of, round_of
 from ...pace import Pace
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from .failed_updates import quarantines_of
 
 
 class UnpatchedMachines:
@@ -45,7 +47,7 @@ class UnpatchedMachines:
         )
 
     async def find(self, call: Call) -> list[Trouble]:
-        """Return old images, failing searches, skipped packages, outdated programs, and a round that is stuck."""
+        """Return old images, failing searches, skipped packages, outdated programs, and late machines."""
         pace = Pace(call.actor)
         await self._catch_up(pace)
         return self._of_images(call) + await self._of_updates(call, pace)
@@ -62,7 +64,30 @@ class UnpatchedMachines:
         policy = policy_of(await call.read(lambda store: store.live.get(UPDATE_POLICY), linearizable=False))
         if not policy.security_updates:
             return []
-        return _of_round(call, current, policy) + await self._of_machines(call.host.cluster, policy, pace)
+        return await self._of_late(call, current, policy, pace) + await self._of_machines(
+            call.host.cluster, policy, pace
+        )
+
+    async def _of_late(self, call: Call, current: RebootRound, policy: Policy, pace: Pace) -> list[Trouble]:
+        """Report the machines that are late, whatever the cause, unless another trouble names that."""
+        fleet = self._fleet
+        if current.failure or quarantines_of(fleet):
+            return []
+        oldest = [(float(system.missing_since), one) for one, system in self._systems.items() if system.missing_since]
+        if current.left:  # A reboot may be all that it lacks.
+            oldest.append((current.since, current.left[0]))
+        missing: dict[str, str] = {}
+        for since, machine in sorted(oldest):
+            if call.wall() < late_at(since, policy):
+                break
+            name = fleet.machine_name(machine)
+            orders = fleet.orders(machine)
+            if not (orders.turn and orders.turn.skipped) and not postponed(name, orders, call.wall()):
+                package = self._systems.get(machine, DistributionState()).oldest_missing
+                what = f"lacked an update of {package}" if package else "been due"
+                missing.setdefault(name, f"{name} has {what} for {(call.wall() - since) / DAY_S:.1f} days")
+            await pace.count()
+        return [unpatched.late(call.host.cluster, missing.values(), _progress(fleet, current))] if missing else []
 
     async def _catch_up(self, pace: Pace) -> None:
         while self._changed:
@@ -90,7 +115,10 @@ class UnpatchedMachines:
             for package, reason in system.skipped.items():
                 skipped[package][name] = reason
             programs = restarts.essential(system.outdated)
-            if programs and (obstacle := restarts.obstacle(system, self._fleet.orders(machine).turn, policy)):
+            turn = self._fleet.orders(machine).turn
+            if turn is not None and turn.skipped and (system.updates or system.needs_reboot or programs):
+                found.append(unpatched.skipped_machine(name, turn.skipped))
+            elif programs and (obstacle := restarts.obstacle(system, turn, policy)):
                 found.append(unpatched.not_restarted(name, programs, obstacle))
             await pace.count(1 + len(system.skipped))
         if problems:
@@ -114,22 +142,21 @@ async def postponed_reboots(call: Call) -> list[Trouble]:
 
 def _is_notable(system: DistributionState) -> bool:
     is_unknown = system.is_managed and system.updates is None
-    return is_unknown or bool(system.problem or system.skipped or restarts.essential(system.outdated))
+    is_behind = bool(system.missing_since or system.updates or system.needs_reboot)
+    return is_unknown or is_behind or bool(system.problem or system.skipped or restarts.essential(system.outdated))
 
 
-def _of_round(call: Call, current: RebootRound, policy: Policy) -> list[Trouble]:
-    """Report a round that is stuck.  One of reboots counts too, because updates wait for its end."""
-    since = current.since + (policy.soak if current.canary else 0.0)
-    if current.state != "running" or call.wall() < unpatched.overdue_at(since, policy):
-        return []
+def _progress(fleet: FleetMirror, current: RebootRound) -> str:
+    """Say what a running round is waiting for."""
+    if not current.left:
+        return ""
     machine = current.left[0]
-    turn = call.fleet.orders(machine).turn
-    if not call.fleet.is_alive(machine):
+    stored = fleet.orders(machine).turn
+    turn = current.present_turn({machine: stored} if stored is not None else {})
+    if not fleet.is_alive(machine):
         reason = "is down"
-    elif postponed(call.fleet.machine_name(machine), call.fleet.orders(machine), call.wall()):
-        return []
-    elif turn is None or turn.round != current.number:
-        reason = "another machine has not finished its turn"
-    else:
+    elif turn is not None:
         reason = turn.reason
-    return [unpatched.stalled_round(call.host.cluster, f"{call.fleet.machine_name(machine)}: {reason}")]
+    else:
+        reason = "it waits for the canary" if current.canary else "another machine has not finished its turn"
+    return f"the round is at {fleet.machine_name(machine)}: {reason}"

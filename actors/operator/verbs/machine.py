@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from msgspec import UNSET, Struct, UnsetType
 
 from fleet.figures.values import Disk
 from fleet.records import DistributionState
 from fleet.updates.probes import MachineProbe
+from fleet.version import WEIGHS_EVIDENCE, Since
 
 from ..arguments import Arguments, MachineArguments, PageArguments
 from ..verb import Verb
@@ -53,6 +56,8 @@ class RebootArguments(Arguments, frozen=True):
     machines: list[str] = []
     all: bool = False
     is_automatic: bool = False  # for ``machine.outages``: the question is about reboots that wait for work
+    force: Annotated[bool, Since(WEIGHS_EVIDENCE)] = False  # without the second test
+    for_updates: Annotated[bool, Since(WEIGHS_EVIDENCE)] = False  # begin a round of security updates instead
 
 
 class RoundStatus(Struct):
@@ -80,6 +85,8 @@ class Updates(Struct):
     round: RoundStatus
     machines: list[SystemRow]
     alike: list[list[str]] = []  # the groups of machines with the same packages, the largest first
+    next_round_at: float | None = None  # in seconds since 1970; None during a round, and if none is due
+    quarantined: list[str] = []  # the machines because of which none begins
 
 
 class ProbeArguments(Arguments, frozen=True):

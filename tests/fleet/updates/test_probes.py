@@ -24,7 +24,8 @@ def test_a_daemon_that_keeps_crashing_never_passes() -> None:
     for failure in ("", "", "down") * 4:
         examination.note({"storage": failure}, 2)
     assert examination.is_overdue
-    examination.conclude(excuses=["container"])
+    examination.excuse(["container"])
+    examination.conclude()
     assert examination.verdict == "the storage probe fails: down"
 
 
@@ -64,6 +65,7 @@ def test_only_an_unrefuted_failure_without_the_update_excuses(witnesses, expecte
     ("canary", "turn", "expected"),
     [
         ("m1", Turn(0), ["m1"]),
+        ("m1", Turn(1, is_installed=True), ["m2"]),
         ("lost", Turn(0), []),
         ("", Turn(1, failure="db does not work on m1", suspects=("m1",), is_installed=True), ["m1"]),
         ("", Turn(1, failure="db does not work on unchanged", suspects=("unchanged",)), []),
@@ -84,19 +86,3 @@ def test_many_packages_leave_room_for_the_failure_in_an_alert() -> None:
     packages = tuple(f"library{number:02} 1.2.3-4+deb13u1" for number in range(40))
     update = quarantines.update_of(Turn(7, installs=True, packages=packages))
     assert update.endswith("library09 1.2.3-4+deb13u1 and 30 more)")
-
-
-@pytest.mark.parametrize(
-    ("probe", "hangs_here", "hangs_elsewhere", "expected"),
-    [
-        ("block-volume", True, True, 5),
-        ("block-volume", True, False, 1),
-        ("block-volume", False, True, 0),
-        ("network", True, True, 0),
-    ],
-)
-def test_only_hanging_volumes_get_more_time(probe: str, hangs_here: bool, hangs_elsewhere: bool, expected: int) -> None:
-    examination = Examination([probe], limit_s=20, steady_s=0)
-    examination.note({probe: "it has failed"}, 60)
-    unfinished = [probe] if hangs_here else []
-    assert sum(examination.postpone(unfinished, hangs_elsewhere) for _ in range(10)) == expected

@@ -31,7 +31,7 @@ chmod +x usr/sbin/runc"""
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[StockSite]:
     if reason := missing():
         pytest.skip(reason)
-    package = packages.variant("restless", "import fleet.updates.rounds as rounds; rounds.REST_S = 0.0")
+    package = packages.variant("impatient", "import fleet.updates.rounds as r; r.REST_S = 0.0; r.RETURN_S = 300.0")
     with serving_site(tmp_path_factory.mktemp("patches"), package, docker=True) as made:
         made.ok("release", "policy", "--commit-after=2s", "--trial-limit=60s")
         yield made
@@ -80,7 +80,7 @@ def problems(site: StockSite) -> dict[str, str]:
     return {problem["id"]: problem["reason"] for problem in report["problems"]}
 
 
-def test_a_round_reloads_haproxy_and_gives_a_late_version_to_the_canary_first(site: StockSite) -> None:
+def test_a_round_reloads_haproxy_and_installs_the_soaked_version_before_a_later_one(site: StockSite) -> None:
     machines = list(site.machines.values())
     for machine in machines:
         for package in ("library", "edited", "held"):
@@ -92,18 +92,18 @@ def test_a_round_reloads_haproxy_and_gives_a_late_version_to_the_canary_first(si
     with under_load(site) as seen:
         site.ok("machine", "updates", "enable", "--soak=1h")
         assert await_round(site, 0, "must run for").state == "running"
-        [canary] = [machine for machine in machines if version(machine, "library") == "2"]
+        assert sum(version(machine, "library") == "2" for machine in machines) == 1
         assert "differ from those of" in site.ok("machine", "updates")
         for machine in machines:
             offer(machine, "library", 3)
         site.ok("machine", "updates", "--soak=1s")
-        assert await_round(site, 0).state == "done"
+        assert await_round(site, 1).state == "done"
     assert seen.requests and not seen.failures and not seen.restarted
     assert on_each(site, BOOT_ID) == boots
     assert all(version(machine, "haproxy").endswith("+fix1") for machine in machines)
     assert set(" ".join(on_each(site, PROXY_FILES)).split()) == {"/usr/sbin/haproxy"}
-    installed_at = on_each(site, "grep 'status installed library:all 3' /var/log/dpkg.log")
-    assert machines[installed_at.index(min(installed_at))] is canary
+    assert all(on_each(site, "grep 'status installed library:all 2' /var/log/dpkg.log"))
+    assert all(version(machine, "library") == "3" for machine in machines)
     shown = site.argosy("machine", "updates")
     print(shown.stdout, shown.stderr)
     assert "the machines are alike" in shown.stdout

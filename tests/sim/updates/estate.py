@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from brain.raft import Settings
 from fleet.container.arguments import ContainerRun
 from fleet.workloads import Ended
 from kernel.sim import World
@@ -19,6 +20,7 @@ from ..stage import Stage
 from ..storage.servers import SimCeph
 from .test_reboots import HOOK, Site
 
+_TICK_S = 0.24
 _SERVICE = "[Service]\nRestart=always\nRestartSec=5\nStartLimitBurst=0\n"
 DATABASE = (
     f"[Container]\nImage=mariadb:11\nVolume=data:/var/lib/mysql\n{_SERVICE}[X-Argosy]\nVolumeStorage=data block\n"
@@ -98,3 +100,16 @@ class Estate(Site):
 
     def await_alert(self, text: str) -> None:
         self.wait(lambda: any(text in message.body for message in self.notified), 90)
+
+
+class SlowEstate(Estate):
+    """Raft's heartbeats are rare, because they would take most of the CPU time of a long test."""
+
+    def __init__(self, world: World, patch: pytest.MonkeyPatch, agents: int = 0, size: int = 3) -> None:
+        patch.setattr("actors.replica.handover.LATE_S", 5 * _TICK_S)
+        super().__init__(world, agents=agents, size=size)
+
+    def _equip(self, fleet: Fleet) -> None:
+        raft = Settings(heartbeat_ticks=1, election_ticks=5, lost_link_ticks=3)
+        fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=raft)
+        super()._equip(fleet)

@@ -11,6 +11,7 @@ import pytest
 from fleet.ingress.records import UNIT as INGRESS
 from fleet.storage.membership import GIB
 from fleet.storage.server_port import Fitness
+from fleet.updates import rounds
 from fleet.workloads import Empty, Failed
 from kernel.replicated import StorageError
 from kernel.sim import World
@@ -23,6 +24,8 @@ from ..steering.cloud import Rented
 from ..storage.servers import SimCeph
 from .test_reboots import HOOK, SimDistribution
 
+#: Seconds for which a turn's probes may fail, which is otherwise a quarter of an hour.
+PROBED_S = 25.0
 #: Each fault, with the probe that finds it.
 FAULTS = {
     "containers": "container",
@@ -63,6 +66,7 @@ class Shop(Rented):
         self.down_s = 0.0
         self._slots = slots
         self._events: list[tuple[str, str, int]] = []
+        patch.setattr(rounds, "RETURN_S", PROBED_S)
         super().__init__(world, patch, agents=agents)
         self.fleet.do("network.enable")
         self.fleet.do("storage.enable", 90)

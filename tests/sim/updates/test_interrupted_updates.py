@@ -13,14 +13,16 @@ from actors.replica.messages import ReplicaError
 from actors.update import judge, updater
 from actors.update.health import Health
 from actors.update.own_lock import OwnLock
+from fleet.updates import rounds
 from kernel.sim import Faults, World
 
 from .estate import WEB, Estate
-from .shop import Shop
+from .shop import PROBED_S, Shop
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
+def world(monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
+    monkeypatch.setattr(rounds, "RETURN_S", PROBED_S)
     with World(1, Faults()) as world:
         yield world
 
@@ -32,7 +34,7 @@ def test_packages_are_probed_although_their_drain_is_called_off(world: World) ->
     [canary] = estate.updated()
     estate.machine(canary).place.runtime_failure = "runc create failed"
     estate.ask("release.policy", policy={"block_commands": ["/bin/bad"]})
-    estate.wait(lambda: not estate.holders())
+    estate.wait(lambda: not estate.holders(), 60)
     assert estate.state(canary) == "quarantined"
 
 
@@ -168,7 +170,7 @@ def test_a_hang_of_the_whole_storage_postpones_the_verdict(world: World, monkeyp
 
     monkeypatch.setattr(probes._Probes, "_volume", hang_after_update)
     monkeypatch.setattr(judge, "PROBE_S", 3.0)
-    monkeypatch.setattr("fleet.updates.probes.PROBE_S", 5.0)
+    monkeypatch.setattr(rounds, "RETURN_S", 900.0)
     estate.offer("libssl3", trial_limit=5.0)
     estate.wait(estate.updated, 90)
     world.run(25)

@@ -86,29 +86,65 @@ def test_a_reboot_that_does_not_help_is_not_repeated(world: World) -> None:
     assert "already rebooted" in site.problems()["updates-overdue/restart/m2"]
 
 
-def test_a_version_that_appears_in_mid_round_goes_to_the_canary_and_then_to_all(world: World) -> None:
+def test_a_newer_version_waits_for_the_canary_and_does_not_hold_back_the_soaked_one(world: World, monkeypatch) -> None:
+    monkeypatch.setattr(rounds, "REST_S", HOUR_S * 100)
     site = Site(world)
-    site.offer("libssl3 1")
-    site.wait(lambda: len(site.events) == 2, 60)
+    site.offer("libssl3 1", soak=HOUR_S)
+    site.round("the canary m1 must run")
     site.offer("libssl3 2")
+    skip_hours(site, 1)
+    site.wait(lambda: len(site.events) == 4, 90)
+    site.round("the canary")
+    assert sorted(system.installed["libssl3"] for system in site.systems.values()) == ["1", "1", "2"]
+    skip_hours(site, 1)
     site.round("done")
-    canary, second, again, last, _ = (name for name, _, _ in site.events)
-    assert again == canary and last not in (canary, second)
     assert not any(system.available for system in site.systems.values())
+
+
+def test_an_ordered_reboot_does_not_begin_the_soak_again(world: World) -> None:
+    site = Site(world)
+    site.offer("libssl3", soak=24 * HOUR_S)
+    site.round("the canary m1 must run")
+    skip_hours(site, 23)
+    site.ask("machine.reboot", machines=["m1"])
+    site.wait(lambda: steps(site, "m1") == ["install", "reboot"] and site.machine("m1").alive, 60)
+    site.round("the canary m1 must run")
+    skip_hours(site, 1)
+    site.wait(lambda: all(system.installed for system in site.systems.values()), 60)
+
+
+def test_the_next_round_is_announced_and_can_be_begun_at_once(world: World, monkeypatch) -> None:
+    monkeypatch.setattr(rounds, "REST_S", HOUR_S)
+    site = Site(world)
+    site.offer("libssl3", windows=["2040-01-01 00:00 UTC for 1h"])
+    site.round("the next window opens")
+    site.ask("machine.cancel-reboots")
+    assert site.ask("machine.updates")["next_round_at"] == pytest.approx(site.ask("host.clock") + HOUR_S, abs=5)
+    with in_front_of(site.fleet) as shell:
+        monkeypatch.setattr("cli.commands.reboots.time.time", lambda: site.machine("m1").wall())
+        assert "the next round begins at " in shell.ok("machine", "updates")
+        shell.ok("machine", "updates", "--now")
+    site.wait(lambda: len(site.events) == 3, 60)
+    site.round("done")
+    site.systems["m2"].available = ["nginx"]
+    site.systems["m2"].search()
+    site.round("the next window opens")
 
 
 @pytest.mark.parametrize("difference", ["distribution", "package"])
 def test_a_machine_is_its_own_canary_for_what_the_first_one_cannot_run(world: World, difference: str) -> None:
     site = Site(world)
-    site.offer("libssl3", soak=5.0)
-    second = site.round("the canary")["left"][0]
+    site.offer("libssl3", soak=HOUR_S)
     if difference == "distribution":
-        site.systems[second].name = "ubuntu 24.04"
+        site.systems["m3"].name = "ubuntu 24.04"
     else:
-        site.systems[second].available.append("nginx")
-    site.round(f"the canary {second} must run")
+        site.systems["m3"].available.append("nginx")
+    site.round("the canary m3 must run")
+    own = "libssl3" if difference == "distribution" else "nginx"
+    assert [list(system.installed) for system in site.systems.values()] == [["libssl3"], [], [own]]
+    skip_hours(site, 1)
     site.round("done")
-    assert len(site.events) == 3
+    assert not any(system.available for system in site.systems.values())
 
 
 def test_a_failing_search_a_skipped_package_and_a_stalled_round_are_notified(world: World) -> None:
@@ -120,6 +156,7 @@ def test_a_failing_search_a_skipped_package_and_a_stalled_round_are_notified(wor
     assert "updates-overdue/round" not in site.problems()
     skip_hours(site, 7)
     await_notice(site, "the check fails on m2", "the update of ssh is skipped", "agent.service runs here")
+    await_notice(site, "m3 has lacked an update of libssl3 for 0.3 days")
     site.systems["m2"].failing = ""
     site.systems["m3"].skipped = {}
     site.ask("release.policy", policy={"block_units": []})

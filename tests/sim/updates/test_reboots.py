@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,9 @@ import pytest
 from actors.operator.command import Command
 from actors.update import updater
 from fleet.records import DistributionState
-from fleet.updates.distribution import is_disruptive
+from fleet.records._way_back import WayBack
+from fleet.updates import _backlog, versions
+from fleet.updates.distribution import Selection, is_disruptive
 from kernel.sim import Faults, World
 
 from ..fleet import Fleet, FleetMachine
@@ -24,7 +26,10 @@ HOOK = "json://127.0.0.1/hook"
 
 
 class SimDistribution:
-    """A machine's system; it outlives reboots.  ``log`` gets (machine, what happens, the units that run there)."""
+    """A machine's system; it outlives reboots.  ``log`` gets (machine, what happens, the units that run there).
+
+    ``available`` has what its source offers, each as ``NAME`` or ``NAME VERSION``.
+    """
 
     def __init__(self, machine: FleetMachine, fleet: Fleet, log: list[tuple[str, str, int]]) -> None:
         self.machine, self.fleet, self.log = machine, fleet, log
@@ -40,6 +45,10 @@ class SimDistribution:
         self.survives_reboot: set[str] = set()
         self.outdated: set[str] = set()
         self.has_booted_since_update = True
+        self.installed: dict[str, str] = {}
+        self.backlog: _backlog.Backlog = {}
+        self.changes = 0
+        self._selected: dict[str, str] = {}
 
     def _note(self, what: str) -> None:
         name = self.machine.name
@@ -62,19 +71,23 @@ class SimDistribution:
             self.machine.world.call_later(6.0, self.machine.start)
 
     def state(self) -> DistributionState:
+        missing_since, oldest_missing = _backlog.oldest(self.backlog)
         return DistributionState(
             name=self.name,
             kernel=self.kernel,
             needs_reboot=self.needs_reboot,
             is_managed=self.is_managed,
             updates=len(self.pending),
-            is_disruptive=is_disruptive(self.pending),
+            is_disruptive=is_disruptive(_versions(self.pending)),
             packages=tuple(self.pending),
             skipped=self.skipped,
             outdated=tuple(sorted(self.outdated)),
             has_booted_since_update=self.has_booted_since_update,
             is_image=self.is_image,
             packages_date=self.packages_date,
+            missing_since=round(missing_since),
+            oldest_missing=oldest_missing,
+            changed_at=self.changes,
         )
 
     def rescan(self) -> None:
@@ -91,13 +104,31 @@ class SimDistribution:
 
     def search(self) -> None:
         self.pending = list(self.available)
+        self._note_backlog()
+
+    def _note_backlog(self) -> None:
+        self.backlog = _backlog.after_search(self.backlog, _versions(self.pending), self.installed, self.machine.wall())
+
+    def select(self, allowed: Collection[str] | None) -> Selection:
+        kept = [(name, version) for name, seen in self.backlog.items() for version in seen]
+        self._selected = versions.select(_versions(self.pending), kept, allowed)
+        return Selection(self._selected, WayBack({name: self.installed.get(name, "0") for name in self._selected}))
 
     def install(self) -> None:
         self._note("install")
         self.outdated |= self.replaces
         self.has_booted_since_update = False
-        self.needs_reboot = "linux" in self.pending or is_disruptive(self.pending)
-        self.available, self.pending = [], []
+        self.needs_reboot |= "linux" in self._selected or is_disruptive(self._selected)
+        self.installed |= self._selected
+        self.changes += 1
+        done = versions.listed(self._selected)
+        self.available = [package for package in self.available if package not in done]
+        self.pending = [package for package in self.pending if package not in done]
+        self._note_backlog()
+
+
+def _versions(packages: list[str]) -> dict[str, str]:
+    return {name: version for name, _, version in (package.partition(" ") for package in packages)}
 
 
 class Site(Stage):

@@ -61,9 +61,14 @@ def test_a_service_that_starts_first_is_never_stopped_for_a_bad_update(world: Wo
     estate.break_on_updated_machines(monkeypatch, "shop-web")
     assert estate.where("shop-web") == "a1"
     estate.update()
-    estate.wait(lambda: any("shop-web.service does not work on" in message.body for message in estate.notified), 240)
-    estate.world.run(30)
-    assert estate.where("shop-web") == "a1" and "-shop-web" not in estate.log() and "a1" not in estate.updated()
+
+    def is_notified() -> bool:
+        assert estate.where("shop-web")
+        return any("shop-web.service does not work on" in message.body for message in estate.notified)
+
+    estate.wait(is_notified, 240)
+    (canary,) = estate.updated()
+    assert estate.state(canary) == "quarantined" and canary not in estate.where("shop-web")
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "election", "cancel", "blocker"])

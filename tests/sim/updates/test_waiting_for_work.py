@@ -52,6 +52,12 @@ def begin_migration(shop: Composed) -> None:
     shop.stage.wait(lambda: shop.stage.where("shop-migrate"))
 
 
+def update_only(estate: Estate, machine: str) -> None:
+    """Offer an update to one machine, so that no other can take its turn."""
+    estate.systems[machine].available = ["docker.io"]
+    estate.ask("release.policy", policy={"security_updates": True})
+
+
 def test_a_round_waits_for_a_migration_undrained_and_without_the_lock(estate: Estate, shop: Composed) -> None:
     shop.up(SHOP, "migrate")
     begin_migration(shop)
@@ -94,7 +100,7 @@ def test_new_jobs_go_elsewhere_or_wait_ten_minutes(estate: Estate, shop: Compose
     assert estate.where("free") == "m1"
     shop.complete("free.service")
     shop.complete("pinned.service")
-    estate.update()
+    update_only(estate, "m1")
     estate.round("waiting for the job long.service")
     estate.do("unit.start", "free", "pinned", no_block=True)
     estate.wait(lambda: estate.where("free") in ("m2", "m3"), 5)
@@ -133,8 +139,7 @@ def test_a_release_that_begins_during_a_drain_calls_it_off(estate: Estate, shop:
     estate.ask("machine.drain", machine="m2")
     estate.ask("machine.drain", machine="m3")
     shop.up(SHOP, "migrate")
-    estate.systems["m1"].available = ["docker.io"]
-    estate.ask("release.policy", policy={"security_updates": True})
+    update_only(estate, "m1")
     estate.wait(lambda: estate.state("m1") == "draining", 60)
     begin_migration(shop)
     estate.world.run(25)
@@ -146,7 +151,7 @@ def test_a_release_that_begins_during_a_drain_calls_it_off(estate: Estate, shop:
 @pytest.mark.parametrize("has_window", [False, True])
 def test_a_postponed_reboot_is_reported(estate: Estate, shop: Composed, has_window: bool) -> None:
     estate.run_containers(long=PINNED_JOB)
-    estate.update()
+    update_only(estate, "m1")
     estate.round("waiting for the job long.service")
     assert "updates-overdue/postponed/m1" not in estate.problems()
     if has_window:
@@ -195,8 +200,7 @@ def test_a_round_waits_for_a_backup_or_a_restore(world: World, monkeypatch: pyte
         Case(shell, monkeypatch).back_up({"db": database})
         shell.ok("app", task, "shop", REPOSITORY, "--no-block")
     estate.wait(lambda: finishers)
-    estate.systems["a1"].available = ["docker.io"]
-    estate.ask("release.policy", policy={"security_updates": True})
+    update_only(estate, "a1")
     estate.round(f"waiting for the {task} of shop")
     world.run(25)
     assert not estate.events

@@ -10,7 +10,7 @@ from fleet.troubles.report import some
 from fleet.updates import rounds, versions
 from fleet.updates.order import leader_last
 from fleet.updates.rounds import CANCEL, ROUND, Cluster, RebootRound
-from fleet.version import REBOOTS_MACHINES
+from fleet.version import REBOOTS_MACHINES, WEIGHS_EVIDENCE
 from kernel.errors import BadRequest, Failed
 
 from ....leader.reboots import cluster_of, policy_of, round_of
@@ -32,6 +32,8 @@ _SCHEDULER_S = 5.0
 
 async def reboot(call: Call, args: RebootArguments) -> RoundStatus:
     """Begin a round of reboots.  It replaces one of security updates that is only waiting."""
+    if args.for_updates:
+        return await _update_now(call)
     current, revision, cluster = await _read(call)
     chosen = _chosen(call, args)
     if unable := [cluster.machines[one].name for one in chosen if cluster.machines[one].distribution is None]:
@@ -42,7 +44,7 @@ async def reboot(call: Call, args: RebootArguments) -> RoundStatus:
         leader = (await call.status()).leader
         chosen = leader_last(chosen, await ask_standings(call.actor), leader)
     admission = admit(call, Request(Kind.REBOOT), [_claim(current, cluster)] if current.left else [])
-    following = RebootRound(current.number + 1, tuple(chosen), since=cluster.now)
+    following = rounds.of_reboots(current, chosen, cluster, is_forced=args.force)
     return await _write(call, following, revision, cluster, admission)
 
 
@@ -114,13 +116,32 @@ async def cancel(call: Call, _: Arguments) -> RoundStatus:
     return await _write(call, rounds.canceled(current, cluster.now), revision, cluster, Admission())
 
 
+async def _update_now(call: Call) -> RoundStatus:
+    """Let the machines look for security updates and install them, without waiting for a window."""
+    call.fleet.require(WEIGHS_EVIDENCE)
+    current, revision, cluster = await _read(call)
+    if not cluster.policy.security_updates:
+        raise Failed("security updates are disabled; 'argosy machine updates enable' enables them")
+    if current.failure:
+        raise Failed(_claim(current, cluster).refusal)
+    if names := [cluster.machines[one].name for one in cluster.quarantined]:
+        raise Failed(f"no round begins while {some(names)} is in quarantine; 'argosy doctor' says how to end that")
+    return await _write(call, rounds.hurried(current), revision, cluster, Admission())
+
+
 async def show_updates(call: Call, _: Arguments) -> Updates:
     """The round, and the system of each machine."""
     current, _revision, cluster = await _read(call)
     rows = [SystemRow(one.name, one.engine_version or "", one.distribution) for one in cluster.machines.values()]
     rows.sort(key=lambda row: row.machine)
+    begins_at = None if current.left else rounds.next_round_at(current, cluster)
     return Updates(
-        cluster.policy.security_updates, _status(current, cluster), rows, versions.alike(cluster.machines.values())
+        enabled=cluster.policy.security_updates,
+        round=_status(current, cluster),
+        machines=rows,
+        alike=versions.alike(cluster.machines.values()),
+        next_round_at=None if begins_at is None else max(begins_at, cluster.now),
+        quarantined=sorted(cluster.machines[one].name for one in cluster.quarantined),
     )
 
 
@@ -153,7 +174,7 @@ def _status(current: RebootRound, cluster: Cluster) -> RoundStatus:
     left = [cluster.machines[one].name if one in cluster.machines else one for one in current.left]
     reason = current.failure
     if current.state == "running":
-        turn = cluster.turns.get(current.left[0])
-        step = turn.reason if turn is not None and turn.round == current.number else rounds.obstacle(current, cluster)
+        turn = current.present_turn(cluster.turns)
+        step = turn.reason if turn is not None else rounds.obstacle(current, cluster)
         reason = f"{left[0]}: {(step or 'is next') if current.left[0] in cluster.alive else 'is down'}"
     return RoundStatus(current.number, current.subject, current.state, left, reason)

@@ -128,9 +128,15 @@ KNOWN = {
         [UpdateAwkwardly(meets="nightly job")],
         Rule.PATCHING,
         "office-report",
+        is_fixed=True,
     ),
     "a slow start of Docker halts the round for good": Known(
-        "updates", ordinary(15, voters=1), [UpdateAwkwardly(meets="slow engine")], Rule.PATCHING, "container probe"
+        "updates",
+        ordinary(15, voters=1),
+        [UpdateAwkwardly(meets="slow engine")],
+        Rule.PATCHING,
+        "container probe",
+        is_fixed=True,
     ),
     # About one loss in five does it, so forty make the outcome independent of the timing.
     "an agent asks the dead leader for its lease until its exclusive service is stopped": Known(

@@ -6,7 +6,9 @@ from typing import Literal
 
 import pytest
 
-from fleet.updates.rounds import RETURN_S
+from fleet.troubles.kinds import KINDS
+from fleet.troubles.trouble import Kind
+from fleet.updates import rounds
 
 from ...rules import Rule, require
 from ..admin import Admin
@@ -16,6 +18,8 @@ from .machines import require_brief_outages
 
 #: Virtual seconds within which a machine has had its turn.
 _TURN_S = 200
+#: Virtual seconds within which a machine that a round has left out is notified.
+_NOTIFIED_S = KINDS[Kind.UPDATES_OVERDUE].delay_s + 60
 #: Virtual seconds that a slow Docker needs to start.
 _SLOW_ENGINE_S = 160
 #: The default of `trial-limit`, which the other rounds shorten.
@@ -42,8 +46,8 @@ class Update(FleetStep, frozen=True):
     def take(self, user: Admin) -> None:
         site = user.site
         needing = {application for name in user.model.servers for application in user.needing(name)}
-        is_prevented = bool(user.model.faults) or SEARCH in needing  # It may fail on too small a machine.
-        user.has_problem |= bool(self.breaks) or is_prevented
+        has_fault = bool(user.model.faults) or SEARCH in needing  # It may fail on too small a machine.
+        user.has_problem |= bool(self.breaks) or has_fault
         number = user.ask("machine.updates")["round"]["number"]
         if number:
             user.skip(minutes=61)  # The cluster rests after a round.
@@ -51,22 +55,26 @@ class Update(FleetStep, frozen=True):
         self._prepare(user)
         updated: set[str] = set()
         with pytest.MonkeyPatch.context() as patch:
+            if self.breaks == "containers":
+                patch.setattr(rounds, "RETURN_S", _POLICY["trial_limit"])
             for name in user.model.servers:
                 self._offer(user, name, updated, patch)
             user.insist("machine", "updates", "enable", "--soak", "1s")
             self._accompany(user)
             seconds = (_TURN_S + user.checks_s) * len(user.model.servers)
             if self.breaks == "health checks":
-                seconds += RETURN_S  # A service that cannot move has until the turn's deadline to become healthy.
+                seconds += (
+                    rounds.RETURN_S
+                )  # A service that cannot move has until the turn's deadline to become healthy.
             user.wait(lambda: _progress(user, number), seconds=seconds, every_s=3)
         status = user.ask("machine.updates")["round"]
         user.note(f"{sorted(updated)} are updated, and the round is {status['state']} {status['reason']}")
         if self.breaks and updated:
             require(status["state"] == "halted", Rule.STATUS, "a bad update has not halted the round")
             self._check_harm(user, {name for name in updated if site.servers[name].has_docker})
-        elif not is_prevented:
-            is_done = updated == set(site.servers) and status["state"] != "halted"
-            require(is_done, Rule.PATCHING, f"the round has halted, so no further update comes: {status['reason']}")
+        elif updated != set(site.servers) or status["state"] == "halted":
+            require(has_fault, Rule.PATCHING, f"the round is {status['state']} without a fault: {status['reason']}")
+            user.wait(lambda: _silence(user), Rule.PATCHING, _NOTIFIED_S)
         _clean_up(user, updated)
         if not needing:
             user.settle()
@@ -141,9 +149,12 @@ class UpdateAwkwardly(Update, frozen=True):
         user.wait(lambda: f"{machine.name} has not rebooted" * machine.alive, seconds=_TURN_S)
         if self.meets == "slow engine":
             user.note(f"Docker answers only after {_SLOW_ENGINE_S} s")
+            user.model.resting.update(user.pool.applications)  # The outage is a part of the reboot, and needs no alarm.
             machine.place.has_engine = False
             site.world.run(_SLOW_ENGINE_S)
             machine.place.has_engine = True
+            user.await_working(user.pool.applications, Rule.AVAILABILITY)
+            user.model.resting.clear()
             return
         job = user.start_job(seconds=3600)
         user.await_working(user.pool.applications, Rule.AVAILABILITY)
@@ -161,6 +172,12 @@ def _progress(user: Admin, last_number: int) -> str:
     if status["number"] == last_number:
         return "no round has begun"
     return status["reason"] if status["state"] == "running" else ""
+
+
+def _silence(user: Admin) -> str:
+    """Return a complaint unless somebody has been told that updates are missing."""
+    is_told = any("security updates" in alarm for alarm in user.pager.standing())
+    return "" if is_told else f"nobody was told that machines lack their updates: {user.pager.target.titles}"
 
 
 def _clean_up(user: Admin, updated: set[str]) -> None:

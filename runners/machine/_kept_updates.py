@@ -1,0 +1,122 @@
+"""Keeps the updates that a machine has downloaded, so that it can install them after their source has dropped them.
+
+Each version has a folder with its package and its entry of apt's index. For an installation, the chosen entries become
+a repository, and unattended-upgrades sees only that one. Its holds, exclusions and checks therefore still apply.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import shutil
+import time
+from collections.abc import Iterator, Mapping
+from email.utils import formatdate
+from pathlib import Path
+
+from fleet.updates import _backlog
+from fleet.updates._backlog import Backlog
+
+FOLDER = Path("/var/cache/argosy-updates")
+#: The folders of newer versions, and of the packages that those add.
+_UPGRADES = "upgrades"
+_ADDITIONS = "additions"
+#: Seconds by which the files of a search may be older than its entries in the backlog.
+_SEARCH_S = 3600.0
+#: Stores the packages that are named in its arguments, with those that they add. This continues a script that has made
+#: a ``cache`` of unattended-upgrades. ``fetch_binary`` checks the file that apt has downloaded, or else gets it.
+KEEP = f"""
+import os, pathlib, re, sys
+os.umask(0o022)
+folder, *names = sys.argv[1:]
+for name in names:
+    cache.adjust_candidate(cache[name])
+    cache.mark_upgrade_adjusted(cache[name], from_user=False)
+for package in cache.get_changes():
+    if package.marked_delete:
+        continue
+    new = package.candidate
+    kind = {_UPGRADES!r} if package.is_installed else {_ADDITIONS!r}
+    place = pathlib.Path(kind, (package.name + "_" + new.version).replace(":", "="))
+    kept = folder / place
+    kept.mkdir(parents=True, exist_ok=True)
+    os.utime(kept)
+    if not (kept / "entry").exists():
+        file = os.path.basename(new.filename)
+        name = "_".join((package.shortname, new.version.replace(":", "%3a"), new.architecture)) + ".deb"
+        downloaded = pathlib.Path(apt_pkg.config.find_dir("Dir::Cache::Archives"), name)
+        if downloaded.exists():
+            shutil.copyfile(downloaded, kept / file)
+        new.fetch_binary(str(kept))
+        shutil.copyfile(kept / file, kept / "package.deb")  # For a local source, it is only a link.
+        os.unlink(kept / file)
+        entry = re.sub("(?m)^Filename: .*$", "Filename: " + str(place / "package.deb"), str(new.record).strip())
+        (kept / "entry.new").write_text(entry + "\\n\\n")
+        os.rename(kept / "entry.new", kept / "entry")
+"""
+_SETTINGS = """Dir::Etc::SourceList "{folder}/sources.list";
+Dir::Etc::SourceParts "-";
+Dir::State::Lists "{folder}/lists";
+Dir::Cache::pkgcache "";
+Dir::Cache::srcpkgcache "";
+Unattended-Upgrade::Origins-Pattern {{ "origin=Argosy"; }};
+"""
+
+
+class KeptUpdates:
+    """The machine's backlog, and the files of its versions. Both outlast the host process."""
+
+    def __init__(self, folder: Path = FOLDER) -> None:
+        self.folder = folder
+        try:
+            self.backlog: Backlog = json.loads((folder / "backlog.json").read_text())
+        except (OSError, ValueError):
+            self.backlog = {}
+
+    def note(self, pending: Mapping[str, str], installed: Mapping[str, str]) -> None:
+        """Take the result of a search, and delete the files that are no longer needed."""
+        self.backlog = _backlog.after_search(self.backlog, pending, installed, time.time())
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self.folder.chmod(0o755)  # apt reads its sources as another user.
+        draft = self.folder / "backlog.new"
+        draft.write_text(json.dumps(self.backlog))
+        draft.replace(self.folder / "backlog.json")
+        wanted = {self._place(package, version) for package, seen in self.backlog.items() for version in seen}
+        for place in set(self.folder.glob(f"{_UPGRADES}/*")) - wanted:
+            shutil.rmtree(place)
+        since, _ = _backlog.oldest(self.backlog)
+        for place in self.folder.glob(f"{_ADDITIONS}/*"):
+            if not since or place.stat().st_mtime < since - _SEARCH_S:
+                shutil.rmtree(place)
+
+    def clear(self) -> None:
+        """Forget and delete everything."""
+        self.backlog = {}
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def versions(self) -> Iterator[tuple[str, str]]:
+        """Yield each package with each of its kept versions, the oldest first."""
+        for package, seen in self.backlog.items():
+            yield from ((package, version) for version in seen if (self._place(package, version) / "entry").exists())
+
+    def offer(self, versions: Mapping[str, str]) -> Path:
+        """Make a repository of these versions, and return the settings with which apt sees no other."""
+        entries = [self._place(package, version) / "entry" for package, version in versions.items()]
+        index = b"".join(entry.read_bytes() for entry in (*entries, *self.folder.glob(f"{_ADDITIONS}/*/entry")))
+        checksum = f"{hashlib.sha256(index).hexdigest()} {len(index)} Packages"
+        shutil.rmtree(self.folder / "lists", ignore_errors=True)
+        (self.folder / "lists" / "partial").mkdir(parents=True)
+        files = {
+            "Packages": index,
+            "Release": f"Origin: Argosy\nDate: {formatdate(usegmt=True)}\nSHA256:\n {checksum}\n".encode(),
+            # apt has checked the entries against their source's signature, and only root can write here.
+            "sources.list": f"deb [trusted=yes] copy:{self.folder} ./\n".encode(),
+            "apt.conf": _SETTINGS.format(folder=self.folder).encode(),
+        }
+        for name, content in files.items():
+            (self.folder / name).write_bytes(content)
+            (self.folder / name).chmod(0o644)
+        return self.folder / "apt.conf"
+
+    def _place(self, package: str, version: str) -> Path:
+        return self.folder / _UPGRADES / f"{package}_{version}".replace(":", "=")
