@@ -13,7 +13,7 @@ from actors.operator.commands.traffic import ingress
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.coalescing import OwnProxy
 from fleet.ingress.floating import FLOATING_UNIT, Holding, Share
-from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Statistics, Traffic, Wanted
+from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Server, Statistics, Traffic, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.ingress.request_log import Request, Search
 from fleet.ingress.unit import unit_file
@@ -112,6 +112,9 @@ class SimProxy:
 
     def drawn_hosts(self, proxy: OwnProxy, done: Done) -> None:
         done([], None)
+
+    def try_route(self, server: Server | None, done: Done) -> None:
+        done(None, None)
 
     def remove(self) -> None:
         self.wanted = None
