@@ -34,12 +34,17 @@ def without_drain(order: Orders) -> Orders:
     return replace(order, request=None, drain=None if is_updaters else order.drain)
 
 
+def with_patience(arrival: Arrival) -> Arrival:
+    """Give a service its whole deadline where a failure would excuse the update. It may need several starts."""
+    return arrival._replace(condition=Condition.STARTING) if arrival.condition is Condition.BROKEN else arrival
+
+
 def returns_to(view: View, machine: str, clearance: Clearance) -> list[Arrival]:
     """Describe the services that were stopped, and have yet to show whether they work on their old machine."""
     found = []
     for unit, doubt in clearance.doubts.items():
         if doubt.is_returning and not doubt.still_runs:
-            arrival = describe_arrival(view, unit)
+            arrival = with_patience(describe_arrival(view, unit))
             found.append(arrival if arrival.machine == machine else arrival._replace(condition=Condition.WAITING))
     return found
 

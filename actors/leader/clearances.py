@@ -88,7 +88,7 @@ class Clearances:
 
         services = [unit for unit, file_hash in clearance.services.items() if _doubts.is_wanted(view, unit, file_hash)]
         tested = [unit for unit in services if _has_left(view, unit, machine) or view.machine_of_relief(unit)]
-        arrivals = [describe_arrival(view, unit)._replace(is_relief=(machine, unit) in view.places) for unit in tested]
+        arrivals = [_arrival(view, unit, machine, clearance) for unit in tested]
         leaving = [unit for unit in services if (machine, unit) not in view.places and unit not in tested]
         passed, failures = self._judge(view, machine, arrivals, leaving, now) if services else ([], [])
         if failures:
@@ -223,6 +223,13 @@ def _listed(view: View, machine: str, order: Orders, clearance: Clearance) -> di
         return {}
     listed |= {unit: clearance.doubts[unit].file_hash for unit in clearance.witnesses}
     return {unit: file_hash for unit, file_hash in listed.items() if unit not in order.turn.excused}
+
+
+def _arrival(view: View, unit: str, machine: str, clearance: Clearance) -> Arrival:
+    arrival = describe_arrival(view, unit)._replace(is_relief=(machine, unit) in view.places)
+    doubt = clearance.doubts.get(unit)
+    is_on_witness = doubt is not None and doubt.witness == arrival.machine
+    return _doubts.with_patience(arrival) if is_on_witness else arrival
 
 
 def _has_left(view: View, unit: str, machine: str) -> bool:

@@ -75,8 +75,7 @@ class Recovery:
         """A repair says nothing in favor of the update, so only a person ends the quarantine after one."""
         if not quarantine.required or not await self._judge.passes(quarantine):
             return False
-        await self._watch.refresh()
-        return self._watch.state.fingerprint == quarantine.fingerprint
+        return await self._watch.fingerprint() == quarantine.fingerprint
 
     async def _end(self, quarantine: Quarantine) -> None:
         """Withdraw the turn's failure too, so that a halted round goes on."""

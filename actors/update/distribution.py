@@ -58,7 +58,7 @@ class DistributionWatch:
             self._problem = ""
             self.searched_at = -math.inf
         self._problem = await self._run(lambda: self.port.manage(is_enabled)) or self._problem
-        await self.refresh()
+        await self._refresh()
         if self.state.is_managed and self._actor.now() >= self.searched_at + self._pause_s():
             await self.search()
         self._is_looking = False
@@ -73,7 +73,7 @@ class DistributionWatch:
     async def search(self) -> None:
         """Look for updates; the state names a failure."""
         self._problem = await self._run(self.port.search)
-        await self.refresh()
+        await self._refresh()
         self.searched_at = self._actor.now()
         self._searched_digest = self.state.digest
         self._failures = self._failures + 1 if self.state.problem else 0
@@ -87,14 +87,14 @@ class DistributionWatch:
         except OSError as error:
             logger.warning("%s", error)
             self._problem = str(error)
-            await self.refresh()
+            await self._refresh()
             return Selection({}, WayBack())
         return selection
 
     async def install(self) -> str:
         """Install the selected updates; returns why that has failed."""
         failure = await self._run(self.port.install)
-        await self.refresh()
+        await self._refresh()
         self._searched_digest = self.state.digest
         return failure
 
@@ -106,7 +106,7 @@ class DistributionWatch:
             logger.warning("restarting %s, because an update has replaced its files", " and ".join(own))
             failure = await self._run(lambda: self.port.restart(own))
         await self._run(self.port.rescan)
-        await self.refresh()
+        await self._refresh()
         return failure
 
     async def _reload_ingress(self) -> str:
@@ -124,8 +124,12 @@ class DistributionWatch:
             return str(error)
         return ""
 
-    async def refresh(self) -> None:
-        """Read the state again."""
+    async def fingerprint(self) -> str:
+        """Return the present fingerprint of the packages and the kernel."""
+        await self._refresh()
+        return self.state.fingerprint
+
+    async def _refresh(self) -> None:
         try:
             state = await self._actor.outcome(lambda done: self.port.call(self.port.state, done))
         except OSError as error:

@@ -25,6 +25,7 @@ from ..local.store import StoreAccess
 from ..operator.verbs.machine import SELF_TEST_HERE, ProbeResult
 from ..replica.messages import ReplicaError
 from ..store_client import StoreClient
+from .distribution import DistributionWatch
 from .mirror import UpdateMirror
 from .own_lock import OwnLock
 
@@ -40,11 +41,19 @@ _HANG_S = 300.0
 class Judge:
     """A part of the updater.  The baseline is in the turn or in the boot record, so a restart only repeats probes."""
 
-    def __init__(self, actor: StoreClient, router: Router, stored: UpdateMirror, lock: OwnLock) -> None:
+    def __init__(
+        self,
+        actor: StoreClient,
+        router: Router,
+        stored: UpdateMirror,
+        lock: OwnLock,
+        watch: DistributionWatch | None = None,
+    ) -> None:
         self._actor = actor
         self._router = router
         self._stored = stored
         self._lock = lock
+        self._watch = watch
         self._occasion: Hashable = None
         self._examination = Examination((), 0.0, 0.0)
         self._has_asked_witnesses = False
@@ -108,7 +117,6 @@ class Judge:
             if is_final:
                 examination.conclude()
         if not is_release and not examination.verdict:
-            await self._actor.events_taken()
             await self._store_failing(facts)
         if not examination.pending and self._recovered_probes():
             await self._lock.change_orders({"quarantine": msgspec.UNSET})
@@ -124,14 +132,24 @@ class Judge:
         return turn is None or (bool(turn.failing) and facts.now >= turn.deadline)
 
     async def _store_failing(self, facts: Facts) -> None:
-        """Let units avoid the machine from ``trial_limit`` on, and set the deadline of the probes."""
+        """Let units avoid the machine from ``trial_limit`` on, and set the deadline of the probes.
+
+        Probes that pass only after a person's repair fail the turn, because the next machine would get the same update.
+        """
         examination = self._examination
+        if examination.pending and not examination.is_overdue:
+            return
+        fingerprint = await self._watch.fingerprint() if self._watch is not None else ""
+        await self._actor.events_taken()
         turn = self._stored.orders()[0].turn
-        if turn is None or (examination.pending and not examination.is_overdue):
-            return
         failing = tuple(examination.failures)
-        if failing == turn.failing:
+        if turn is None or failing == turn.failing:
             return
+        if not turn.failing:
+            turn = changed(turn, fingerprint=fingerprint)
+        elif not failing and turn.packages and fingerprint != turn.fingerprint:
+            why = f"the {turn.failing[0]} probe has passed only with other packages or another kernel"
+            turn = changed(turn, failure=turn.failure or why)
         limit_s = rounds.RETURN_S + extra_probing_s(facts.trial_limit, facts.commit_after)
         deadline = min(turn.deadline or math.inf, round(facts.now - examination.spent_s + limit_s, 3))
         deadline = deadline if failing else max(turn.deadline, round(facts.now + rounds.VERDICT_S, 3))

@@ -127,7 +127,9 @@ class OwnTurn:
     def rebooting(self, facts: Facts, limit_s: float) -> Turn:
         """Return the record of a machine that reboots now, and must be healthy again within the limit."""
         deadline = round(facts.now + limit_s, 3)
-        return replace(self.record, boot_id=self._boot_id, deadline=deadline, has_stopped_units=facts.has_stopped_units)
+        return replace(
+            self.record, boot_id=self._boot_id, deadline=deadline, has_stopped_units=facts.has_stopped_units, failing=()
+        )
 
     def blame(self) -> Quarantine:
         """Return a quarantine that names what this turn has done, and what would have to pass for it to end."""
@@ -136,7 +138,7 @@ class OwnTurn:
             update=quarantines.update_of(turn),
             reason="",
             way_back=turn.way_back,
-            fingerprint=self.watch.state.fingerprint,
+            fingerprint=turn.fingerprint,
             required=self.required_probes,
         )
 

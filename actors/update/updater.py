@@ -156,7 +156,7 @@ class Updater(StoreClient):
         self._releases = Releases(self._product, self._stored.items)
         self._lock = OwnLock(self, self.identity, self._stored)
         self._drain = OwnDrain(self, self._stored, self._lock)
-        self._judge = Judge(self, self._router, self._stored, self._lock)
+        self._judge = Judge(self, self._router, self._stored, self._lock, self._watch)
         if self._watch is not None:
             wall = self._ports.clock.wall
             self._recovery = Recovery(self, self._stored, self._lock, self._judge, self._watch, wall)

@@ -34,8 +34,8 @@ class DistributionState(Record, frozen=True):
 
     @property
     def fingerprint(self) -> str:
-        """A text that changes whenever anything is done to the packages."""
-        return f"{self.digest} {self.changed_at}"
+        """A text that changes whenever anything is done to the packages, or another kernel is booted."""
+        return f"{self.digest} {self.changed_at} {self.kernel}"
 
 
 class Devices(Record, frozen=True, omit_defaults=True):
@@ -175,6 +175,7 @@ class Turn(Record, frozen=True, omit_defaults=True):
     skipped: str = ""  # how a service has failed that still runs here; the turn is canceled for it
     failing: tuple[str, ...] = ()  # the probes that still fail after ``trial_limit``
     way_back: WayBack | None = None
+    fingerprint: str = ""  # that of the system on which those probes began to fail
 
     @property
     def has_succeeded(self) -> bool:
@@ -199,7 +200,7 @@ class Quarantine(Record, frozen=True):
     reason: str
     probes: tuple[str, ...] = ()  # those that have failed
     way_back: WayBack | None = None
-    #: It ends by itself if these probes pass for a whole soak, and the packages still have this fingerprint.
+    #: It ends by itself if these probes pass for a whole soak, and the system still has this fingerprint.
     required: tuple[str, ...] = ()
     fingerprint: str = ""
 

@@ -19,7 +19,8 @@ from .estate import WEB, Estate, SlowEstate
 DAY_S = 86400.0
 _VOTERS = ("m1", "m2", "m3")
 _JOB = "[Container]\nImage=job:1\n[Service]\nType=oneshot\n[X-Fleet]\nMachineID={}\n"
-_STARTS_FIRST = "OnPartition=keep\nUpdate=order start-first\n"
+_IMPATIENT = "Update=deadline 20s\n"
+_STARTS_FIRST = "OnPartition=keep\nUpdate=order start-first, deadline 20s\n"
 
 
 @pytest.fixture
@@ -66,12 +67,35 @@ def rebooted(estate: Estate) -> set[str]:
 def test_a_service_that_starts_nowhere_does_not_count(world: World, monkeypatch, package: str) -> None:
     """A kernel is installed before the drain, so the service's own machine cannot speak for the old packages."""
     estate = SlowEstate(world, monkeypatch, agents=1)
-    deploy_on_agent(estate, lab="")
+    deploy_on_agent(estate, lab=_IMPATIENT)
     at_later_starts(monkeypatch, "lab-web", crash)
     estate.offer(package)
     estate.wait(lambda: len(rebooted(estate)) == 4, 200)
     estate.round("done")
     assert {row["state"] for row in estate.ask("machine.list")} == {"ready"}
+
+
+@pytest.mark.parametrize("package", ["docker.io", "linux"])
+def test_a_service_that_needs_several_starts_does_not_excuse_the_update(
+    world: World, monkeypatch, package: str
+) -> None:
+    """It is tried on its own machine, or on a witness if that has installed the packages before its drain."""
+    estate = SlowEstate(world, monkeypatch, agents=1)
+    deploy_on_agent(estate, shop="Update=deadline 60s\n")
+    first_starts: dict[str, float] = {}
+
+    def start(shim, step: str, run: Callable[[], None]) -> None:
+        machine = shim.workloads.machine.name
+        if machine in estate.updated() or world.now < first_starts.setdefault(machine, world.now) + 35:
+            crash(shim, step, run)
+        else:
+            run()
+
+    at_later_starts(monkeypatch, "shop-web", start)
+    estate.offer(package)
+    estate.wait(lambda: first_starts, 200)
+    estate.round("halted")
+    assert rebooted(estate) == {"m1"}
 
 
 def test_a_machine_whose_service_would_not_start_again_is_skipped_until_it_is_forced(world: World, monkeypatch) -> None:
@@ -147,7 +171,15 @@ def test_probes_may_fail_until_the_deadline_of_the_turn(world: World, monkeypatc
     assert not estate.notified
 
 
-@pytest.mark.parametrize("meanwhile", ["nothing", "relapse", "reinstallation"])
+def test_a_repair_before_the_deadline_does_not_clear_the_update(world: World, monkeypatch) -> None:
+    estate = reboot_without_containers(world, monkeypatch)
+    estate.systems["m1"].changes += 1
+    estate.machine("m1").place.runtime_failure = ""
+    assert "the container probe has passed only with other packages" in estate.round("halted")["reason"]
+    estate.await_alert("apt-mark hold linux")
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "relapse", "reinstallation", "older kernel"])
 def test_a_quarantine_ends_by_itself_after_a_soak_with_the_same_packages(
     world: World, monkeypatch, meanwhile: str
 ) -> None:
@@ -157,6 +189,8 @@ def test_a_quarantine_ends_by_itself_after_a_soak_with_the_same_packages(
     estate.round("halted")
     place.runtime_failure = ""
     estate.systems["m1"].changes += meanwhile == "reinstallation"
+    if meanwhile == "older kernel":
+        estate.systems["m1"].kernel = "6.0"
     world.run(130)
     assert estate.state("m1") == "quarantined"
     if meanwhile == "relapse":
