@@ -108,6 +108,8 @@ def drain(turn: Pass) -> None:
         clearance = view.order(machine).clearance
         is_testing = clearance is not None and bool(clearance.services) and order.by is not None
         is_late = view.now >= order.stops_at and not is_testing
+        reboot = view.order(machine).turn
+        is_forced = reboot is not None and reboot.is_forced and not reboot.is_over
         units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
         movable = [unit for unit in units if unit in view.specs and unit not in view.globals]
         turn.is_pending = turn.is_pending or bool(movable)
@@ -115,7 +117,7 @@ def drain(turn: Pass) -> None:
         specs = [view.specs[unit] for unit in movable]
         for spec in sorted(specs, key=lambda spec: bool(homes.block_volumes(spec, here))):  # As ``Trial`` forecasts it.
             # An updater before 0.8.0 drops ``images`` when it writes.
-            is_awaited = awaits_image(spec, order) or bool(view.machine_of_relief(spec.name.full))
+            is_awaited = awaits_image(spec, order) or (bool(view.machine_of_relief(spec.name.full)) and not is_forced)
             is_due = is_late and not (order.by is not None and is_awaited)
             # A finished job must not begin its next run on a machine from which its volumes are about to be copied.
             is_finished = order.retires is True and spec.is_job and view.job_end(spec.name.full) is not None
