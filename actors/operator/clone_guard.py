@@ -73,6 +73,12 @@ def owner_of_unit(fleet: FleetMirror, unit: str) -> str:
     return next((owner_of(record) for record in records if record is not None), "")
 
 
+def is_of_preview(fleet: FleetMirror, unit: str) -> bool:
+    """Whether a stored unit belongs to a preview."""
+    clone = fleet.find(CloneRecord, CLONES, owner_of_unit(fleet, unit))
+    return clone is not None and clone.preview is not None
+
+
 async def guard(fleet: FleetMirror, pace: Pace, command: Command) -> Command:
     """The command to propose; raises :class:`Failed`."""
     if commands.name_of(command) not in (commands.TXN, commands.PUT):

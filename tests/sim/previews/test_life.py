@@ -74,6 +74,7 @@ def test_a_broken_preview_is_no_problem_of_the_cluster(team: Team) -> None:
     team.write(2, image=image_of(3, CRASHES))
     assert "release 3 was rolled back" in team.preview(status=1)
     assert team.answers() == PREVIEW
+    assert team.site.ask("host.reboot-outage", {"machine": "m1"}).startswith("a reboot would stop shop-web.service,")
     team.app("stop", PREVIEW)
     team.site.world.run(150)
     problems = team.site.ask("doctor", {})["problems"]

@@ -18,6 +18,7 @@ from ....leader.running_work import InterruptedWork
 from ....leader.standings import ask_standings
 from ...arguments import Arguments, MachineArguments
 from ...call import Call
+from ...clone_guard import is_of_preview
 from ...verbs.ingress import OutagesArguments
 from ...verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
 from ..admission import Admission, admit
@@ -89,6 +90,7 @@ async def outage_of(call: Call, args: MachineArguments) -> str:
     running = [
         unit
         for unit in await stranded(call, machine)
+        if not is_of_preview(fleet, unit)
         if any(state.is_any_run_busy for state in fleet.states_of(unit, on=machine).values())
     ]
     if running:
