@@ -55,16 +55,21 @@ def withheld(text: str) -> str:
 
 
 def withheld_in(answer: object) -> object:
-    """Return plain data without the output that its texts quote."""
+    """Return data without the output that its texts quote."""
     return resolved_in(answer, _nobody)
 
 
 def resolved_in(answer: object, may_read: MayRead, application: str = "") -> object:
-    """Return plain data in which each quotation is replaced with its text, or with a note that it is withheld."""
+    """Return data in which each quotation is replaced with its text, or with a note that it is withheld.
+
+    A record that has a quotation becomes plain data.
+    """
     if isinstance(answer, str):
         return _resolved(answer, may_read, application)
-    if not isinstance(answer, list | tuple | dict) or not _may_quote(answer):
+    if not isinstance(answer, list | tuple | dict | msgspec.Struct) or not _may_quote(answer):
         return answer
+    if isinstance(answer, msgspec.Struct):
+        return resolved_in(msgspec.to_builtins(answer, builtin_types=(bytes,)), may_read, application)
     if isinstance(answer, dict):
         named = answer.get("app")
         application = named if named and isinstance(named, str) else application

@@ -16,7 +16,7 @@ from actors.operator.table import COMMANDS
 from fleet.container.arguments import ContainerRun
 from fleet.workloads import HealthChanged
 from gateway.page_calls import Reply
-from gateway.public_views import PublicViews
+from gateway.public_views import VERBS, PublicViews
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 from runners.sim.processes import SimHandle
@@ -74,14 +74,24 @@ class Bank:
 
     def listings(self, token: str) -> dict[str, str]:
         """The answers of all commands that any role may send."""
-        machine = self.estate.where("bank-api")
         answers = {}
         for verb, definition in COMMANDS.items():
             if definition.right is Right.LOOK:
-                args = {"unit": UNIT, "machine": machine} if verb.startswith(("unit.", "machine.")) else {}
                 with suppress(ArgosyError):
-                    answers[verb] = repr(self.answer(token, verb, **args))
+                    answers[verb] = repr(self.answer(token, verb, **self._subject(verb)))
         return answers
+
+    def public_view(self, verb: str) -> str:
+        replies: list[Reply] = []
+        page = PublicViews(self.estate.fleet.machines[0].host.control, lambda: 0.0)
+        page.get(Command(verb, self._subject(verb)), replies.append)
+        self.estate.wait(lambda: replies)
+        return replies[0].body.decode()
+
+    def _subject(self, verb: str) -> dict[str, str]:
+        return (
+            {"unit": UNIT, "machine": self.estate.where("bank-api")} if verb.startswith(("unit.", "machine.")) else {}
+        )
 
     def disclosing(self, token: str) -> set[str]:
         listings = self.listings(token)
@@ -102,11 +112,13 @@ def test_only_those_who_may_read_the_log_see_the_output(bank: Bank) -> None:
         assert bank.answer(token, "unit.why", unit=UNIT)["reason"].endswith(f"health detail: {OUTPUT}")
     assert bank.disclosing(bank.token("operator", "kiosk")) == set()
 
-    replies: list[Reply] = []
-    page = PublicViews(bank.estate.fleet.machines[0].host.control, lambda: 0.0)
-    page.get(Command("unit.why", {"unit": UNIT}), replies.append)
-    bank.estate.wait(lambda: replies)
-    assert json.loads(replies[0].body)["reason"].endswith(f"[the output of {UNIT} is withheld]")
+
+def test_the_open_page_withholds_the_output_in_all_its_views(bank: Bank) -> None:
+    bank.fail_check()
+    views = {verb: bank.public_view(verb) for verb in VERBS}
+    assert {verb for verb, body in views.items() if "hunter2" in body or "⟦" in body} == set()
+    assert json.loads(views["unit.why"])["reason"].endswith(f"[the output of {UNIT} is withheld]")
+    assert f"[the output of {UNIT} is withheld]" in views["troubles"]
 
 
 def test_an_operator_learns_why_a_new_service_has_failed_after_it_is_gone(bank: Bank) -> None:
