@@ -55,7 +55,7 @@ def _status(rows: list[dict[str, Any]], status: int = 0) -> Answer:
 @click.option(
     "--container-range",
     metavar="CIDR",
-    help="The address range for containers, of which each machine gets a /24; default: a free /11.",
+    help="The address range for containers, of which each machine gets a /24; default: a free /11, or a /16.",
 )
 @click.option(
     "--service-range", metavar="CIDR", help="The address range for the virtual IPs of services; default: a free /16."
