@@ -182,6 +182,7 @@ def transaction(
                 )
                 guards += begun.guards
                 steps += begun.steps
+                steps += _granting_replicas(unit, known, begun.steps)
             case Halt():
                 guards.append(known.guard(ROLLOUTS, unit))
                 steps += halt(known, unit, now)
@@ -192,6 +193,15 @@ def transaction(
                 failure = RolloutFailure(Cause.COMMAND, "its release failed")
                 steps.append(commands.put(key_of(ROLLOUTS, unit), rollout.back(active, failure.reason, failure).dump()))
     return guards, steps
+
+
+def _granting_replicas(unit: str, known: StoredVersions, steps: list[commands.Operation]) -> list[commands.Operation]:
+    """Return the write that lets all replicas of a template preempt.  Its rollout would fail at one that waits."""
+    key = key_of(UNITS, unit)
+    record = known.units[unit].record
+    if record.granted_replicas is None or key in map(commands.key_of, steps):
+        return []
+    return [commands.put(key, replace(record, granted_replicas=None).dump())]
 
 
 def _put(

@@ -95,7 +95,7 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
     #: While the wanted run is on trial: the seconds for which it must stay ready.
     trial: float | None = None
     previous: PreviousRun | None = None
-    #: Of a template that an operator has scaled: how many instances it had before. Hosts before 0.9.0 drop it.
+    #: Of a template that an operator has scaled: how many instances no operator has added. Hosts before 0.9.0 drop it.
     granted_replicas: int | None = None
 
     def __post_init__(self) -> None:

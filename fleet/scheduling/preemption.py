@@ -38,7 +38,7 @@ def preempt(spec: UnitSpec, state: Placements, spares_others: bool = False) -> E
 
     Only machines that lack nothing but room are considered. One whose victims can all run elsewhere is preferred, then
     the one whose victims have the lowest priority, and then the one with the fewest victims. With ``spares_others``,
-    the victims are only clones and units of the same application.
+    the victims are only clones: any other victim could go on to preempt a third unit.
     """
     whole = _with_members(spec, state)
     options: list[tuple[int, int, Eviction]] = []
@@ -118,8 +118,7 @@ def _evictable(spec: UnitSpec, machine: str, state: Placements, spares_others: b
         other = state.rules(unit)
         if other is None or other.is_global or eviction_priority(other) > highest:
             continue
-        is_own = bool(spec.application) and other.application == spec.application
-        if not spares_others or is_own or _is_of_clone(other):
+        if not spares_others or _is_of_clone(other):
             found.append((eviction_priority(other), unit))
     return [unit for _, unit in sorted(found)]
 

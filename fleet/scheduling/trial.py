@@ -29,7 +29,7 @@ class Trial(ExitStack):
     """Changes the state as the scheduler would, until it is closed. Its methods yield after each unit."""
 
     def __init__(self, state: Placements, spares_others: bool = False) -> None:
-        """With ``spares_others``, the units that it is given evict no other application."""
+        """With ``spares_others``, the units that it is given evict only clones."""
         super().__init__()
         self.state = state
         self._spares_others = spares_others

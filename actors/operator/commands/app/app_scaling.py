@@ -130,7 +130,7 @@ async def _scale_single(call: Call, args: ScaleArguments, change: _Change) -> li
     gone = scaling.surplus(known, template, change.replicas)
     stored = known[template].record if template in known else None
     record = stored or replace(new_record(change.text), set=set_of(args.name))
-    record = replace(record, granted_replicas=scaling.granted_replicas(call, known, template, 1))
+    record = replace(record, granted_replicas=scaling.granted_replicas(call, known, template, change.replicas))
     if change.replicas > 1 and record != stored:
         step = commands.put(key_of(UNITS, template), record.dump())
         await call.fleet.catch_up(UNITS, await change_units(call, [template], lambda *_: {template: step}))

@@ -45,6 +45,6 @@ async def forecast(call: Call, texts: Mapping[str, str], destroyed: Iterable[str
                 return Forecast(0, warnings)
             warnings.append(
                 f"{some(waiting)} will wait for room ({trial.refused[waiting[0]]}), because the replicas that an "
-                "operator adds preempt no other application; an administrator's scaling may"
+                "operator adds displace only clones; an administrator's scaling may"
             )
             return Forecast(len(waiting), warnings)

@@ -36,7 +36,7 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
     wanted = numbered(template, count)
     gone = surplus(stored, template, count)
     units = [template, *wanted, *gone]
-    granted = granted_replicas(call, stored, template, 0)
+    granted = granted_replicas(call, stored, template, count)
     revision = await change_units(
         call, units, lambda known, left: _scaled(known, template, count, granted, left), in_parts=True
     )
@@ -44,15 +44,15 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
     return Scaled(template, wanted, gone)
 
 
-def granted_replicas(call: Call, stored: StoredUnits, template: str, least: int) -> int | None:
-    """Return how many replicas may preempt other applications after this caller's scaling; None stands for all.
+def granted_replicas(call: Call, stored: StoredUnits, template: str, count: int) -> int | None:
+    """Return how many replicas may preempt once this caller has scaled a template to ``count``; None stands for all.
 
-    Those are the ones that it had before an operator first scaled it, and at least ``least``.
+    Those are the ones that it had before an operator first scaled it, and has kept ever since.
     """
     if not call.keeps_rights:
         return None
     earlier = stored[template].record.granted_replicas if template in stored else None
-    return earlier if earlier is not None else max([least, *map(_number, stored.instances(template))])
+    return min(count, earlier if earlier is not None else max(map(_number, stored.instances(template)), default=0))
 
 
 def _scaled(stored: StoredUnits, template: str, count: int, granted: int | None, units: list[str]) -> Edits:
