@@ -57,10 +57,9 @@ def log_driver(settings: Settings) -> str:
         return driver
     if not isinstance(options, dict) or _is_true(options.get("cache-disabled")):
         return LOG_DRIVER_DEFAULT
-    address = str(options.get(f"{driver}-address", ""))
-    needs_no_server = {
+    address = str(options.get("syslog-address", ""))
+    needs_no_server = {  # gelf is missing, because the engine's copy lacks each line that its server has refused.
         "syslog": not address or _is_datagram(address),
-        "gelf": _is_datagram(address),
         "fluentd": _is_true(options.get("fluentd-async")) or _is_true(options.get("fluentd-async-connect")),
     }
     return driver if needs_no_server.get(driver) else LOG_DRIVER_DEFAULT
@@ -105,8 +104,8 @@ def _overrides_bridges(settings: Settings) -> bool:
 NAMED = {
     "log-driver": Named(
         lambda settings: (settings.get("log-driver") or LOG_DRIVER_DEFAULT) != log_driver(settings),
-        "containers do not use it, because it could prevent their start or leave 'argosy app logs' empty",
-        "Use journald, local, syslog or gelf over UDP to an IP address, or fluentd-async, and keep Docker's log cache",
+        "containers do not use it, because it could prevent their start or keep lines from 'argosy app logs'",
+        "Use journald, local, syslog over UDP to an IP address, or fluentd-async, and keep Docker's log cache",
         is_serious=True,
     ),
     "userns-remap": Named(
