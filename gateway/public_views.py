@@ -117,4 +117,10 @@ def without_sites(found: Troubles) -> Troubles:
             fix="argosy doctor",
         )
 
-    return msgspec.structs.replace(found, troubles=[shown(*pair) for pair in enumerate(found.troubles)])
+    troubles = [shown(*pair) for pair in enumerate(found.troubles)]
+    ids = {private.id: public.id for private, public in zip(found.troubles, troubles, strict=True)}
+    incidents = []
+    for incident in found.incidents:  # The id of a route's trouble contains its host name.
+        consequences = tuple(ids[one] for one in incident.consequences if one in ids)
+        incidents.append(msgspec.structs.replace(incident, consequences=consequences))
+    return msgspec.structs.replace(found, troubles=troubles, incidents=incidents)

@@ -12,7 +12,7 @@ import pytest
 
 from actors.operator.command import Command
 from fleet.events.rows import EventRow
-from fleet.troubles.trouble import Kind, Severity, Subject, Trouble, Troubles
+from fleet.troubles.trouble import Incident, Kind, Severity, Subject, Trouble, Troubles
 from gateway.page_calls import Reply
 from gateway.public_views import CALLS_MAX, SHARED_S, PublicViews
 from gateway.web import Page, PageRequest
@@ -62,12 +62,14 @@ def test_troubles_are_shown_without_the_names_of_sites() -> None:
         Trouble(kind=kind, severity=Severity.CRITICAL, subject=subject, **texts)
         for kind, subject in ((Kind.ROUTE_DOWN, Subject.ROUTE), (Kind.CERTIFICATE, Subject.CERTIFICATE))
     ]
+    incident = Incident(id="site-lost/a", summary="", reason="", remedy="", fix="", consequences=(troubles[0].id,))
     visitors = Visitors()
     visitors.call("troubles")
-    visitors.asked.pop()(msgspec.to_builtins(Troubles(troubles)), None)
+    visitors.asked.pop()(msgspec.to_builtins(Troubles(troubles, incidents=[incident])), None)
     (reply,) = visitors.replies
     assert b"payroll" not in reply.body
     assert [one["severity"] for one in json.loads(reply.body)["troubles"]] == ["critical"] * 2
+    assert len(json.loads(reply.body)["incidents"][0]["consequences"]) == 1
 
 
 def test_events_are_shown_without_what_programs_have_said() -> None:
