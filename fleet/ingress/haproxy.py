@@ -448,7 +448,7 @@ frontend waiting-room
   http-request set-header {waiting_room.HEADER} %[date] unless {{ req.fhdr({waiting_room.HEADER}) -m found }}
 .if feature(LUA)
   http-request lua.await_server
-  http-response lua.note_answer if {{ var(txn.ticket) -m found }}
+  http-response lua.note_answer if {{ var(txn.release) -m found }}
 .endif
   http-request return status {request_log.ABANDONED} if {{ var(txn.abandoned) -m found }}
   http-request return status 503 {_NO_INSTANCE} unless {{ var(txn.proceed) -m found }}

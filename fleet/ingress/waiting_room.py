@@ -22,12 +22,12 @@ TICK_MS = 10
 #: The released requests that may await the answer of one instance, and of a whole route.  Both fit usual listen queues.
 WINDOW = 40
 ROUTE_WINDOW_MAX = 400
-#: Seconds after which an unanswered request leaves the window, so that long polls do not stop the queue.
+#: Seconds without an answer to a request, or to one ahead of it, after which it counts as a long poll.
 ANSWER_S = 2
 #: Seconds for which a request's turn is kept, and for which a queue survives the failure of its instance.
 TURN_S = 0.5
 RELAPSE_S = 5
-#: Seconds that the last request of a full room may wait in all.
+#: Seconds that a request may wait in all, which lets a full room empty at one window in ``ANSWER_S``.
 WAIT_S_MAX = HOLD_S + HELD_MAX * ANSWER_S // WINDOW
 #: Seconds that a client must have waited for its leaving to cancel the request.  A beacon leaves at once.
 PATIENCE_S = 1
@@ -97,17 +97,36 @@ local function clock()
   return now.sec + now.usec / 1000000
 end
 
+-- Returns how many more requests fit the window.  Each open long poll leaves it, and widens it by one.
+local function free_places(queue, now)
+  local taken = 0
+  for ticket, expiry in pairs(queue.turns) do
+    if expiry < now then queue.turns[ticket] = nil else taken = taken + 1 end
+  end
+  for release, expiry in pairs(queue.window) do
+    if expiry < now then
+      queue.window[release] = nil
+      queue.polls[release] = true
+      queue.poll_count = queue.poll_count + 1
+    else
+      taken = taken + 1
+    end
+  end
+  if queue.servers == 0 or queue.called == queue.issued then
+    queue.polls = {{}}
+    queue.poll_count = 0
+  end
+  return math.min({WINDOW} * queue.servers + queue.poll_count, {ROUTE_WINDOW_MAX}) - taken
+end
+
 -- Gives the next tickets their turn, as far as the window has room.
 local function advance(queue, now)
-  local room = math.min({WINDOW} * queue.servers, {ROUTE_WINDOW_MAX})
-  for ticket, expiry in pairs(queue.window) do
-    if expiry < now then queue.window[ticket] = nil else room = room - 1 end
-  end
+  local room = free_places(queue, now)
   while room > 0 and queue.called < queue.issued do
     queue.called = queue.called + 1
     if queue.waiting[queue.called] then
       queue.waiting[queue.called] = nil
-      queue.window[queue.called] = now + {TURN_S}
+      queue.turns[queue.called] = now + {TURN_S}
       queue.moved_at = now
       room = room - 1
     end
@@ -116,7 +135,11 @@ end
 
 -- The queue of a backend, with figures that are at most one tick old.
 local function queue_of(name, now)
-  queues[name] = queues[name] or {{issued = 0, called = 0, waiting = {{}}, window = {{}}, read_at = 0, moved_at = 0}}
+  queues[name] = queues[name] or {{
+    issued = 0, called = 0, waiting = {{}}, turns = {{}},  -- by ticket
+    released = 0, window = {{}}, polls = {{}}, poll_count = 0,  -- by the order of release
+    read_at = 0, moved_at = 0,
+  }}
   local queue = queues[name]
   if math.abs(now - queue.read_at) >= {TICK_MS / 1000} then
     local stats = core.backends[name]:get_stats()
@@ -195,12 +218,28 @@ core.register_action("await_server", {{"http-req"}}, function(txn)
   core.msleep({TICK_MS})
   local outcome = await_turn(txn, name, ticket)
   queue.waiting[ticket] = nil
-  queue.window[ticket] = outcome == "txn.proceed" and ticket <= queue.called and clock() + {ANSWER_S} or nil
-  txn:set_var("txn.ticket", ticket)
+  queue.turns[ticket] = nil
+  if outcome == "txn.proceed" and ticket <= queue.called then
+    queue.released = queue.released + 1
+    queue.window[queue.released] = clock() + {ANSWER_S}
+    txn:set_var("txn.release", queue.released)
+  end
   if outcome then txn:set_var(outcome, true) end
 end)
 
 core.register_action("note_answer", {{"http-res"}}, function(txn)
-  queues[txn:get_var("txn.backend")].window[txn:get_var("txn.ticket")] = nil
+  local queue = queues[txn:get_var("txn.backend")]
+  local release = txn:get_var("txn.release")
+  if queue.polls[release] then
+    queue.polls[release] = nil
+    queue.poll_count = queue.poll_count - 1
+  elseif queue.window[release] then
+    queue.window[release] = nil
+    -- Later requests may only have stood behind this one in the instance's listen queue.
+    local expiry = clock() + {ANSWER_S}
+    for later in pairs(queue.window) do
+      if later > release then queue.window[later] = expiry end
+    end
+  end
 end)
 """

@@ -9,14 +9,16 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
 from fleet.ingress import request_log, waiting_room
+from fleet.ingress.haproxy import backend_name
 from fleet.ingress.proxy import Server
 from fleet.ingress.route_options import RouteOptions
-from runners.ingress.control import Control
+from runners.ingress.control import SERVERS, Control
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import needs_haproxy
@@ -176,7 +178,7 @@ def test_no_request_expires_while_the_queue_moves(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stack: ExitStack
 ) -> None:
     """Both the limit of the room and the timeout of the route pass."""
-    for name, value in {"HOLD_S": 4, "WINDOW": 1, "ANSWER_S": 1}.items():
+    for name, value in {"HOLD_S": 4, "ROUTE_WINDOW_MAX": 1, "ANSWER_S": 1}.items():
         monkeypatch.setattr(waiting_room, name, value)
     alone = Ingress(tmp_path, stack)
     alone.options["slow.test"] = RouteOptions(timeout_s=3)
@@ -194,6 +196,65 @@ def test_no_request_expires_while_the_queue_moves(
         waiting = following
     answer(waiting)
     assert [status_of(stream) for stream in streams] == [200] * len(streams)
+
+
+def queue_before(folder: Path, stack: ExitStack, count: int) -> tuple[Ingress, socket.socket]:
+    """Return an ingress that holds so many requests for ``shop.test``, and the socket of that route's instance."""
+    alone = Ingress(folder, stack)
+    listener = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=2 * count))
+    listener.settimeout(PATIENCE_S)
+    pause_before(alone, "shop.test", listener)
+    for _ in range(count):
+        stack.enter_context(send(alone, "shop.test", "GET /"))
+    await_room(alone, "shop.test", count)
+    return alone, listener
+
+
+@pytest.mark.thorough("It takes over ten seconds.")
+def test_long_polls_do_not_keep_a_visitor_waiting(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stack: ExitStack
+) -> None:
+    """At one a second, they would outlast the visitor's patience."""
+    for name, value in {"LAPSE_S": 3600, "HOLD_S": 3600, "WINDOW": 1, "ANSWER_S": 1}.items():
+        monkeypatch.setattr(waiting_room, name, value)
+    polls = int(PATIENCE_S) + 50
+    alone, listener = queue_before(tmp_path, stack, polls)
+    visitor = send(alone, "shop.test", "GET /page")
+    await_room(alone, "shop.test", polls + 1)
+
+    def serve() -> None:
+        while (request := next_request(listener))[1] != "/page":
+            stack.enter_context(request[0])
+        answer(request[0])
+
+    threading.Thread(target=serve, daemon=True).start()
+    alone.paused.clear()
+    alone.apply()
+    assert status_of(visitor) == 200
+
+
+@pytest.mark.thorough("It waits for a slow instance.")
+def test_an_instance_that_answers_slowly_gets_no_more_than_the_window(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stack: ExitStack
+) -> None:
+    """It needs longer for a whole window than a long poll may stay in it."""
+    for name, value in {"LAPSE_S": 3600, "HOLD_S": 3600, "WINDOW": 8, "ANSWER_S": 3}.items():
+        monkeypatch.setattr(waiting_room, name, value)
+    alone, listener = queue_before(tmp_path, stack, 3 * waiting_room.WINDOW)
+    alone.paused.clear()
+    times = [time.monotonic()]
+    alone.apply()
+    released = [stack.enter_context(next_request(listener)[0]) for _ in range(waiting_room.WINDOW)]
+    for connection in released[:5]:
+        time.sleep(1)  # The instance works on it.
+        answer(connection)
+        released.append(stack.enter_context(next_request(listener)[0]))
+        times.append(time.monotonic())
+    servers = Control(Path(alone.port.directory)).table(SERVERS, ("svname", "scur"), backend_name("shop.test"))
+    times.append(time.monotonic())
+    (unanswered,) = (int(count) for name, count in servers if name != waiting_room.SERVER)
+    has_stalled = any(later - earlier > waiting_room.ANSWER_S - 1 for earlier, later in pairwise(times))
+    assert unanswered == waiting_room.WINDOW or has_stalled
 
 
 @pytest.mark.thorough("It takes over ten seconds.")
