@@ -12,7 +12,7 @@ from ..records import RolloutPolicy
 from ..scheduling.dependencies import RESTART_WITH, SERVES_WITHOUT, START_AFTER, START_REQUIRES
 from ..unitfile import syntax
 from .context import COMPLETED, HEALTHY, Context, Unit
-from .model import EXTENSION, Health, RestartPolicy
+from .model import EXTENSION, Dependency, Health, RestartPolicy
 from .process import Hider
 
 #: The engine's defaults for a health check: its interval and timeout in seconds, and its retries.
@@ -29,8 +29,8 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
     service = unit.service
     text = unit.text
     is_awaited = unit.name in awaited
-    _dependencies(context, unit, awaited)
     _dispensable_dependencies(context, unit)
+    _dependencies(context, unit, awaited)
     if unit.is_job:
         text.add("", "Service.Type", "oneshot")
     if unit.is_job and not service.extension.schedule:
@@ -90,8 +90,11 @@ def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> Non
             text.note(origin, f"{name} is not deployed, so nothing waits for it")
             continue
         is_strict = dependency.condition in (HEALTHY, COMPLETED)
-        add = _add_start_order if context.source.is_upgraded else _add_systemd_dependency
-        add(unit, other, is_strict and dependency.required, dependency.restart)
+        is_required = is_strict and dependency.required
+        if context.source.is_upgraded:
+            _add_start_order(context, unit, other, is_required, dependency)
+        else:
+            _add_systemd_dependency(unit, other, is_required, dependency.restart)
         if not is_strict and other.is_job:
             text.note(origin, f"it waits until {name} has completed, not just started")
         elif not is_strict and _is_checked(other.service.healthcheck):
@@ -100,13 +103,14 @@ def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> Non
             text.note(origin, f"it waits until {name} is healthy, not just started")
 
 
-def _add_start_order(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:
+def _add_start_order(context: Context, unit: Unit, other: Unit, is_required: bool, dependency: Dependency) -> None:
     """A template is named as a whole, so that scaling it changes no other file."""
-    keys = [START_REQUIRES if is_required else START_AFTER]
-    if restarts:
-        keys.append(RESTART_WITH)
-    for key in keys:
-        unit.text.add("depends_on", f"X-Argosy.{key}", _service_of(other))
+    origin = "depends_on"
+    unit.text.add(origin, f"X-Argosy.{START_REQUIRES if is_required else START_AFTER}", _service_of(other))
+    if not dependency.required:
+        _add_exemption(context, unit, other, origin)
+    if dependency.restart:
+        unit.text.add(origin, f"X-Argosy.{RESTART_WITH}", _service_of(other))
 
 
 def _service_of(unit: Unit) -> str:
@@ -114,32 +118,22 @@ def _service_of(unit: Unit) -> str:
 
 
 def _dispensable_dependencies(context: Context, unit: Unit) -> None:
-    """Name the dependencies during whose moves the ingress holds no requests."""
+    """Translate ``serves_without``.  Its lines precede the dependencies; see ``fleet/apps/_learned_keys.py``."""
     origin = f"{EXTENSION}.serves_without"
     named = unit.service.extension.serves_without
     if named and not context.requires(_SERVES_WITHOUT_SINCE, unit, origin):
         return
-    for name in sorted(set(named) - unit.service.depends_on.keys()):
-        unit.text.refuse(origin, f"{name} is not in this service's depends_on; add it there, or remove it here")
-    for name, dependency in unit.service.depends_on.items():
-        other = context.units.get(name)
-        if other is None or other.is_job or not context.source.is_since(_SERVES_WITHOUT_SINCE):
-            continue
-        if name not in named and dependency.required:
-            continue
-        if name in named or not _is_deployed_without_exemption(context, unit, other):
-            unit.text.add(origin, f"X-Argosy.{SERVES_WITHOUT}", _service_of(other))
-        else:
-            remedy = f"to end that with one restart, add '{EXTENSION}: {{serves_without: [{name}]}}'"
-            unit.text.note("depends_on", f"requests still wait while {name} moves, as they did before; {remedy}")
+    for name in sorted(named):
+        if name not in unit.service.depends_on:
+            unit.text.refuse(origin, f"{name} is not in this service's depends_on; add it there, or remove it here")
+        elif name in context.units:
+            _add_exemption(context, unit, context.units[name], origin)
 
 
-def _is_deployed_without_exemption(context: Context, unit: Unit, other: Unit) -> bool:
-    """Return whether the live file only starts after another service.  The new key alone must not restart it."""
-    deployed = context.source.deployed.texts if context.source.deployed is not None else {}
-    lines = deployed.get(f"{context.application}-{_service_of(unit)}", "").splitlines()
-    needed = f"{context.application}-{_service_of(other)}"
-    return f"{START_AFTER}={needed}" in lines and f"{SERVES_WITHOUT}={needed}" not in lines
+def _add_exemption(context: Context, unit: Unit, other: Unit, origin: str) -> None:
+    """Let the ingress hold none of a unit's requests while another one moves."""
+    if not other.is_job and context.source.is_since(_SERVES_WITHOUT_SINCE):
+        unit.text.add(origin, f"X-Argosy.{SERVES_WITHOUT}", _service_of(other))
 
 
 def _add_systemd_dependency(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:

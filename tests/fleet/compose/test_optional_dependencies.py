@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from cli.apps.folder import units_of
-from fleet.apps.deployed import Deployed
 from fleet.apps.project import ProjectError
 
 from .projects import project
@@ -14,11 +13,10 @@ KEY = "ServesWithout=shop-scanner.service\n"
 NAMED = {"x-argosy": {"serves_without": ["scanner"]}}
 
 
-def web(is_required: bool, keys: dict[str, object], live: str = "") -> str:
-    """Return the unit file of a service that depends on a scanner.  ``live`` is its deployed file."""
+def web(is_required: bool, keys: dict[str, object]) -> str:
+    """Return the unit file of a service that depends on a scanner."""
     depends_on = {"scanner": {"condition": "service_started", "required": is_required}}
-    deployed = Deployed({"shop-web.service": live}) if live else None
-    units = units_of(project({"scanner": {}, "web": {"depends_on": depends_on, **keys}}, deployed=deployed))
+    units = units_of(project({"scanner": {}, "web": {"depends_on": depends_on, **keys}}))
     return next(file.content for file in units.files if file.name.startswith("shop-web."))
 
 
@@ -26,14 +24,6 @@ def test_an_optional_or_named_dependency_is_dispensable() -> None:
     assert KEY not in web(True, {})
     assert KEY in web(False, {})
     assert KEY in web(True, NAMED)
-
-
-def test_an_unchanged_project_keeps_its_file_until_it_names_the_dependency() -> None:
-    current = web(False, {})
-    earlier = current.replace(KEY, "")
-    assert web(False, {}, live=earlier) == earlier
-    assert web(False, {}, live=current) == current
-    assert KEY in web(False, NAMED, live=earlier)
 
 
 def test_a_name_must_be_a_dependency() -> None:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from fleet.apps import _start_intervals, choices, identity, parts
+from fleet.apps import _learned_keys, choices, identity, parts
 from fleet.apps.project import ProjectError
 from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
 from fleet.apps.restart_with import as_submitted, stamped
@@ -85,7 +85,7 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
         if spec.update.on_failure != "rollback"
     )
     if record is not None and args.reading is not None and args.reading.kind != "units":
-        files.texts.update(_start_intervals.kept_texts(files.texts, live, record))
+        files.texts.update(_learned_keys.kept_texts(files.texts, live, record))
     files.texts.update(stamped(files.texts, files.services))
     new = _contents_of(call, files, args.replicas)
     files.warnings.extend(

@@ -55,6 +55,29 @@ def test_a_start_interval_that_0_8_has_ignored_restarts_nothing(desk, monkeypatc
     assert desk.run("app deploy .").startswith("worker: healthcheck changed; init added\n")
 
 
+OPTIONAL = "depends_on: {db: {condition: service_started, required: false}}"
+
+
+def test_a_dependency_that_becomes_optional_changes_its_service(desk):
+    desk.run("app deploy .")
+    desk.edit("depends_on: [db]", OPTIONAL)
+    assert desk.run("app deploy .").startswith("web: depends_on changed\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "change"),
+    [("init: true", "depends_on changed; init added"), ("x-argosy: {serves_without: [db]}", "depends_on changed")],
+)
+def test_a_dependency_that_was_optional_with_0_8_waits_for_the_next_change(desk, monkeypatch, line, change):
+    desk.edit("depends_on: [db]", OPTIONAL)
+    with monkeypatch.context() as patch:
+        patch.setattr("cli.apps.loading.machine_versions", lambda session: {"m1": "0.8.0"})
+        desk.run("app deploy .")
+    assert "nothing to change" in desk.run("app deploy .")
+    desk.edit("  web:\n", f"  web:\n    {line}\n")
+    assert desk.run("app deploy .").startswith(f"web: {change}\n")
+
+
 def test_a_deployment_names_the_port_that_it_waits_for(desk):
     world = desk.site.world
     opens_at = world.now + 20

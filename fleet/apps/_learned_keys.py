@@ -1,4 +1,4 @@
-"""Keeps an unchanged Compose service from restarting only because Argosy has learned ``start_interval``.  Pure."""
+"""Keeps an unchanged Compose service from restarting only because Argosy has learned one of its keys.  Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from .records import AppRecord, Change, Part
 from .restart_with import as_submitted
 
 _SINCE = "0.9.0"
-_LINE = re.compile(r"^HealthStartInterval=.*\n", re.MULTILINE)
+#: The lines for ``start_interval`` and for ``required: false``.  Unlike one for ``serves_without``, which is always
+#: the user's own change, the latter directly follows its dependency.
+_LINES = re.compile(r"^HealthStartInterval=.*\n|^(StartAfter=(.*)\n)ServesWithout=\2\n", re.MULTILINE)
 
 
 def kept_texts(texts: Mapping[str, str], live: Mapping[str, Part], record: AppRecord) -> dict[str, str]:
@@ -19,7 +21,7 @@ def kept_texts(texts: Mapping[str, str], live: Mapping[str, Part], record: AppRe
     kept = {}
     for unit in texts.keys() & live.keys():
         stored = live[unit].content
-        before, count = _LINE.subn("", dialect.unmarked(texts[unit]))
+        before, count = _LINES.subn(r"\1", dialect.unmarked(texts[unit]))
         if count and before == as_submitted(stored) and _may_have_ignored_it(record, unit):
             is_marked = dialect.dialect_of(stored) is dialect.Dialect.CURRENT
             kept[unit] = dialect.marked(before, like=stored) if is_marked else before
