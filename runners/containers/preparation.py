@@ -76,6 +76,10 @@ class Preparer:
 
     def _with_limits_of_image(self, check: dict[str, Any]) -> dict[str, Any]:
         image = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_image(self._run.create["Image"]))
+        if not (image.get("RootFS") or {}).get("Layers"):
+            # The containerd store may describe nothing of a pushed image, but a container still inherits its settings.
+            with self._probe() as probe:
+                image = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_container(probe))
         own = (image.get("Config") or {}).get("Healthcheck") or {}
         return check | {name: max(check[name], own.get(name) or 0) for name in self._wanted.health_defaults}
 

@@ -39,7 +39,7 @@ SETTINGS = {
 }
 #: Stops Docker, and copies its directory to a file system of its own.
 _MOVE = """pid=$(cat /run/docker.pid); kill $pid; while [ -e /run/docker.pid ]; do sleep 0.1; done
-mkdir $0/second; mount -t tmpfs -o size=512m tmpfs $0/second; cp -a $0/docker $0/second/; rm -r $0/docker"""
+mkdir $0/second; mount -t tmpfs tmpfs $0/second; cp -a $0/docker $0/second/; rm -r $0/docker"""
 
 
 class Refusal(StreamRequestHandler):
@@ -105,7 +105,7 @@ def test_each_setting_is_honoured_or_named(site: Site) -> None:
         for side in sides:
             side.write(1)
         compose, argosy = map(look, sides)
-        # This store identifies an image by its manifest, and each engine has imported the image by itself.
+        # This store identifies an image by its manifest, which a push does not keep.
         found = [one for one in unexplained(differences(compose, argosy)) if not one.aspect.startswith("Image")]
         assert not found, "\n".join(map(str, found))
         assert {view["HostConfig.LogConfig.Type"] for view in argosy.values()} == {"syslog", "local"}
