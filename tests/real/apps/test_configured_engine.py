@@ -115,7 +115,7 @@ def test_each_setting_is_honoured_or_named(site: Site) -> None:
             wait_until("the line at the log server", lambda: b"audited" in own.logged())
         twins.await_log("copies", "audited")
 
-        (site.folder / "far.container").write_text("[Container]\nImage=registry.test/far:1\nRetry=0\n")
-        site.ok("unit", "start", "--no-block", "far.container")
+        site.submit({"far.container": "[Container]\nImage=registry.test/far:1\nRetry=0\n"})
+        site.ok("unit", "start", "--no-block", "far")
         wait_until("a pull through the proxy", lambda: any("registry.test" in one for one in services[1].requests))
         assert "engine-setting/dns-opts" in site.argosy("doctor", "--json").stdout
