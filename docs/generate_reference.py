@@ -409,7 +409,9 @@ def limits() -> Iterator[str]:
     )
     yield (
         "The private network has these limits. The first is per machine, and `doctor` compares the sum over\n"
-        "the machines that accept containers. The others apply to the default ranges, which you can widen."
+        "the machines that accept containers. The others apply to the default ranges, which you can widen.\n"
+        "A cluster that has fallen back to [the last default range](../concepts/network.md) has only 256 subnets, and "
+        "must be renumbered to get more."
     )
     yield table(header, rows(counted_limits.OF_NETWORK))
     yield (
