@@ -5,18 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from brain.store import Item
-from fleet.ingress._sign_on import login_name
+from fleet.ingress._sign_on import login_name, login_service
 from fleet.ingress.proxy import Layout, Server, short_digest
 from fleet.ingress.route_options import SignOn
 from fleet.ingress.servers import HTTP_PORT
 from fleet.ingress.table import RouteTable
-from fleet.network.resolv_conf import DOMAIN
 from fleet.records import EndpointRecord, names_in_endpoint_key
-
-
-def _service_of(auth: SignOn) -> str:
-    """Return the cluster's service that a URL names, or an empty string for another host."""
-    return auth.host.removesuffix(f".{DOMAIN}") if auth.host.endswith(f".{DOMAIN}") else ""
 
 
 class LoginServers:
@@ -37,7 +31,7 @@ class LoginServers:
 
     def read_all(self, items: Mapping[bytes, Item]) -> None:
         """Replace what is known of the endpoints."""
-        self._endpoints = {service: {} for auth in self._logins.values() if (service := _service_of(auth))}
+        self._endpoints = {service: {} for auth in self._logins.values() if (service := login_service(auth))}
         self._servers = None
         for key, item in items.items() if self._endpoints else ():
             self.set_endpoint(key, item)
@@ -60,7 +54,7 @@ class LoginServers:
         return self._servers
 
     def _servers_of(self, auth: SignOn) -> frozenset[Server]:
-        if not (service := _service_of(auth)):
+        if not (service := login_service(auth)):
             return frozenset({Server(short_digest(auth.host.encode()), auth.host, auth.port or HTTP_PORT)})
         serving = (
             pair for pair in self._endpoints[service].items() if not (pair[1].withdrawal or pair[1].fallback_for)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Mapping
 
-from fleet.apps import confinement, one_off, replicas
+from fleet.apps import choices, confinement, one_off, replicas
 from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones.records import CLONES, PREVIEWS, CloneRecord, PreviewSettings
 from fleet.apps.confinement import Storage
@@ -44,7 +44,7 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
     own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
     written: dict[str, set[Storage]] = {}
     highest = await _priority_of_new_units(call, application, changed)
-    routes = [preview_routes.value_of(text) for text in granted_routes(fleet.find(CloneRecord, CLONES, application))]
+    granted = _granted_lines(call, application)
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()
         stored = known[name].record.content if name in known else ""
@@ -58,7 +58,8 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
         if not stored and template in known and not rights.belongs_to(application, template, known):
             raise Forbidden(f"{name} is an instance of {template}, which does not belong to {application}")
         is_changed = stored != part.content
-        if is_changed and (problem := confinement.problem(application, name, part.content, stored, own, routes=routes)):
+        problem = is_changed and confinement.problem(application, name, part.content, stored, own, granted=granted)
+        if problem:
             if not stored:
                 raise Forbidden(f"{name}: {problem}")
             try:
@@ -76,6 +77,19 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
             written[unit] = _chosen_storage(unit, part.content)
             await pace.spend(len(part.content))
     await _check_storage(call, application, written)
+
+
+def _granted_lines(call: Call, application: str) -> list[tuple[str, str]]:
+    """Return a preview's routes, and the choices that a clone has inherited.  Both may move to another unit."""
+    clone = call.fleet.find(CloneRecord, CLONES, application)
+    record = call.fleet.find(AppRecord, APPS, application)
+    if clone is None or record is None:
+        return []
+    inherited = choices.read(contents(call.fleet, application, record.current).texts())
+    return [
+        *(("Route", preview_routes.value_of(text)) for text in granted_routes(clone)),
+        *((choices.KEY, choice.line.partition("=")[2]) for choice in inherited),
+    ]
 
 
 async def _priority_of_new_units(call: Call, application: str, changed: list[str]) -> int:

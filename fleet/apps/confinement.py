@@ -114,13 +114,13 @@ def problem(
     stored: str,
     units: Collection[str],
     is_restored: bool = False,
-    routes: Collection[str] = (),
+    granted: Collection[tuple[str, str]] = (),
 ) -> str:
     """Why only an administrator may write a valid file; empty if it is confined.
 
     ``stored``: the unit's file so far, whose names and ports it may keep.  ``units``: those of the application.
     ``is_restored``: it is from a backup, which also brings back ports, routes, placement and time zone files.
-    ``routes``: the values of ``Route=`` that an administrator has approved for a preview.
+    ``granted``: the keys and values in [X-Argosy] that an administrator has approved for every unit of a clone.
     """
     if _keys_in(text, Dialect.LEGACY) != _keys_in(text, Dialect.CURRENT):  # one of them would not be checked
         return "its lines can be read in two ways; end them with a line feed, and continue them with one backslash"
@@ -130,7 +130,7 @@ def problem(
     own = {name for name in units if not any(sample in name for sample in _SAMPLES)}
     try:
         for name in variants(unit, text):
-            if found := _of_lines(name, text, stored, is_restored, routes):
+            if found := _of_lines(name, text, stored, is_restored, granted):
                 return found
             if found := _of_unit(application, name, text, stored, own, is_restored):
                 return found
@@ -251,9 +251,9 @@ def _settings(unit: str, text: str) -> list[Setting]:
     return [setting for setting in syntax.read("", text).settings if instances.line_of(setting) is None]
 
 
-def _of_lines(unit: str, text: str, stored: str, is_restored: bool, routes: Collection[str]) -> str:
+def _of_lines(unit: str, text: str, stored: str, is_restored: bool, granted: Collection[tuple[str, str]]) -> str:
     approved = {(s.section, s.key, s.value) for s in _settings(unit, stored)}
-    approved.update(("X-Argosy", "Route", value) for value in routes)
+    approved.update(("X-Argosy", key, value) for key, value in granted)
     settings = _settings(unit, text)
     if not unit.endswith(".timer") and not any(setting.section == "Container" for setting in settings):
         return "it runs on the machine itself, not in a container: an administrator deploys it"

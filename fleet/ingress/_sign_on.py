@@ -6,6 +6,7 @@ of a route.  See docs/decisions/ingress.md#sign-on-before-a-route.
 
 from __future__ import annotations
 
+from ..network.resolv_conf import DOMAIN
 from .route_options import FRAMING, SignOn
 
 SCRIPT = "sign_on.lua"
@@ -23,6 +24,11 @@ _OF_BODY = (*FRAMING, "expect", "content-type", "content-encoding", "http2-setti
 def login_name(auth: SignOn) -> str:
     """Return the name under which the proxy has the servers of a login service.  No route can have it."""
     return f"login:{auth.authority}"
+
+
+def login_service(auth: SignOn | None) -> str:
+    """Return the cluster's service that a route asks, or an empty string if it asks none or another host."""
+    return auth.host.removesuffix(f".{DOMAIN}") if auth and auth.host.endswith(f".{DOMAIN}") else ""
 
 
 def frontend(bind: str) -> str:

@@ -13,6 +13,11 @@ from .route_options import NO_OPTIONS, RouteOptions
 from .routes import is_stream
 
 
+def _originals(service: str) -> set[str]:
+    """Return the services that a preview's may be a copy of, such as ``web.shop`` for ``web.shop--pr-7``."""
+    return {service[:at] for at in range(len(service)) if service.startswith("--", at)}
+
+
 class RouteSettings:
     """Each route is examined when it changes, so that one more route does not cost a pass over all others."""
 
@@ -54,13 +59,20 @@ class RouteSettings:
         return Layout(dict(self._has_tls), thumbprint, front, options, users, dict(self._pages), self._identities())
 
     def _identities(self) -> dict[str, tuple[str, ...]]:
-        """A service cannot tell by which of its routes a request has come, so all of them guard its headers."""
+        """A service cannot tell by which of its routes a request has come, so all of them guard its headers.
+
+        So do the routes of its previews, which trust the same headers.
+        """
         trusted: dict[str, set[str]] = {}
         for route, options in self._options.items():
             if options.auth and options.auth.headers:
                 for service in self._services[route]:
                     trusted.setdefault(service, set()).update(options.auth.headers)
         guarded: dict[str, set[str]] = {}
+        for route, options in self._options.items():
+            for service in self._services[route] if options.is_preview else ():
+                for original in _originals(service) & trusted.keys():
+                    guarded.setdefault(route, set()).update(trusted[original])
         for service, names in trusted.items():
             for route in self._routes[service]:
                 guarded.setdefault(route, set()).update(names)

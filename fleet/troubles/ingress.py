@@ -58,6 +58,16 @@ def unreachable(route: str, copy: Copy, machines: Sequence[str]) -> Trouble:
     )
 
 
+def without_login(route: str, copy: Copy, login: str) -> Trouble:
+    """A route admits nobody, because the service with the host name ``login`` has no instance to ask."""
+    return replace(
+        route_down(route, copy),
+        reason=f"its login service {login} has no healthy instance",
+        remedy="Start or repair the login service, or correct its name in auth=",
+        fix=argosy("service", "list"),
+    )
+
+
 def behind_broken_tunnel(trouble: Trouble, home: str, machines: Sequence[str]) -> Trouble:
     """Give a trouble of :func:`unreachable` its cause, which a restart of the unit would not repair."""
     return replace(

@@ -15,13 +15,14 @@ import msgspec
 from brain.store import Item, Store, prefix_end
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
+from fleet.ingress._sign_on import login_service
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import rows
 from fleet.ingress.certificates import Source
 from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING, RouteRecord
 from fleet.ingress.server_errors import Answers, has_only_errors
 from fleet.ingress.servers import target
-from fleet.records import ALIVE, endpoints_prefix, key_of, name_in
+from fleet.records import ALIVE, EndpointRecord, endpoints_prefix, key_of, name_in
 from fleet.troubles import ingress
 from fleet.troubles.steering import of_steering
 from fleet.troubles.trouble import Subject, Trouble
@@ -137,21 +138,24 @@ async def _find(call: Call, examiner: Examiner, seen: _Seen) -> list[Trouble]:
     found += of_steering(steering.problems(call.host.cluster), steering.holder.is_moving)
     routes = iter(list(examiner.routed))
     while some := list(islice(routes, TURN_ROUTES)):
-        unserved = set(await call.read(partial(_unserved, some), linearizable=False))
+        unserved = await call.read(partial(_unserved, some), linearizable=False)
         for route in some:
             is_suspect = route in unserved or route in seen.unconnected or has_only_errors(seen.answers.get(route, ()))
             if is_suspect and (unit := next(iter(examiner.routed.get(route, ())), "")):
-                found += _of_route(call, route, examiner.copy(unit), route in unserved, seen)
+                found += _of_route(call, route, examiner.copy(unit), unserved.get(route), seen)
     return found
 
 
-def _of_route(call: Call, route: str, server: Copy, is_unserved: bool, seen: _Seen) -> list[Trouble]:
+def _of_route(call: Call, route: str, server: Copy, lacking: str | None, seen: _Seen) -> list[Trouble]:
+    """``lacking`` is the route's entry in the result of :func:`_unserved`, if it has one."""
     if key_of(CLONES, server.app) in call.fleet.items(CLONES):
         return []
     record = call.fleet.find(AppRecord, APPS, server.app) if server.app else None
     # A reading also has the errors of the seconds before it.
     release_s = call.wall() - record.releases[-1].ended - STATISTICS_S if record is not None else math.inf
-    if is_unserved:
+    if lacking:
+        down = ingress.without_login(route, server, lacking)
+    elif lacking is not None:
         down = ingress.route_down(route, server)
     elif route in seen.unconnected:
         down = _unreachable(call.fleet, route, server, seen.unconnected[route])
@@ -195,15 +199,25 @@ def _parts(whole: Inventory) -> Iterator[Inventory]:
         yield part
 
 
-def _unserved(routes: list[str], store: Store) -> list[str]:
-    """Those of the routes that are published, and have no instance."""
+def _unserved(routes: list[str], store: Store) -> dict[str, str]:
+    """The published routes that lack an instance, each with the login service if it is that which lacks one."""
     items = ((route, store.live.get(key_of(ROUTES, route))) for route in routes)
     records = {route: RouteRecord.load(item.value) for route, item in items if item is not None}
-    return [
-        route
-        for route, record in records.items()
-        if not any(_serves(store, service, route) for service in (record.service, *record.successors))
-    ]
+    found = {}
+    for route, record in records.items():
+        auth = record.options.auth
+        if not any(_serves(store, service, route) for service in (record.service, *record.successors)):
+            found[route] = ""
+        elif auth is not None and (login := login_service(auth)) and not _has_instance(store, login):
+            found[route] = auth.host
+    return found
+
+
+def _has_instance(store: Store, service: str) -> bool:
+    prefix = endpoints_prefix(service)
+    items = store.range(prefix, prefix_end(prefix), limit=ENDPOINTS_MAX)
+    endpoints = (EndpointRecord.load(item.value) for _, item in items)
+    return len(items) == ENDPOINTS_MAX or any(not (one.withdrawal or one.fallback_for) for one in endpoints)
 
 
 def _serves(store: Store, service: str, route: str) -> bool:

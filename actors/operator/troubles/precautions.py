@@ -90,7 +90,9 @@ async def survey(call: Call, application: str = "") -> Services:
         if call.actor.now() > deadline:
             found.unread_timers, found.unread = max(0, len(timers) - number), len(timers) + len(services) - number
             break
-        if application and not is_timer(unit) and app_of(call.fleet, unit) != application:
+        owner = app_of(call.fleet, unit)
+        is_of_clone = key_of(CLONES, owner) in call.fleet.items(CLONES)  # Its source gets the advice.
+        if is_of_clone or (application and not is_timer(unit) and owner != application):
             await pace.rows()
         elif (record := call.fleet.unit(unit)) is not None:
             _read(call.fleet, found, unit, record)

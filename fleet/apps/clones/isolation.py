@@ -9,6 +9,7 @@ from ...container import seal
 from ...container.section import ContainerSpec
 from ...files.records import owner_of
 from ...ingress import routes
+from ...ingress._sign_on import login_service
 from ...unitfile import parser
 from ...unitfile.spec import UnitSpec
 from ...volumes import usage
@@ -74,6 +75,9 @@ def used_from_outside(clone: str, spec: UnitSpec) -> str:
     """What a unit that does not belong to a clone would have of it; empty if nothing."""
     if spec.application == clone:
         return f"Application={clone}"
+    for auth in (route.options.auth for route in spec.routes):
+        if auth is not None and login_service(auth).endswith(f".{clone}"):
+            return f"the login service {auth.host}"
     return next((what for what, name in _resources(spec) if name.startswith(scoped(clone, ""))), "")
 
 

@@ -182,3 +182,19 @@ def test_the_settings_are_exported_and_applied(team: Team) -> None:
     assert "shop has no previews" in team.preview(status=1)
     team.site.ok("cluster", "apply", "cluster.yaml", cwd=team.folder)
     assert f"up to 9 previews, for 3d each, at {ROUTE}" in team.app("previews", "shop")
+
+
+def test_a_branch_may_add_replicas_to_a_service_with_a_stored_route(team: Team) -> None:
+    team.write(2, volumes=[], deploy={"replicas": 2, "update_config": {"monitor": "1s"}})
+    team.preview()
+    assert team.answers() == PREVIEW
+    with team.in_pull_request():
+        refusal = team.app("deploy", "shop", f"--name={PREVIEW}", "--route=web=open.test", status=1)
+    assert "only administrators can write Choice=route open.test" in refusal
+
+
+def test_a_preview_gets_no_advice(team: Team) -> None:
+    team.preview()
+    report = team.site.ask("doctor", {})
+    assert "no-health-check/shop-web.service" in report["order"]
+    assert [finding for finding in report["order"] if PREVIEW in finding] == []

@@ -152,3 +152,13 @@ def test_no_operator_controls_the_login_service_of_previews(team: Team) -> None:
     team.site.ask("access.grant", {"name": "sam", "role": "operator", "units": ["sso-*"]})
     assert "is operated by sam" in team.await_end()
     assert "is operated by sam" in team.preview(status=1)
+
+
+def test_a_branch_cannot_read_the_passwords_of_its_reviewers(team: Team) -> None:
+    def mounting(secret: str, status: int) -> str:
+        team.write(2, {"secrets": {secret: {"external": True}}}, secrets=[secret])
+        return team.preview(status=status)
+
+    team.site.ask("secret.set", {"name": "shop.unused", "value": b"key"})
+    mounting("unused", 0)
+    assert f"secret {PREVIEW}.reviewers is not kept in the cluster" in mounting("reviewers", 1)

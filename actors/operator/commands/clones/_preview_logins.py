@@ -6,9 +6,10 @@ from brain.store import Store, prefix_end
 from fleet.apps.clones._preview_routes import Template
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS
+from fleet.ingress._sign_on import login_service
 from fleet.ingress.certificates import names_for
 from fleet.ingress.records import ROUTES, RouteRecord
-from fleet.network.resolv_conf import DOMAIN
+from fleet.ingress.route_options import SignOn
 from fleet.records import ACCESS, ENDPOINTS, Access, key_of, name_in
 
 from ...access import matches
@@ -21,12 +22,12 @@ async def login_problem(call: Call, source: str, template: Template) -> str:
     if auth is None:
         return ""
     now = call.wall()
-    problem = await call.read(lambda store: _problem(store, source, auth.host, now), linearizable=False)
+    problem = await call.read(lambda store: _problem(store, source, auth, now), linearizable=False)
     return problem and f"the login service {auth.host} {problem}; it must be one that only administrators can change"
 
 
-def _problem(store: Store, source: str, host: str, now: float) -> str:
-    for service in _services(store, host):
+def _problem(store: Store, source: str, auth: SignOn, now: float) -> str:
+    for service in _services(store, auth):
         application = service.rpartition(".")[2] if "." in service else ""
         if application == source or key_of(CLONES, application) in store.live:
             return f"belongs to {application}"
@@ -42,11 +43,11 @@ def _problem(store: Store, source: str, host: str, now: float) -> str:
     return ""
 
 
-def _services(store: Store, host: str) -> list[str]:
-    """Return the cluster's services that a host name leads to, directly or through the ingress."""
-    if host.endswith(f".{DOMAIN}"):
-        return [host.removesuffix(f".{DOMAIN}")]
-    items = [store.live.get(key_of(ROUTES, name)) for name in names_for(host)]
-    below = key_of(ROUTES, host, "")
+def _services(store: Store, auth: SignOn) -> list[str]:
+    """Return the cluster's services that a login's host name leads to, directly or through the ingress."""
+    if service := login_service(auth):
+        return [service]
+    items = [store.live.get(key_of(ROUTES, name)) for name in names_for(auth.host)]
+    below = key_of(ROUTES, auth.host, "")
     items += (item for _, item in store.range(below, prefix_end(below)))
     return [RouteRecord.load(item.value).service for item in items if item is not None]

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from fleet.apps.backups import storage
 from fleet.apps.backups.manifest import Inventory
+from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones import isolation, room
 from fleet.apps.clones.renaming import name_in_clone
 from fleet.apps.records import Contents
@@ -89,12 +90,25 @@ async def of_release(call: Call, clone: Clone, inventory: Inventory, added: Mapp
                 raise Failed(f"the volumes {plan.volumes[new]} and {old} would have the same name in the clone")
     await names.refuse_wider_grants(call, clone.name, {new: old.name.full for new, old in plan.originals.items()})
     _add_volumes(plan, clone, added or {})
+    _withhold_passwords(plan, clone)
     mounted = {volume for spec in plan.specs.values() for volume in spec.volumes}
     if all_volumes := tuple(sorted(mounted.union(plan.volumes))):
         for machine, findings in (await survey_machines(call, Question(all_volumes))).answers.items():
             for volume in findings.found:  # the cluster does not know it, so it is not the clone's to delete
                 raise names.taken(clone.name, f"the volume {volume} on {call.fleet.machine_name(machine)}")
     return plan
+
+
+def _withhold_passwords(plan: Plan, clone: Clone) -> None:
+    """Copy no secret with the passwords of a preview's visitors, unless the release itself needs it."""
+    source = clone.record.source
+    preview = clone.record.preview
+    if preview is None:
+        return
+    secret = preview_routes.template_of(source, preview.setting).route.options.password_secret
+    needed = {name for spec in plan.specs.values() for name in isolation.secrets_of(spec)}
+    if secret and name_in_clone(source, clone.name, secret) not in needed:
+        plan.inventory = replace(plan.inventory, secrets=[name for name in plan.inventory.secrets if name != secret])
 
 
 def _add_volumes(plan: Plan, clone: Clone, added: Mapping[str, str]) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import partial
 
+from brain.store import Store, prefix_end
 from fleet.apps.maintenance import dependents_of
 from fleet.apps.records import APPS, AppRecord
+from fleet.ingress._sign_on import login_service
 from fleet.ingress.claims import family
 from fleet.ingress.records import CONFIG
-from fleet.records import Desired
+from fleet.records import Desired, endpoints_prefix, names_in_endpoint_key
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.trouble import argosy
 from fleet.unitfile import names
@@ -37,12 +40,13 @@ async def list_outages(call: Call, args: OutagesArguments) -> Outages:
         return _limited(list(servers), [])
     stopping = await _selected(call, args)
     deprived = await _dependents(call, stopping)
+    locked_out = await _without_login(call, servers, stopping)
     down = []
     impaired = []
     pace = Pace(call.actor)
     for route, units in servers.items():
         left = [unit for unit in units if not _is_among(unit, stopping)]
-        if not left:
+        if not left or route in locked_out:
             down.append(route)
         elif any(_is_among(unit, deprived) for unit in left):
             impaired.append(route)
@@ -117,6 +121,29 @@ async def _selected(call: Call, args: OutagesArguments) -> set[str]:
         named = [part for service in set(args.services) for part in parts_of(args.app, parts, service)]
         selected.update(named or parts)
     return selected
+
+
+async def _without_login(call: Call, routes: Collection[str], stopping: set[str]) -> set[str]:
+    """Return the routes whose login service would lose all its instances."""
+    pace = Pace(call.actor)
+    index = call.fleet.index(RouteIndex)
+    asking: dict[str, set[str]] = {}
+    for route in routes:
+        for claim in index.claims_to(route):
+            if service := login_service(claim.options.auth):
+                asking.setdefault(service, set()).add(route)
+            await pace.count()
+    found: set[str] = set()
+    for service, guarded in asking.items():
+        units = await call.read(partial(_instances, service), linearizable=False)
+        if units and all(_is_among(unit, stopping) for unit in units):
+            found |= guarded
+    return found
+
+
+def _instances(service: str, store: Store) -> list[str]:
+    prefix = endpoints_prefix(service)
+    return [names_in_endpoint_key(key).unit for key, _ in store.range(prefix, prefix_end(prefix))]
 
 
 async def _dependents(call: Call, stopping: set[str]) -> set[str]:
