@@ -31,6 +31,7 @@ class DistributionState(Record, frozen=True):
     missing_since: int = 0  # when it first saw the oldest update that it lacks, in seconds since 1970; 0 without one
     oldest_missing: str = ""  # the package of that update
     changed_at: float = 0.0  # when a package was last installed, reinstalled, removed or put on hold
+    undone: tuple[str, ...] = ()  # the updates that rounds have installed, and that somebody has downgraded since
 
     @property
     def fingerprint(self) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping
 
@@ -15,6 +16,8 @@ IMAGE_DAYS_MAX = 60
 #: How machines that boot the system image get their updates.
 IMAGE_REMEDY = "Let a weekly CI job run examples/os/update-image.py, which builds and rolls out a release. To get it"
 _DETAILS = argosy("machine", "updates")
+#: Each version of such a package adds a kernel beside the installed ones.
+_KERNEL_METAPACKAGE = re.compile(r"linux-image-(?!unsigned-)[a-z]")
 
 
 def failing(cluster: str, problems: Mapping[str, str]) -> Trouble:
@@ -89,19 +92,24 @@ def skipped_machine(machine: str, failure: str) -> Trouble:
     )
 
 
-def way_back(machine: str, previous: WayBack | None) -> str:
-    """Return sentences that say how to undo a machine's update."""
+def way_back(machines: str, previous: WayBack | None) -> str:
+    """Return sentences that say how to undo the update of these machines."""
     if previous is None:
         return ""
     text = ""
     if previous.available:
         install = ("apt-get", "install", "--allow-downgrades", *map("=".join, previous.available.items()))
         hold = ("apt-mark", "hold", *previous.available)
-        text += f"To go back, run this on {machine}, and its second half on all others: "
+        text += f"To go back, run this on {machines}, and its second half on all others: "
         text += f"{shlex.join(install)} && {shlex.join(hold)} . "
     if previous.lost:
         lost = some(map("=".join, previous.lost.items()))
         text += f"apt no longer has {lost}; look in /var/cache/apt/archives, or in your distribution's archive. "
+    if any(map(_KERNEL_METAPACKAGE.match, previous.available | previous.lost)):
+        text += (
+            "An older metapackage leaves the new kernel as the default: start the previous kernel from the boot menu "
+        )
+        text += "if the new one runs, and remove the new one's linux-image package. "
     return text
 
 

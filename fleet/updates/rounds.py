@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from ..records import DistributionState, MachineRecord, Record, Turn
+from ..records import DistributionState, Fitness, MachineRecord, Record, Turn
 from . import restarts
 from .fitness import regression
 from .policy import Policy
@@ -34,6 +34,7 @@ class Canary(Record, frozen=True):
 
     machine: str
     packages: tuple[str, ...] = ()
+    before: Fitness | None = None  # what worked before the update, which the turn of a later reboot would forget
 
 
 class RebootRound(Record, frozen=True):
@@ -55,6 +56,7 @@ class RebootRound(Record, frozen=True):
     urgent_until: int = 0  # the last round that ignores the windows
     is_forced: bool = False  # its machines get no second test
     interrupted: RebootRound | None = None  # the round of updates that continues after this one of reboots
+    judged_at: float = 0.0  # when the canaries last passed outside a window
 
     @property
     def subject(self) -> str:
@@ -101,6 +103,8 @@ def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[s
         return replace(current, failure="") if has_recovered else current, {}
     if machine not in cluster.machines:
         return replace(current, left=current.left[1:]), {}
+    if (own is None or not (own.is_installed or own.is_over)) and (why := _downgrade(current, cluster)):
+        return replace(current, canary="", failure=why), {}
     if own is not None:
         if current.number <= current.urgent_until and not own.ignores_windows and not own.is_over:
             return current, {machine: replace(own, ignores_windows=True)}
@@ -125,7 +129,13 @@ def obstacle(current: RebootRound, cluster: Cluster) -> str:
             return f"{cluster.machines[machine].name} has not finished: {turn.reason}"
     if _awaits_soak(current, current.left[0], cluster):
         return f"the canary {cluster.machines[current.canary].name} must run for {cluster.policy.soak:g} s"
-    return ""
+    has_soaked = bool(current.canary) and current.judged_at >= current.since + cluster.policy.soak
+    return _closed(current, cluster) if has_soaked and current.left[0] not in current.early else ""
+
+
+def _closed(current: RebootRound, cluster: Cluster) -> str:
+    """Return why the round must wait for a window, or an empty string."""
+    return "" if current.number <= current.urgent_until else cluster.policy.closed(cluster.now)
 
 
 def _awaits_soak(current: RebootRound, machine: str, cluster: Cluster) -> bool:
@@ -255,6 +265,8 @@ def _next_turn(current: RebootRound, cluster: Cluster) -> Turn:
     last = cluster.turns.get(machine)
     if current.installs and last is not None and last.is_canceled and not (last.failure or last.boot_id):
         return replace(turn, packages=last.packages, way_back=last.way_back)  # They have yet to meet a reboot.
+    if current.interrupted is not None and last is not None and last.round == current.interrupted.number:
+        return replace(turn, way_back=last.way_back)
     return turn
 
 
@@ -299,7 +311,7 @@ def _after_turn(current: RebootRound, turn: Turn, cluster: Cluster) -> RebootRou
         return _after_canary(following, machine, turn, cluster) if turn.before is not None else following
     if machine not in current.early:
         return following
-    own = current.early[machine]
+    own = () if turn.untested else current.early[machine]  # A host of 0.8.0 installs all of its updates, or none.
     following = replace(_offering(following, machine, own, cluster), left=current.left, again=(*current.again, machine))
     return replace(following, canary=machine, since=cluster.now) if set(own) & set(turn.packages) else following
 
@@ -315,7 +327,7 @@ def _canary_of(current: RebootRound, machine: str, cluster: Cluster) -> Canary |
 
 def _offering(current: RebootRound, machine: str, packages: tuple[str, ...], cluster: Cluster) -> RebootRound:
     """Add versions to those that the machines of a platform get after the soak."""
-    canary = _canary_of(current, machine, cluster) or Canary(machine)
+    canary = _canary_of(current, machine, cluster) or Canary(machine, before=cluster.turns[machine].before)
     canary = replace(canary, packages=tuple(dict.fromkeys(canary.packages + packages))[-TESTED_MAX:])
     return replace(current, canaries=current.canaries | {platform_of(cluster.machines[machine]): canary})
 
@@ -337,16 +349,32 @@ def _after_canary(current: RebootRound, machine: str, turn: Turn, cluster: Clust
 
 
 def _judge_canaries(current: RebootRound, cluster: Cluster) -> RebootRound:
-    """End the soak, or halt the round."""
-    for machine in sorted({current.canary, *(canary.machine for canary in current.canaries.values())}):
+    """End the soak, or halt the round. Outside a window the canaries go on, and are judged again when it opens."""
+    baselines = {canary.machine: canary.before for canary in current.canaries.values()}
+    for machine in sorted({current.canary, *baselines}):
         record = cluster.machines.get(machine)
         turn = cluster.turns.get(machine)
-        if record is not None and turn is not None and turn.before is not None:
-            why = regression(turn.before, record.problems, bool(record.engine_version), {})
+        before = baselines.get(machine) or (turn.before if turn is not None else None)
+        if record is not None and before is not None:
+            why = regression(before, record.problems, bool(record.engine_version), {})
             if why or machine not in cluster.alive:
                 failure = f"the canary {record.name} has failed: {why or 'it is lost'}"
                 return replace(current, canary=machine, failure=failure)
+    if _closed(current, cluster):
+        return replace(current, judged_at=cluster.now)
     return replace(current, canary="", early={}, since=cluster.now)
+
+
+def _downgrade(current: RebootRound, cluster: Cluster) -> str:
+    """Return a failure if somebody has taken one of the round's versions off a canary, or an empty string."""
+    canaries = (*current.canaries.values(), *current.earlier.values())
+    offered = {entry for canary in canaries for entry in canary.packages}
+    for machine in sorted({current.canary, *(canary.machine for canary in canaries)}.intersection(cluster.machines)):
+        record = cluster.machines[machine]
+        if record.distribution is not None and (undone := offered.intersection(record.distribution.undone)):
+            why = f"{min(undone)} was downgraded on the canary {record.name}"
+            return f"{why}; the next round installs it wherever it is not on hold"
+    return ""
 
 
 def _without(machines: tuple[str, ...], machine: str) -> tuple[str, ...]:

@@ -72,15 +72,28 @@ class KeptUpdates:
             self.backlog: Backlog = json.loads((folder / "backlog.json").read_text())
         except (OSError, ValueError):
             self.backlog = {}
+        try:
+            #: The last version of each package that a round has installed.
+            self.updated: dict[str, str] = json.loads((folder / "updated.json").read_text())
+        except (OSError, ValueError):
+            self.updated = {}
+
+    def note_installed(self, versions: Mapping[str, str]) -> None:
+        """Remember the versions that a round has installed."""
+        self.updated.update(versions)
+        self._store("updated", self.updated)
+
+    def _store(self, name: str, content: object) -> None:
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self.folder.chmod(0o755)  # apt reads its sources as another user.
+        draft = self.folder / f"{name}.new"
+        draft.write_text(json.dumps(content))
+        draft.replace(self.folder / f"{name}.json")
 
     def note(self, pending: Mapping[str, str], installed: Mapping[str, str]) -> None:
         """Take the result of a search, and delete the files that are no longer needed."""
         self.backlog = _backlog.after_search(self.backlog, pending, installed, time.time())
-        self.folder.mkdir(parents=True, exist_ok=True)
-        self.folder.chmod(0o755)  # apt reads its sources as another user.
-        draft = self.folder / "backlog.new"
-        draft.write_text(json.dumps(self.backlog))
-        draft.replace(self.folder / "backlog.json")
+        self._store("backlog", self.backlog)
         wanted = {self._place(package, version) for package, seen in self.backlog.items() for version in seen}
         for place in set(self.folder.glob(f"{_UPGRADES}/*")) - wanted:
             shutil.rmtree(place)
@@ -92,6 +105,7 @@ class KeptUpdates:
     def clear(self) -> None:
         """Forget and delete everything."""
         self.backlog = {}
+        self.updated = {}
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def versions(self) -> Iterator[tuple[str, str]]:

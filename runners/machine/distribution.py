@@ -92,6 +92,7 @@ class HostDistribution(Distribution):
         self._listing_problem = ""
         self._changed_at = 0.0  # when dpkg last ran, in seconds since 1970
         self._digest = ""
+        self._undone: tuple[str, ...] = ()
         self._outdated: tuple[str, ...] = ()
         self._scan_problem = ""
         self._scan_at = -math.inf
@@ -140,6 +141,7 @@ class HostDistribution(Distribution):
             missing_since=round(missing_since),
             oldest_missing=oldest_missing,
             changed_at=self._changed_at,
+            undone=self._undone,
         )
 
     def _read_packages(self) -> None:
@@ -149,6 +151,7 @@ class HostDistribution(Distribution):
         installed = _installed()
         self._changed_at = changed_at
         self._digest = versions.digest(installed) if installed else ""
+        self._undone = versions.listed(_undone(self._kept.updated, _by_name(installed)))
         self.rescan()
 
     def _scan(self) -> None:
@@ -215,6 +218,7 @@ class HostDistribution(Distribution):
         done = _run(*prefix, _PROGRAM, "--verbose")
         if "All upgrades installed" not in done.stdout:  # it also fails if it has left out a package
             _check(_PROGRAM, done)
+        self._kept.note_installed(dict(self._selected.items() & _by_name(_installed()).items()))
         self._find_updates()
 
     def _seeing_only(self, chosen: Mapping[str, str]) -> tuple[str, ...]:
@@ -274,6 +278,21 @@ def _installed() -> list[str]:
     query = ["dpkg-query", "--show", "--showformat=${db:Status-Status} ${binary:Package} ${Version}\\n"]
     lines = subprocess.run(query, capture_output=True, text=True, check=False).stdout.splitlines()
     return [line for line in lines if not line.startswith(("config-files ", "not-installed "))]
+
+
+def _by_name(installed: Sequence[str]) -> dict[str, str]:
+    """Return the versions in the lines of :func:`_installed`, by package names without an architecture."""
+    return {name.partition(":")[0]: "".join(version) for _, name, *version in map(str.split, installed)}
+
+
+def _undone(updated: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str]:
+    """Return the updates of which an older version is installed again."""
+    return {name: new for name, new in updated.items() if _is_older(present.get(name, new), new)}
+
+
+def _is_older(version: str, other: str) -> bool:
+    query = ["dpkg", "--compare-versions", version, "lt", other]
+    return version != other and subprocess.run(query, capture_output=True, check=False).returncode == 0
 
 
 def _failure(what: str, done: subprocess.CompletedProcess[str]) -> str:

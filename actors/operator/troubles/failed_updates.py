@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleet.records import MACHINES, ORDERS, key_of, name_in
+from fleet.records._way_back import WayBack
 from fleet.records.machines import Quarantine
 from fleet.troubles import distributions, unpatched
 from fleet.troubles.report import some
@@ -21,14 +22,14 @@ def failed_updates(cluster: str, fleet: FleetMirror) -> list[Trouble]:
     current = round_of(fleet.items(ROUND).get(ROUND))
     trouble = distributions.halted(cluster, current)
     if quarantines := quarantines_of(fleet):
-        return [_with_quarantines(trouble, quarantines, current.failure)]
+        return [_with_quarantines(trouble, quarantines, current.failure, fleet)]
     if not current.failure:
         return _of_doubts(trouble, current, fleet)
     turns = {one: turn for one in (current.canary, *current.left[:1]) if one and (turn := fleet.orders(one).turn)}
     machine = current.left[0] if current.present_turn(turns) else current.canary
     turn = turns.get(machine)
     if turn is not None and turn.packages:
-        remedy = unpatched.way_back(fleet.machine_name(machine), turn.way_back) + trouble.remedy
+        remedy = _way_back(fleet, fleet.machine_name(machine), turn.way_back) + trouble.remedy
         trouble = replace(trouble, reason=f"{current.failure}, after {update_of(turn)}", remedy=remedy)
     return [trouble]
 
@@ -40,10 +41,27 @@ def _of_doubts(halted: Trouble, current: RebootRound, fleet: FleetMirror) -> lis
         turn = fleet.orders(doubt.suspects[0]).turn if doubt.suspects else None
         if turn is not None and not doubt.still_runs:
             remedy = "The round goes on by itself if the service fails without the update too. "
-            remedy += unpatched.way_back(fleet.machine_name(doubt.suspects[0]), turn.way_back)
+            remedy += _way_back(fleet, fleet.machine_name(doubt.suspects[0]), turn.way_back)
             reason = f"{doubt.reason}, after {update_of(turn)}"
             return [replace(halted, reason=reason, remedy=f"{remedy}To see the verdict", fix=argosy("doctor"))]
     return []
+
+
+def _way_back(fleet: FleetMirror, name: str, previous: WayBack | None) -> str:
+    """Include the round's other machines that have left the same versions. One may have yet to boot the new ones."""
+    if previous is None:
+        return ""
+    names = {name}
+    number = round_of(fleet.items(ROUND).get(ROUND)).number
+    for key, item in fleet.items(ORDERS).items():
+        machine = name_in(ORDERS, key)
+        turn = fleet.orders(machine).turn if b'"way_back"' in item.value else None
+        if turn is None or turn.way_back is None or turn.round != number:
+            continue
+        is_alike = bool(turn.way_back.available.items() & previous.available.items())
+        if is_alike and key_of(MACHINES, machine) in fleet.items(MACHINES):
+            names.add(fleet.machine_name(machine))
+    return unpatched.way_back(some(names), previous)
 
 
 def quarantines_of(fleet: FleetMirror) -> dict[str, Quarantine]:
@@ -58,7 +76,7 @@ def quarantines_of(fleet: FleetMirror) -> dict[str, Quarantine]:
     return found
 
 
-def _with_quarantines(halted: Trouble, quarantines: dict[str, Quarantine], failure: str) -> Trouble:
+def _with_quarantines(halted: Trouble, quarantines: dict[str, Quarantine], failure: str, fleet: FleetMirror) -> Trouble:
     name = min(quarantines)
     quarantine = quarantines[name]
     reason = f"{name} is in quarantine after {quarantine.update}: {quarantine.reason}"
@@ -66,7 +84,7 @@ def _with_quarantines(halted: Trouble, quarantines: dict[str, Quarantine], failu
         reason += f"; {failure}"
     repair = f"Repair it and run '{CANCEL}'" if failure else "Repair it"
     remedy = "It takes only units that no other machine can run, and security updates wait. "
-    remedy += f"{unpatched.way_back(name, quarantine.way_back)}{repair}. Then"
+    remedy += f"{_way_back(fleet, name, quarantine.way_back)}{repair}. Then"
     if quarantine.probes:
         remedy += " reboot it, which ends the quarantine if its probes pass"
         fix = argosy("machine", "reboot", name)

@@ -105,6 +105,7 @@ def _scenario() -> None:
     system.install()
     assert _installed()["kernel"] == "1:3" and _installed()["library"] == "2"
     assert not system.state().missing_since
+    assert not system.state().undone
     assert not list(system._kept.folder.glob("*/*/package.deb"))
 
     _publish("library", "1")
@@ -113,6 +114,7 @@ def _scenario() -> None:
     subprocess.run(["sh", "-ec", printed], input=b"y\n", check=True)
     assert _installed()["library"] == "1"
     assert _run("apt-mark", "showhold").stdout.split() == ["library"]
+    assert distribution.HostDistribution(lambda: None, may_install=True).state().undone == ("library 2",)
 
 
 def _main(root: Path) -> None:

@@ -46,6 +46,7 @@ class SimDistribution:
         self.outdated: set[str] = set()
         self.has_booted_since_update = True
         self.installed: dict[str, str] = {}
+        self._updated: dict[str, str] = {}
         self.backlog: _backlog.Backlog = {}
         self.changes = 0
         self._selected: dict[str, str] = {}
@@ -88,6 +89,7 @@ class SimDistribution:
             missing_since=round(missing_since),
             oldest_missing=oldest_missing,
             changed_at=self.changes,
+            undone=versions.listed(dict(self._updated.items() - self.installed.items())),
         )
 
     def rescan(self) -> None:
@@ -120,6 +122,7 @@ class SimDistribution:
         self.has_booted_since_update = False
         self.needs_reboot |= "linux" in self._selected or is_disruptive(self._selected)
         self.installed |= self._selected
+        self._updated |= self._selected
         self.changes += 1
         done = versions.listed(self._selected)
         self.available = [package for package in self.available if package not in done]
