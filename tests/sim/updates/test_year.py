@@ -190,6 +190,8 @@ def test_no_update_is_late_and_only_a_bad_one_is_notified(tmp_path, machines: in
             (alarm,) = (text for text in alarms if f"runc {number}+bad" in text)
             assert "apt-mark hold" in alarm
             assert alarms == [alarm] or machines == 1  # The sites of a single server are down, which is notified too.
-        for times in year.installed.values():
-            first, *others = sorted(times.values())
-            assert all(later >= first + DAY_S for later in others)
+        for (package, version), times in year.installed.items():
+            # The good packages of a canceled round get a new canary.
+            canaries = 2 if version in map(str, bad_weeks) else 1
+            moments = sorted(times.values())
+            assert all(later >= moments[canaries - 1] + DAY_S for later in moments[canaries:]), (package, times)
