@@ -266,6 +266,9 @@ class HostSupervisor:
 
     def stop_all(self) -> None:
         """End the hosts, then everything that they ran."""
+        for home, child in self._children.items():
+            if not host_pid(home):  # It is still loading, so nobody else can find it.
+                child.kill()
         stop_cluster(self.folder)
         for child in self._children.values():
             try:
