@@ -152,6 +152,8 @@ class RaftPeer(Actor):
         #: Whether a ``_Pump`` message is waiting in the mailbox.
         self._is_pump_queued = False
         self._ticks: Timer | None = None
+        #: The commit index when the time between ticks was last chosen.
+        self._paced_index = 0
         self._last_tick = 0.0
         #: When the timeouts were last adapted to the round-trip time.
         self._measured_at = 0.0
@@ -283,10 +285,12 @@ class RaftPeer(Actor):
         self.kick()
 
     def _pace_ticks(self) -> None:
-        """Tick rarely while this peer is the only member, and nothing is about to expire."""
+        """Tick rarely while this peer is the only member, nothing is written, and nothing is about to expire."""
         replica = self.replica
         tick_s = replica.settings.tick_s
-        if len(replica.raft.config.everyone) == 1:
+        is_idle = self._paced_index == replica.raft.log.commit
+        self._paced_index = replica.raft.log.commit
+        if is_idle and len(replica.raft.config.everyone) == 1:
             tick_s = max(tick_s, min(LONE_TICK_S, self.expiry.rest_s()))
         if tick_s != replica.tick_s and self._ticks is not None:
             replica.tick_s = tick_s
@@ -365,6 +369,8 @@ class RaftPeer(Actor):
             if ready.committed:
                 self.applier.apply(ready.committed)
                 self.snapshots.save_if_due()
+                if self.replica.tick_s > self.replica.settings.tick_s:
+                    self._pace_ticks()
             for context, index in ready.reads:
                 self.reads.point(context, index)
             for follower in ready.snapshots:

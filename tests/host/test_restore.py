@@ -129,7 +129,7 @@ def test_without_the_checksum_damage_is_still_an_error_and_never_a_crash() -> No
 def test_directories_restored_alone_do_not_become_one_cluster_each(
     is_host: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(etcd, "serve", lambda *_: 0)
+    monkeypatch.setattr(etcd, "serve_process", lambda *_: 0)
     if is_host:
         restore(FILE, host_in(tmp_path))
     else:

@@ -31,6 +31,7 @@ class Echo:
     def __init__(self, net: TcpNet) -> None:
         self._net = net
         self.is_hung = False
+        self.is_alone = False
 
     def tick(self) -> bool:
         return True
