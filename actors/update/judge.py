@@ -89,8 +89,9 @@ class Judge:
             trial_for=facts.trial_for - self._examination.spent_s,  # The probes have a limit of their own.
         )
 
-    def quarantine(self, blame: Quarantine) -> Quarantine:
-        """Add the verdict to the record that names an update, or to that of an earlier quarantine."""
+    def quarantine(self, update: Quarantine | str) -> Quarantine:
+        """Add the verdict to the record or the name of an update, or to the record of an earlier quarantine."""
+        blame = Quarantine(update, "") if isinstance(update, str) else update
         earlier = self._stored.orders()[0].quarantine
         return changed(earlier or blame, reason=self._examination.verdict, probes=tuple(self._examination.failures))
 

@@ -171,18 +171,18 @@ def cluster_release_brake(session: ClientSession, force: bool) -> Answer:
 
 
 @cluster.command("name")
-@click.argument("name", required=False)
+@click.argument("new_name", metavar="[NAME]", required=False)
 @click.option("--remove", is_flag=True, help="Remove the name.")
 @answers
 @pass_session
-def cluster_name(session: ClientSession, name: str | None, remove: bool) -> Answer:
+def cluster_name(session: ClientSession, new_name: str | None, remove: bool) -> Answer:
     """Show or set the cluster's name.
 
     Every deployment prints it. A Compose file with `x-argosy: {cluster: NAME}` is refused by other clusters.
     """
-    if name == "" or (name and remove):
+    if new_name == "" or (new_name and remove):
         die("give either a NAME that is not empty, or --remove", USAGE)
-    query = cluster_verbs.RENAME.query(name or "") if name or remove else cluster_verbs.NAME.query()
+    query = cluster_verbs.RENAME.query(new_name or "") if new_name or remove else cluster_verbs.NAME.query()
     reply = session.fetch_reply(query)
     if not reply.value.name:
         return Answer(reply.plain, warnings=["the cluster has no name; 'argosy cluster name NAME' gives it one"])

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import math
 import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping
 
 from ..records import ReleaseRollout
 from ..records._way_back import WayBack
+from ..updates.policy import DAY_S, Policy, window
 from .report import some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
+#: Seconds without progress for :func:`overdue_at`: while updates are allowed, and whatever the windows are.
+_STALLED_S = 6 * 3600.0
+_STALLED_S_MAX = 35 * DAY_S
 #: The age in days at which a system image is reported.
 IMAGE_DAYS_MAX = 60
 #: How machines that boot the system image get their updates.
@@ -18,6 +23,14 @@ IMAGE_REMEDY = "Let a weekly CI job run examples/os/update-image.py, which build
 _DETAILS = argosy("machine", "updates")
 #: Each version of such a package adds a kernel beside the installed ones.
 _KERNEL_METAPACKAGE = re.compile(r"linux-image-(?!unsigned-)[a-z]")
+
+
+def overdue_at(since: float, policy: Policy) -> float:
+    """Return when updates that last advanced at ``since`` have missed a whole window, or six hours of one."""
+    if not policy.windows:
+        return since + _STALLED_S
+    end = min(period.opens(since) + min(period.length, _STALLED_S) for period in map(window, policy.windows))
+    return since + _STALLED_S if end == math.inf else min(end, since + _STALLED_S_MAX)
 
 
 def failing(cluster: str, problems: Mapping[str, str]) -> Trouble:
@@ -75,6 +88,11 @@ def late(cluster: str, missing: Iterable[str], progress: str) -> Trouble:
         "To see the windows and the blockers",
         fix=argosy("release", "policy"),
     )
+
+
+def stalled_round(cluster: str, reason: str) -> Trouble:
+    """A round has not advanced in time."""
+    return late(cluster, (), reason)
 
 
 def skipped_machine(machine: str, failure: str) -> Trouble:

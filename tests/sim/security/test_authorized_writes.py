@@ -74,6 +74,8 @@ WRITERS = {
 }
 #: It takes several commands to get there, so a test of its own has this one.
 PUSH = "image.push"
+#: These need a Compose project with an ingress, so ``previews/test_authorized_writes.py`` has them.
+PREVIEWS = ("app.open-preview", "app.remove-preview")
 #: These act on a machine, or only answer.  Their handlers check the caller's rights themselves.
 OTHERS = set(
     """
@@ -95,7 +97,9 @@ def state(yard):
 
 def test_every_command_of_an_operator_is_listed_here():
     verbs = {verb for verb, definition in COMMANDS.items() if definition.right in (Right.OPERATE, Right.ENTER)}
-    assert verbs == {*WRITERS, PUSH, *OTHERS}, "add a new command to WRITERS, or to OTHERS if it writes nothing"
+    assert verbs == {*WRITERS, PUSH, *PREVIEWS, *OTHERS}, (
+        "add a new command to WRITERS, or to OTHERS if it writes nothing"
+    )
 
 
 def test_no_handler_of_an_operator_has_another_way_to_the_store():

@@ -103,7 +103,7 @@ OPTIONS = {
     "app update": (model.UpdateSettings, "name compares", "check"),
     "app backup": (model.BackupSettings, "name daily weekly monthly dump_s verify tests", "take_over"),
     "cluster backup": (model.BackupSettings, "daily weekly monthly", "take_over"),
-    "cluster name": (model.ClusterSettings, "remove", ""),
+    "cluster name": (model.ClusterSettings, "new_name remove", ""),
     "doctor": (model.ClusterSettings, "accept no_accept", "skip"),
     "cluster voters": (model.ClusterSettings, "size", ""),
     "cluster stall-grace": (model.ClusterSettings, "duration", ""),
@@ -111,7 +111,7 @@ OPTIONS = {
     "cluster history": (model.ClusterSettings, "revisions age", ""),
     "lock set-max": (model.ClusterSettings, "count group", ""),
     "machine metadata": (model.MachineSettings, "name changes", ""),
-    "machine updates": (model.SystemUpdateSettings, "choice", ""),
+    "machine updates": (model.SystemUpdateSettings, "choice", "now"),
     # --machine gives machines a label, and selects that label.
     "ingress enable": (
         model.IngressSettings,
