@@ -557,9 +557,9 @@ def _warn_of_flaw(session: ClientSession, unit: str) -> None:
 
 def _initialize(session: ClientSession, name: str, repository: str, is_new: bool) -> None:
     """Open or create a repository; with a host of version 0.2.0, the first backup does that."""
-    command = volume_verbs.INIT_REPOSITORY(volume=name, repository=repository, new_repository=is_new)
+    query = volume_verbs.INIT_REPOSITORY.query(volume=name, repository=repository, new_repository=is_new)
     try:
-        if warning := session.try_call(command, REPOSITORY_S):
+        if warning := session.try_fetch(query, REPOSITORY_S):
             print_warnings([warning])
     except RemoteError as error:
         if not is_unknown_verb(error):

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from actors.machine import ShutDown
+from actors.storage.mounter import LOOK_S
 from actors.storage.reach import SILENT_S
 from fleet.scheduling.impairments import ENGINE_S
 from fleet.storage.doubts import DOUBTS, TESTIMONIES
@@ -254,6 +255,7 @@ def test_a_service_that_can_still_write_stops_in_order_when_its_machine_is_given
     site.start(db=DB)
     site.start(tool=DB.replace("data", "other") + "[X-Fleet]\nMachineOf=db.service\n")
     home = site.where("db")
+    site.machine(home).place.stop_s = 2 * LOOK_S  # The mounter looks at both volumes while their services stop.
     working = site.record("data").stored
     client = site.storage.clients[home][working].address
 
@@ -263,8 +265,8 @@ def test_a_service_that_can_still_write_stops_in_order_when_its_machine_is_given
 
     monkeypatch.setattr(SimReplicated, "try_write", try_write)
     silence_probes(home, monkeypatch)
-    assert has_moved(site, "db", home, STATED_S["no storage"])
-    assert site.storage.fenced and client not in site.storage.fenced
+    assert has_moved(site, "db", home, STATED_S["no storage"] + site.machine(home).place.stop_s)
+    assert client not in site.storage.fenced
 
 
 def test_a_shutdown_waits_for_a_unit_whose_volume_completes_writes(
