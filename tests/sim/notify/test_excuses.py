@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from fleet.updates.rounds import VERDICT_S
 from runners.sim import volumes
 
 from ..apps import shop
@@ -107,6 +108,9 @@ def test_a_machine_that_does_not_return_from_a_reboot_is_lost(monkeypatch, lock)
         site.pager.note_problem()
         if lock == "overdue":
             site.skip(15 * MINUTE_S)
+            site.age_locks()
+            site.wait(lambda: "a1 has not returned" in site.text, TOLD_S)
+            site.skip(VERDICT_S)  # The lock also covers the verdict on a machine that has returned.
             site.age_locks()
         else:
             site.ask("lock.release", machine="a1", force=True)
