@@ -1,4 +1,4 @@
-"""The command: ``python -m bench [--quick] [--only NAME]...``.
+"""The command: ``python -m bench [--quick | --expect] [--only NAME]...``.
 
 Prints one table and keeps it in ``bench/results/``.  A row that cannot be measured says why
 and fails the command, as does a long turn of an event loop; one that misses its goal does not.
@@ -74,7 +74,7 @@ from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .deploy.daily import failover as daily_failover
 from .deploy.daily import rows as daily
 from .held import rows as held
-from .lab import FULL, QUICK, Lab, MissingError
+from .lab import BRIEF, FULL, QUICK, Effort, Lab, MissingError
 from .storage import (
     clones,
     costs,
@@ -221,8 +221,21 @@ WORKS: dict[str, Work] = {
     "held-million": held.million,
     "held-restart": held.restart,
 }
-#: The headline figures of docs/internals/performance.md.
+#: The rows of the first table of docs/internals/performance.md.
+EXPECT = [
+    "traffic-drains",
+    "deploy-daily-releases",
+    "deploy-daily-failover",
+    "storage-pgbench",
+    "storage-power",
+    "lone-server",
+    "put64",
+    "put1",
+    "get64",
+]
+#: The rows with goals for the actors, the store and the scheduler.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
+_EFFORTS = {"full": FULL, "brief": BRIEF, "quick": QUICK}
 #: Seconds after which a row is given up, whatever hangs.
 _LIMIT_S = {True: 1500, False: 25200}
 #: Seconds more for each hollow fleet that is asked for.
@@ -231,7 +244,9 @@ _HOLLOW_S = 3600
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="short runs of everything")
+    length = parser.add_mutually_exclusive_group()
+    length.add_argument("--quick", action="store_true", help="short runs of everything")
+    length.add_argument("--expect", action="store_true", help="the first table of docs/internals/performance.md")
     parser.add_argument(
         "--only", action="append", default=[], metavar="NAME", help="rows whose name begins so; repeatable"
     )
@@ -258,7 +273,7 @@ def _arguments() -> argparse.Namespace:
         help="the counts of the row 'deploy-daily-releases'; 0 leaves a kind out",
     )
     parser.add_argument("--edits", type=int, metavar="N", help="the rounds of the other rows 'deploy-daily'")
-    parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
+    parser.add_argument("--goals", action="store_true", help="the rows of the actors, the store and a hollow fleet")
     parser.add_argument("--list", action="store_true", help="name the rows and end")
     parser.add_argument("--no-write", action="store_true", help="keep nothing in bench/results")
     return parser.parse_args()
@@ -270,6 +285,27 @@ def _chosen(only: list[str]) -> dict[str, Work]:
         print(f"no row begins with {', '.join(unknown)}: {', '.join(WORKS)}", file=sys.stderr)
         raise SystemExit(2)
     return {k: work for k, work in WORKS.items() if not only or any(k.startswith(name) for name in only)}
+
+
+def _length(arguments: argparse.Namespace) -> str:
+    if arguments.expect:
+        return "brief"
+    return "quick" if arguments.quick else "full"
+
+
+def _effort(arguments: argparse.Namespace) -> Effort:
+    effort = _EFFORTS[_length(arguments)]
+    effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
+    effort = replace(
+        effort, releases=tuple(arguments.releases or effort.releases), edits=arguments.edits or effort.edits
+    )
+    if arguments.hollow:
+        effort = replace(effort, updated_fleet=arguments.hollow[0], cores_plain=arguments.hollow[0])
+    if arguments.compose:
+        effort = replace(
+            effort, compose_fleet=arguments.compose, cores_compose=arguments.compose, cores_day=arguments.compose
+        )
+    return effort
 
 
 def _out_of_time(*_: object) -> NoReturn:
@@ -293,7 +329,8 @@ def _measure(name: str, work: Work, lab: Lab) -> list[Row]:
 def main() -> int:
     """Measure, show, keep."""
     arguments = _arguments()
-    works = _chosen(arguments.only + (GOALS if arguments.goals else []))
+    names = arguments.only + (GOALS if arguments.goals else [])
+    works = _chosen(names or (EXPECT if arguments.expect else []))
     if arguments.list:
         for name, work in works.items():
             print(f"{name:16} {(work.__doc__ or '').splitlines()[0]}")
@@ -306,22 +343,11 @@ def main() -> int:
 
     signal.signal(signal.SIGALRM, _out_of_time)
     signal.signal(signal.SIGTERM, _ended)
-    effort = QUICK if arguments.quick else FULL
-    effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
-    effort = replace(
-        effort, releases=tuple(arguments.releases or effort.releases), edits=arguments.edits or effort.edits
-    )
-    if arguments.hollow:
-        effort = replace(effort, updated_fleet=arguments.hollow[0], cores_plain=arguments.hollow[0])
-    if arguments.compose:
-        effort = replace(
-            effort, compose_fleet=arguments.compose, cores_compose=arguments.compose, cores_day=arguments.compose
-        )
     rows: list[Row] = []
     known: dict[str, object] = {}
     try:
-        with Lab(effort, say) as lab:
-            known = facts.gather(lab.folder, arguments.quick)
+        with Lab(_effort(arguments), say) as lab:
+            known = facts.gather(lab.folder, _length(arguments))
             for name, work in works.items():
                 signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
                 if not name.startswith(("traffic", "deploy", "kubernetes", "storage")):

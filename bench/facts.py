@@ -13,6 +13,9 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
+from brain import raft
+from fleet.version import VERSION
+
 from .lab import percentile
 
 _PACKAGES = ("uvloop", "httptools", "cbor2", "pykka", "sortedcontainers", "prometheus-client", "pysyncobj")
@@ -28,10 +31,11 @@ _PROGRAMS = (
 _BLOCK = bytes(4096)
 
 
-def gather(folder: Path, quick: bool) -> dict[str, Any]:
+def gather(folder: Path, effort: str) -> dict[str, Any]:
     """Facts for the head of a result; ``folder`` is where the clusters keep their data."""
     return {
-        "effort": "quick" if quick else "full",
+        "Argosy": _argosy(),
+        "effort": effort,
         "machine": {
             "cpu": _cpu(),
             "cores": os.cpu_count(),
@@ -43,6 +47,11 @@ def gather(folder: Path, quick: bool) -> dict[str, Any]:
         "load average before": " ".join(f"{load:.2f}" for load in os.getloadavg()),
         "versions": _versions(),
     }
+
+
+def _argosy() -> str:
+    is_compiled = raft.__file__.endswith(".so")
+    return f"{VERSION}, {'compiled' if is_compiled else 'uncompiled'}"
 
 
 def _cpu() -> str:

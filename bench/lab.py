@@ -8,7 +8,7 @@ import statistics
 import tempfile
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar
@@ -86,6 +86,7 @@ class Effort:
     edits: int = 3  # interleaved turns of the other rows with Django
     leader_losses: int = 500  # silent ones, in the simulator
     cut_s: float = 180.0  # of each link between two members of the storage
+    idle_containers: tuple[int, ...] = (10, 50)  # on a lone server
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
@@ -101,6 +102,8 @@ QUICK = Effort(
     compose_fleet=(10, 300, 5), cores_compose=(100, 1_000, 5), cores_plain=(100, 10_000), replicas=100,
     ingresses=30, cores_day=(12, 60, 12), releases=(2, 1, 1), edits=1, leader_losses=20, cut_s=30.0,
 )  # fmt: skip
+#: With these counts, the rows of ``--expect`` take about 25 minutes.
+BRIEF = replace(FULL, load_s=2.0, heavy_s=3.0, few=3, releases=(3, 0, 0), idle_containers=(10,))
 
 
 class Lab:

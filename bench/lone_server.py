@@ -27,7 +27,6 @@ from .table import Row
 from .waiting import until
 
 _SERVICES = 5
-_SIZES = (10, 50)
 #: Seconds between the start of the last container and the measurement. A new unit is watched more closely.
 _SETTLE_S = 15.0
 _CPU_GOAL = 2.0
@@ -113,7 +112,7 @@ def _boot_without_argosy(site: sites.Site) -> None:
 def at_rest(lab: Lab) -> list[Row]:
     """CPU time and memory of all programs of one idle server, and a deployment that changes nothing."""
     rows = []
-    for containers in _SIZES:
+    for containers in lab.effort.idle_containers:
         ours, plain, swarm = _measure(lab, containers)
         work = f"one idle server with {containers} containers"
         ratio = ours.cpu_percent / swarm.cpu_percent
