@@ -15,9 +15,9 @@ from typing import Final
 
 from .records import Change, Event, Item, interpreted
 
-#: What a version costs beside its key and value, in bytes (measured; see docs/internals/performance.md).
+#: What a version costs beside its key and value, in bytes (measured).
 VERSION_BYTES: Final = 160
-#: What a retained revision costs beside its versions, in bytes (measured; see docs/internals/performance.md).
+#: What a retained revision costs beside its versions, in bytes (measured).
 REVISION_BYTES: Final = 300
 #: Changes, and bytes of superseded versions, at which a block is full.
 BLOCK_CHANGES = 512

@@ -395,7 +395,7 @@ def limits() -> Iterator[str]:
     header, counted = ("resource", "limit", "name", "at the limit"), [limit for limit, _ in counted_limits.COUNTED]
     yield (
         "When a cluster reaches a limit, the error or problem names it. Running units are not affected.\n"
-        "Limits promise no speed: see [the measured sizes](../internals/performance.md#large-fleets).\n"
+        "Limits promise no speed: see [the measured sizes](../internals/large-fleets.md).\n"
         "[Unit files and commands](unit-limits.md) and [API clients](client-limits.md) have further limits."
     )
     yield "## Limits that `doctor` watches"

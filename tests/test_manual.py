@@ -20,6 +20,7 @@ PAGES = sorted(
     [*ROOT.glob("*.md"), ROOT / "bench" / "README.md", ROOT / "tests" / "README.md"]
     + [page for folder in ("docs", "deploy", "examples") for page in (ROOT / folder).rglob("*.md")]
 )
+MEASUREMENTS = [ROOT / "docs" / "internals" / name for name in ("performance.md", "large-fleets.md")]
 
 
 def without_blocks(page: Path) -> str:
@@ -89,15 +90,22 @@ def test_every_page_is_linked_from_another() -> None:
 
 def test_every_committed_benchmark_run_is_cited() -> None:
     listing = subprocess.run(["git", "ls-files", "bench/results"], cwd=ROOT, capture_output=True, text=True, check=True)
-    cited = {path.stem for path, _ in links(ROOT / "docs" / "internals" / "performance.md")}
+    cited = {path.stem for page in MEASUREMENTS for path, _ in links(page)}
     kept = {Path(name).stem for name in listing.stdout.split()}
     assert not kept - cited
     assert not {name for name in kept if name[0].isdigit()}, "name a result after its benchmark, not its date"
 
 
 def test_every_section_of_measurements_names_a_version() -> None:
-    _title, _method, *sections = (ROOT / "docs" / "internals" / "performance.md").read_text().split("\n## ")
-    assert not [section.splitlines()[0] for section in sections if not re.search(r"\b0\.\d+\.0\b", section)]
+    sections = [section for page in MEASUREMENTS for section in re.split(r"\n##+ ", page.read_text())[1:]]
+    without = {section.splitlines()[0] for section in sections if not re.search(r"\b0\.\d+\.0\b", section)}
+    assert without == {"Method and hardware", "Limits of large fleets", "What the simulated machines leave out"}
+
+
+def test_a_link_to_a_result_names_the_version_that_it_has_measured() -> None:
+    for page in MEASUREMENTS:
+        for text, target in re.findall(r"\[([^]]*)\]\(([^)]*/bench/results/[^)]*)\)", page.read_text()):
+            assert f"\n- Argosy: {text}, " in (page.parent / target).read_text(), target
 
 
 def test_the_installation_guide_names_every_installed_command() -> None:
