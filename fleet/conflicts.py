@@ -1,7 +1,7 @@
 """The table of which operations may overlap (docs/decisions/command-line.md#one-table-admits-operations).
 
 A new kind of operation needs a member of :class:`Kind` and a row in :data:`TABLE`.  If it refuses or is canceled by
-anything, it also needs a function in ``fleet/claims.py`` and a reader in ``actors/operator/commands/admission.py``.
+anything, it also needs a function in ``fleet/claims.py`` and a reader in ``actors/operator/_changes/admission.py``.
 """
 
 from __future__ import annotations

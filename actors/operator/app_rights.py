@@ -23,11 +23,11 @@ from ..pace import Pace
 from ..replica.window import scan_items
 from ..stored_units import unit_record
 from . import rights
+from ._state.app_records import contents, returning_files
 from .access import Forbidden
 from .arguments import UnitFile
 from .call import Call
 from .clone_guard import granted_routes
-from .commands.app.app_records import contents, returning_files
 from .route_rights import check_protections
 
 

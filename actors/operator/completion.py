@@ -8,7 +8,7 @@ from functools import cached_property
 from fleet.records import Desired, StateRecord, UnitRecord
 from fleet.unitfile import parser
 
-from .commands.unit.edits import finished_run
+from ._changes.edits import finished_run
 from .fleet_mirror import FleetMirror
 
 

@@ -20,10 +20,10 @@ from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from fleet.unitfile.spec import UnitSpec
 
 from ..stored_units import StoredUnits
+from ._changes.edits import UNITS_MAX, numbered, refuse_many_units
 from .access import Forbidden, matches
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right
-from .commands.unit.edits import UNITS_MAX, numbered, refuse_many_units
 from .named_identity import named_identity
 from .verbs.deploy import ScaleArguments
 

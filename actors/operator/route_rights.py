@@ -11,10 +11,10 @@ from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.ingress.claims import MARK, Claim, claims_of, family, unprotected
 
 from ..pace import Pace
+from ._state.app_records import returning_files
+from ._state.route_claims import Reservation, routed_units
 from .access import Forbidden
 from .call import Call
-from .commands.app.app_records import returning_files
-from .commands.traffic.route_claims import Reservation, routed_units
 
 
 async def check_protections(

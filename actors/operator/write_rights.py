@@ -43,10 +43,10 @@ from ..pace import Pace
 from ..stored_units import unit_record
 from ..stored_versions import StoredVersions
 from . import app_rights, rights, route_rights
+from ._state.app_records import rehearsals_of
 from .access import Forbidden
 from .call import Call
 from .clone_guard import includes
-from .commands.app.app_records import rehearsals_of
 from .commands.unit.versions import read_stored
 
 

@@ -16,7 +16,7 @@ from actors.leader.scheduler import Scheduler
 from actors.leader.view import View, spec_of
 from actors.network import service_records
 from actors.operator import fleet_view
-from actors.operator.commands.app.app_records import unit_states
+from actors.operator._state.app_records import unit_states
 from actors.operator.commands.app.service_index import ServiceIndex
 from actors.operator.commands.app.service_rows import service_rows
 from actors.operator.commands.monitoring import pages

@@ -8,8 +8,8 @@ from fleet.cluster import voters
 from fleet.troubles.report import some
 from fleet.troubles.survival import DomainSurvival, Obstacle, Survival
 
+from .._state.quorum import voters_wanted
 from ..call import Call
-from ..commands.machine.quorum import voters_wanted
 from ..verbs.cluster import CostsArguments
 from . import failover, survival
 from ._prospect import Prospect

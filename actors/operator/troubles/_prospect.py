@@ -11,8 +11,8 @@ from fleet.scheduling.placement import Placements
 from fleet.scheduling.trial import Trial
 
 from ...pace import Pace
+from .._state.quorum import votes_in
 from ..call import Call
-from ..commands.machine.quorum import votes_in
 from ..fleet_view import view_of
 
 

@@ -19,8 +19,8 @@ from fleet.updates.rounds import ROUND
 from ...leader.reboots import round_of
 from ...pace import Pace
 from ...storage.access import cluster_of, status_of
+from .._state.app_records import contents, unit_states
 from ..call import Call
-from ..commands.app.app_records import contents, unit_states
 from ..fleet_mirror import FleetMirror
 from ._blocked_writes import BlockedWrites
 from .displacements import Origins, volume_excuses

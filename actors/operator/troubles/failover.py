@@ -19,8 +19,8 @@ from kernel.errors import ArgosyError
 
 from ...pace import Pace
 from ...stored_units import template_of
+from .._state.app_records import contents
 from ..call import Call
-from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import LARGE_UNITS
 from . import equipment, site_survival, survival

@@ -9,8 +9,8 @@ from fleet.troubles.held_applications import of_application
 from fleet.troubles.trouble import Trouble
 
 from ...pace import Pace
+from .._state.app_records import contents, unit_states
 from ..call import Call
-from ..commands.app.app_records import contents, unit_states
 from ..deploying import Deploying
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner

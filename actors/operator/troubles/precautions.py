@@ -35,11 +35,11 @@ from ...pace import Pace
 from ...replica.window import scan_samples
 from ...stored_units import unit_record
 from .. import _start_order
+from .._changes.edits import is_timer
+from .._changes.storage_guards import own_storage
 from .._start_order import Replacement
 from ..call import Call
 from ..commands.backup.app_exports import stored_specs
-from ..commands.unit.edits import is_timer
-from ..commands.volume.storage_guards import own_storage
 from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from .examiner import app_of

@@ -17,8 +17,8 @@ from fleet.troubles.report import PROBLEMS_MAX, Problem
 from fleet.version import BACKS_UP_ITSELF, REPORTS_OUTAGES
 from fleet.volumes import backups
 
+from .._state.app_records import rehearsals_of
 from ..call import Call
-from ..commands.app.app_records import rehearsals_of
 from ..commands.backup.app_exports import stored_specs
 from ..commands.backup.cluster_backups import is_scheduled
 from . import equipment, survival

@@ -11,7 +11,7 @@ from fleet.deploy.health import LOOP_RESTARTS
 from fleet.troubles import releases
 from fleet.troubles.trouble import Kind, Subject, Trouble
 
-from ..commands.app.app_records import contents, unit_states
+from .._state.app_records import contents, unit_states
 from ..fleet_mirror import FleetMirror
 
 

@@ -12,8 +12,8 @@ from fleet.troubles.units import NAMED_MAX
 from ...pace import Pace
 from ...replica.window import Window
 from ...stored_units import unit_record
+from .._state.app_records import contents
 from ..call import Call
-from ..commands.app.app_records import contents
 from ..fleet_mirror import FleetMirror
 
 #: From so many instances on, it is slower to look up each one.

@@ -37,8 +37,8 @@ from fleet.volumes.host_paths import mounted_by
 from ...leader.storage_ledger import mounters
 from ...pace import Pace
 from ...storage.access import status_of
+from .._state.app_records import contents
 from ..call import Call
-from ..commands.app.app_records import contents
 from ..commands.traffic.ingress import items_below
 from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from actors.operator.commands.unit.edits import CheckedFiles, refuse_cycles, refuse_other_names
+from actors.operator._changes.edits import CheckedFiles, refuse_cycles, refuse_other_names
 from actors.stored_units import StoredUnits
 from fleet.container import keys as container_keys
 from fleet.scheduling import dependencies, placement

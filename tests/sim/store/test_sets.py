@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from actors.operator.commands.unit import edits
+from actors.operator._changes import edits
 from actors.replica import packing as packer
 from actors.replica.messages import Propose
 from brain import commands, keyspace, packing, retention, snapshot

@@ -10,8 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from actors.operator import fleet_view, pace
+from actors.operator._changes import edits
 from actors.operator.command import Command
-from actors.operator.commands.unit import edits
 from actors.replica.messages import Propose
 from actors.stored_units import new_record
 from brain import commands

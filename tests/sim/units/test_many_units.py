@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from actors.operator._changes.edits import EDIT_BATCH, want_with_others
 from actors.operator.command import Command
 from actors.operator.commands.unit import units
-from actors.operator.commands.unit.edits import EDIT_BATCH, want_with_others
 from actors.operator.fleet_mirror import FleetMirror
 from actors.replica.messages import Propose
 from fleet.records import ORDERS, UNITS, MachineRecord, Orders

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 
 from actors.operator import fleet_view, pace
+from actors.operator._changes import edits
 from actors.operator.command import Command
 from actors.operator.commands.monitoring import log_sources, pages
-from actors.operator.commands.unit import edits, listings, units
+from actors.operator.commands.unit import listings, units
 from actors.operator.troubles import index
 from actors.replica import parts
 from actors.replica.proposals import COMMAND_BYTES_MAX

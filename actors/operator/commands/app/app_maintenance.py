@@ -18,11 +18,11 @@ from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import INGRESS, CheckMaintenance
 from ....leader.maintenance_pages import lagging_ingresses
+from ..._changes.edits import EDIT_TRIES
+from ..._state.app_records import catch_up, contents, find_app, remembered_of, unchanged
 from ...call import Call
 from ...verbs.app import MaintenanceArguments, MaintenanceState
 from ...verbs.ingress import CheckMaintenanceArguments
-from ..unit.edits import EDIT_TRIES
-from .app_records import catch_up, contents, find_app, remembered_of, unchanged
 
 #: The most routes or machines that a warning names.
 _NAMED_MAX = 5

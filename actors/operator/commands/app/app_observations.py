@@ -22,14 +22,14 @@ from kernel.errors import ArgosyError, Failed, code_of
 
 from ....pace import Pace
 from ....unit.sessions import SessionError
+from ..._changes.edits import is_timer
+from ..._state.app_records import contents
 from ...call import Call
 from ...verbs import app_service
 from ...verbs import unit as unit_verbs
 from ...verbs.app_rehearsal import ObserveArguments, SubjectsArguments
 from ...verbs.app_service import OpenArguments, Replica, ServiceArguments
 from ..clones.records import find_clone
-from ..unit.edits import is_timer
-from .app_records import contents
 from .app_rehearsals import live_app, service_of
 from .app_services import list_replicas
 

@@ -35,15 +35,15 @@ from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES, HAS_MAINTENANC
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....pace import Pace
+from ..._changes.admission import admit, admit_update
+from ..._changes.edits import EDIT_TRIES, is_timer
+from ..._state.app_records import catch_up, contents, find_app, rehearsals_of, unchanged
 from ...access import Forbidden
 from ...call import Call
 from ...verbs.app import AppArguments
 from ...verbs.app_rehearsal import NEVER, NOW, RehearseArguments, ScheduleArguments, Service, ShowArguments
-from ..admission import admit, admit_update
 from ..deployment.app_contents import read_deployed
 from ..deployment.app_releases import plan
-from ..unit.edits import EDIT_TRIES, is_timer
-from .app_records import catch_up, contents, find_app, rehearsals_of, unchanged
 from .app_services import parts_of
 
 #: The most tests of a run, and the characters of one.

@@ -18,6 +18,7 @@ from kernel.errors import BadRequest, Failed
 from ....replica.messages import ReplicaError
 from ....stored_units import new_record
 from ... import rights
+from ..._changes.edits import change_units, instance, is_timer, numbered
 from ...app_rights import check_confined
 from ...call import Call
 from ...verbs import deploy as deploy_verbs
@@ -25,7 +26,6 @@ from ...verbs.app_service import ScaleArguments, Scaled
 from ...verbs.unit import ChangeArguments
 from ..unit import scaling, units
 from ..unit._forecast import Forecast, forecast
-from ..unit.edits import change_units, instance, is_timer, numbered
 from ..unit.listings import rows_in_turns
 from .app_services import parts_of, settled_parts, stored_units
 

@@ -13,17 +13,17 @@ from fleet.version import OPENS_CHANNELS
 from kernel.errors import Missing
 
 from ....unit.messages import SetGrace
+from ..._changes.admission import admit
+from ..._changes.edits import is_timer
+from ..._state.app_records import catch_up, contents, find_app, unit_states, with_extras
 from ...app_rights import check_confined
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.app_service import GRACE_HERE, GraceArguments, Replica, ServiceArguments, ServicesArguments, StopArguments
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments
-from ..admission import admit
 from ..unit import units as unit_commands
-from ..unit.edits import is_timer
 from ..unit.listings import rows_in_turns
-from .app_records import catch_up, contents, find_app, unit_states, with_extras
 
 
 def parts_of(application: str, parts: Collection[str], service: str) -> list[str]:

@@ -19,6 +19,7 @@ from kernel.errors import Failed
 
 from ....leader import storage_ledger
 from ....pace import Pace
+from ..._state.app_records import contents, find_app, rehearsals_of, unit_states
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import image as image_verbs
@@ -31,7 +32,6 @@ from ..deployment.app_releases import plan
 from ..image.image_digests import resolve_tags
 from ..image.image_hosts import STEP_S
 from ..image.image_platforms import runnable_images
-from .app_records import contents, find_app, rehearsals_of, unit_states
 from .app_rehearsals import live_app
 
 

@@ -29,6 +29,9 @@ from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....pace import Pace
 from ....replica.messages import ReplicaError
+from ..._changes.admission import admit, admit_and_commit
+from ..._changes.edits import EDIT_TRIES, change_units, is_timer, want
+from ..._state.app_records import catch_up, contents, find_app, one_offs, remembered_of, unit_states, with_extras
 from ...access import Forbidden
 from ...arguments import Arguments
 from ...call import Call
@@ -54,15 +57,12 @@ from ...verbs.logs import LogStream
 from ...verbs.rows import UnitRow
 from ...verbs.secret import SecretArguments
 from ...verbs.unit import ChangeArguments
-from ..admission import admit, admit_and_commit
 from ..security import secrets
-from ..unit.edits import EDIT_TRIES, change_units, is_timer, want
 from ..unit.listings import rows, rows_in_turns
 from ..unit.restarts import restart_rolling
 from ..unit.units import destroy
 from ..volume import volume_storage, volumes
 from .app_maintenance import open_entrances
-from .app_records import catch_up, contents, find_app, one_offs, remembered_of, unit_states, with_extras
 from .app_schedules import schedules
 from .app_services import parts_of
 from .app_sites import sites_of

@@ -12,10 +12,10 @@ from fleet.container import host_names
 from fleet.deploy.health import Run
 from fleet.records import RolloutPhase
 
+from ..._state.app_records import contents, unit_states, with_extras
 from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...verbs.app import ServiceRow
-from .app_records import contents, unit_states, with_extras
 
 #: The seconds after which a closed port is worth a word.
 _SLOW_S = 5.0

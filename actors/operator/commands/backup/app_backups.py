@@ -30,19 +30,19 @@ from fleet.volumes.backup_policy import PolicyChange, Takeover
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing
 
+from ..._changes.admission import cancellation_warnings
+from ..._state.app_records import catch_up, remembered_of
+from ..._state.task_states import task_of
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...hold import is_being_rebuilt
 from ...troubles import volatile_paths
 from ...verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
-from ..admission import cancellation_warnings
-from ..app.app_records import catch_up, remembered_of
 from ..clones.records import refuse_clone
 from ..volume.volume_operations import cut_off_warnings
 from ..volume.volumes import all_copies
 from . import app_settings, app_tasks
 from .app_exports import live_inventory
-from .task_states import task_of
 from .volume_backups import open_destination, read_snapshots, sample_ids
 
 #: The most machines on which a command tries a repository.

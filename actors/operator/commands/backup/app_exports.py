@@ -37,6 +37,9 @@ from ....leader import storage_ledger
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....secret_keys import Decrypt, readable_piece
+from ..._changes.admission import admit
+from ..._changes.edits import is_timer
+from ..._state.app_records import catch_up, contents, find_app, unit_states, with_extras
 from ...access import Forbidden
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -44,12 +47,9 @@ from ...verbs import blob
 from ...verbs import volume as volume_verbs
 from ...verbs.app import AppArguments
 from ...verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
-from ..admission import admit
-from ..app.app_records import catch_up, contents, find_app, unit_states, with_extras
 from ..deployment.app_data import SEARCH_S
 from ..deployment.shipped import require_stored
 from ..security.secrets import KEYS_S, keys_actor
-from ..unit.edits import is_timer
 from ..volume.volumes import all_copies
 from . import app_settings, app_trust
 

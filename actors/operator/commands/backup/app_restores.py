@@ -44,6 +44,9 @@ from ....leader import inventory
 from ....pace import batches
 from ....replica.messages import OVERLOADED, ReplicaError
 from ....secret_keys import Encrypt
+from ..._changes.edits import change_units, want
+from ..._changes.image_pins import find_pushed
+from ..._state.app_records import catch_up, unchanged, unit_states
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
@@ -62,12 +65,9 @@ from ...verbs.app_backup import (
 )
 from ...verbs.volume import VolumeArguments
 from ..app.app_maintenance import window_for_restore
-from ..app.app_records import catch_up, unchanged, unit_states
 from ..deployment import app_contents, app_exposure, app_releases
-from ..image.image_pins import find_pushed
 from ..security.secret_repairs import is_substitute
 from ..security.secrets import KEYS_S, check_value, keys_actor
-from ..unit.edits import change_units, want
 from ..volume import volume_operations
 from . import app_settings, app_trust
 from .app_exports import architectures_of, known_volumes, read_secret, specs_of, stored_specs, stored_units

@@ -17,8 +17,8 @@ from fleet.volumes import backup_timers, backups
 from fleet.volumes.backup_jobs import PAUSE_S
 from kernel.backups import Snapshot
 
+from ..._state.app_records import find_app
 from ...fleet_mirror import FleetMirror
-from ..app.app_records import find_app
 
 
 def has_storage(fleet: FleetMirror) -> bool:

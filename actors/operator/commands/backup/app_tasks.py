@@ -14,14 +14,14 @@ from fleet.unitfile import parser
 from kernel.errors import Failed
 
 from ....stored_units import new_record
+from ..._changes.admission import admit_and_commit
+from ..._changes.edits import check_files, is_timer
+from ..._state.task_states import task_of
 from ...arguments import FilesArguments, UnitArguments, UnitFile
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.app_backup import Task
-from ..admission import admit_and_commit
-from ..unit.edits import check_files, is_timer
 from ..unit.explanations import in_short
-from .task_states import task_of
 
 
 async def show(call: Call, args: UnitArguments) -> Task:

@@ -19,9 +19,9 @@ from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 
 from ....pace import Pace
+from ..._changes.image_pins import find_pushed
+from ..._state.app_records import contents
 from ...call import Call
-from ..app.app_records import contents
-from ..image.image_pins import find_pushed
 
 
 async def unconfined_units(call: Call, name: str, release: Contents) -> list[str]:

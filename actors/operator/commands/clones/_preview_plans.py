@@ -24,9 +24,9 @@ from fleet.version import HAS_PREVIEWS
 from kernel.errors import Failed
 
 from ....pace import Pace
+from ..._state.app_records import contents, find_app
+from ..._state.route_claims import claims_of_others
 from ...call import Call
-from ..app.app_records import contents, find_app
-from ..traffic.route_claims import claims_of_others
 from ._preview_logins import login_problem
 
 #: The most certificates that previews order for one domain in a week.  Let's Encrypt allows twice as many.

@@ -18,14 +18,14 @@ from fleet.troubles.report import some
 from fleet.version import HAS_PREVIEWS
 from kernel.errors import BadRequest, Failed
 
+from ..._state.app_records import catch_up, find_app
+from ..._state.route_claims import claims_of_others
 from ...call import Call
 from ...clone_guard import all_clones
 from ...verbs import _app_preview as verbs
 from ...verbs.app import AppArguments
 from ..app import apps
-from ..app.app_records import catch_up, find_app
 from ..app.app_sites import public_ports
-from ..traffic.route_claims import claims_of_others
 from . import _preview_plans as plans
 from ._preview_logins import login_problem
 from ._previews import url_of

@@ -10,12 +10,12 @@ from fleet.ingress import routes
 from fleet.version import HAS_PREVIEWS
 from kernel.errors import BadRequest, Failed
 
+from ..._state.app_records import catch_up
 from ...call import Call
 from ...clone_guard import all_clones
 from ...verbs import _app_preview as verbs
 from ...verbs.app import AppArguments, RemoveArguments
 from ...verbs.app_clone import Clone, CloneArguments
-from ..app.app_records import catch_up
 from ..app.app_sites import origin_of, public_ports
 from . import _preview_plans as plans
 from . import api

@@ -24,6 +24,9 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ....repositories import only_reads_backups
 from ....stored_units import new_record
+from ..._changes.admission import admit
+from ..._changes.edits import EDIT_TRIES
+from ..._state.app_records import catch_up
 from ...access import Forbidden
 from ...call import Call
 from ...verbs.app import AppPlan, DeployArguments, RemoveArguments, Removed
@@ -37,13 +40,10 @@ from ...verbs.app_clone import (
     SecretArguments,
     ShowArguments,
 )
-from ..admission import admit
 from ..app import apps
-from ..app.app_records import catch_up
 from ..backup import app_backups, app_tasks
 from ..backup.app_exports import live_inventory
 from ..deployment import app_releases
-from ..unit.edits import EDIT_TRIES
 from . import names, planning, sealing, supplies, targets
 from .added_volumes import AddedVolumes, find_added
 from .copying import Copy

@@ -30,10 +30,10 @@ from ....leader import storage_ledger
 from ....repositories import open_repository
 from ....storage import moments
 from ....volume_worker import Action, Mounted, Progress, Step
+from ..._changes.admission import admit
+from ..._state.app_records import find_app
 from ...call import Call
 from ...verbs.app_clone import Clone
-from ..admission import admit
-from ..app.app_records import find_app
 from ..deployment import app_releases
 from ..volume.volumes import all_copies, is_replicated
 from .planning import Plan, require_storage

@@ -20,11 +20,11 @@ from ....leader.inventory import volume_operations
 from ....pace import Pace
 from ....replica.window import scan_items
 from ....stored_units import unit_record
+from ..._state.app_records import catch_up, contents, find_app
 from ...access import matches
 from ...call import Call
 from ...clone_guard import all_clones
 from ...verbs.app import AppArguments
-from ..app.app_records import catch_up, contents, find_app
 from ..volume.volumes import all_copies
 from ._preview_plans import settings_of
 

@@ -11,9 +11,9 @@ from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.records import Role
 from kernel.errors import Failed
 
+from ..._changes.edits import EDIT_TRIES
 from ...call import Call
 from ...clone_guard import owner_of_unit
-from ..unit.edits import EDIT_TRIES
 
 #: For the full name of a unit, the Unix time before which that name may have been another application's.
 Horizon = Callable[[str], float]

@@ -31,13 +31,13 @@ from kernel.errors import Failed
 from kernel.findings import Question
 
 from ....leader import storage_ledger
+from ..._changes.admission import admit
 from ...arguments import UnitFile
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import Clone
-from ..admission import admit
 from ..backup.app_exports import specs_of
 from ..deployment import app_contents
 from ..deployment.app_data import survey_machines

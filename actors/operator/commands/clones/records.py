@@ -11,11 +11,11 @@ from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.records import key_of
 from kernel.errors import Failed, Missing
 
+from ..._changes.edits import EDIT_TRIES
+from ..._state.app_records import catch_up
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.app_clone import Clone
-from ..app.app_records import catch_up
-from ..unit.edits import EDIT_TRIES
 
 #: The maximum length of a stored reason.
 REASON_CHARS_MAX = 1_000

@@ -23,14 +23,14 @@ from kernel.errors import Failed
 from ....images.messages import UNAVAILABLE
 from ....leader import storage_ledger
 from ....volume_worker import Mounted, Step
+from ..._state.app_records import catch_up
+from ..._state.task_states import task_of
 from ...call import Call
 from ...clone_guard import all_clones, owner_of_unit
 from ...verbs import app_clone as verbs
 from ...verbs.app import AppArguments
 from ...verbs.app_clone import Clone
 from ...verbs.volume import VolumeArguments
-from ..app.app_records import catch_up
-from ..backup.task_states import task_of
 from ..volume import volume_operations
 from ..volume.volumes import all_copies, running_on
 from ._preview_plans import why_outdated

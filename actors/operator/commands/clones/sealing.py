@@ -16,11 +16,11 @@ from fleet.unitfile.dialect import marked
 from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
+from ..._changes.edits import MESSAGES_MAX, CheckedFiles
+from ..._state import path_volumes
 from ...arguments import UnitFile
 from ...call import Call
 from ...verbs.app import DeployArguments
-from ..deployment import path_volumes
-from ..unit.edits import MESSAGES_MAX, CheckedFiles
 
 
 def target_of(call: Call, args: DeployArguments) -> CloneRecord | None:

@@ -10,10 +10,10 @@ from fleet.apps.records import APPS
 from fleet.records import ACCESS, Access, Role, key_of
 from kernel.errors import ArgosyError, Failed, Missing
 
+from ..._state.app_records import catch_up
 from ...call import Call
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import CloneArguments
-from ..app.app_records import catch_up
 from . import names, sealing
 from .past import change_past, read_past
 from .records import as_host

@@ -18,12 +18,7 @@ from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
 from ....stored_units import StoredUnits
-from ...arguments import FilesArguments, UnitFile
-from ...call import Call
-from ...verbs.app import DeployArguments
-from ..app.app_records import catch_up, contents, find_app
-from ..clones import sealing, targets
-from ..unit.edits import (
+from ..._changes.edits import (
     CheckedFiles,
     check_files,
     count_dependencies,
@@ -31,7 +26,13 @@ from ..unit.edits import (
     refuse_large_instances,
     refuse_many_dependencies,
 )
-from . import app_exposure, path_volumes
+from ..._state import path_volumes
+from ..._state.app_records import catch_up, contents, find_app
+from ...arguments import FilesArguments, UnitFile
+from ...call import Call
+from ...verbs.app import DeployArguments
+from ..clones import sealing, targets
+from . import app_exposure
 from .shipped import require_stored
 
 

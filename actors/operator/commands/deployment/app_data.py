@@ -36,15 +36,15 @@ from kernel.findings import Finding, Findings, Question
 
 from ....leader.storage_ledger import put_volume
 from ....pace import Pace
+from ..._changes.edits import MESSAGES_MAX, is_timer
+from ..._state.path_volumes import existing_volumes, refuse_other_units
 from ...access import Forbidden
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs import volume as volume_verbs
 from ...verbs.volume import SearchArguments
-from ..unit.edits import MESSAGES_MAX, is_timer
 from ..volume.volumes import with_volumes
 from . import removed_volumes
-from .path_volumes import existing_volumes, refuse_other_units
 
 #: Seconds for which a search waits for a machine.
 SEARCH_S = 10.0

@@ -11,10 +11,10 @@ from fleet.images import names
 from fleet.unitfile.spec import UnitSpec
 
 from ....pace import Pace
+from ..._state.app_records import catch_up, contents
 from ...call import Call
 from ...verbs.app import DataCheck, DeployArguments
 from ...verbs.image import Declared, VolumesArguments
-from ..app.app_records import catch_up, contents
 from ..app.app_rehearsals import service_of
 from ..image.image_volumes import declared
 from .app_contents import read_deployed

@@ -26,19 +26,19 @@ from kernel.errors import Failed
 
 from ....leader import storage_ledger
 from ....pace import Pace
+from ..._changes.admission import admit
+from ..._changes.edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
 from ..._start_order import Replacement, StartOrder, choose
+from ..._state.app_records import contents, remembered_of, unit_states, with_extras
+from ..._state.path_volumes import converted_paths
+from ..._state.registry_answers import platforms_of
+from ..._state.route_claims import Reservation, reserve
 from ...app_rights import check_release
 from ...call import Call
 from ...fleet_view import view_of
 from ...troubles import shared_data, volatile_paths
-from ..admission import admit
-from ..app.app_records import contents, remembered_of, unit_states, with_extras
-from ..image.registry_answers import platforms_of
-from ..traffic.route_claims import Reservation, reserve
 from ..unit import handovers
-from ..unit.edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
 from .app_data import plan_data
-from .path_volumes import converted_paths
 
 #: The search for suitable machines ends after so many, unless a later check must know them all.
 _QUALIFIED_MAX = 32

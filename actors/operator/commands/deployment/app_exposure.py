@@ -20,12 +20,12 @@ from fleet.records import SECRETS, key_of
 from fleet.unitfile import parser
 
 from ....pace import Pace
+from ..._changes.edits import is_timer
+from ..._state.app_records import catch_up, contents, remembered_of
+from ..._state.route_claims import claims_of_others
 from ...call import Call
 from ...verbs.app import DeployArguments
 from ...verbs.app_choice import Waiting, WaitingArguments
-from ..app.app_records import catch_up, contents, remembered_of
-from ..traffic.route_claims import claims_of_others
-from ..unit.edits import is_timer
 
 _OLD_ROUTES = "note: --old-routes brings the routes and ports back exactly as they were"
 

@@ -18,13 +18,13 @@ from fleet.volumes import partitions
 
 from ....pace import Pace
 from ... import _accepted_advice
+from ..._changes.edits import CheckedFiles, is_timer
+from ..._state.app_records import contents
 from ...call import Call
 from ...troubles import _other_networks, shared_names, tunnels
 from ...verbs.app import AppPlan, ServiceChange
 from ...verbs.rows import PlanRow
 from ..app.app_maintenance import about_routes
-from ..app.app_records import contents
-from ..unit.edits import CheckedFiles, is_timer
 from ..unit.plans import DIFF_LINES_MAX, predict
 from .app_drafts import Draft
 

@@ -19,9 +19,9 @@ from kernel.errors import Failed
 
 from ....leader.inventory import candidate
 from ....pace import Pace
+from ..._state.app_records import contents
 from ...call import Call
 from ...fleet_view import view_of
-from ..app.app_records import contents
 from ..traffic.ingress import config_of, items_below
 from .app_drafts import Draft
 

@@ -11,9 +11,9 @@ from fleet.records import key_of
 from fleet.version import STARTS_FIRST, UNNAMED, is_older
 
 from ....pace import Pace
+from ..._state.app_records import catch_up, contents
 from ...call import Call
 from ...verbs.app import AppArguments, DeployedArguments
-from ..app.app_records import catch_up, contents
 
 #: The lines that 0.8.0 adds to an unchanged project.  Older clients parse the live files, and would fail on them.
 _LINES_OF_0_8 = re.compile(r"^(?:PrivateKey|CopySecret)=.*\n", re.MULTILINE)

@@ -45,15 +45,15 @@ from kernel.errors import Failed, Missing
 
 from ....leader.inventory import volume_operations
 from ....leader.leader_actor import Transaction
+from ..._changes.admission import admit, admit_update
+from ..._changes.edits import EDIT_TRIES, CheckedFiles
+from ..._state.app_records import catch_up, contents, find_app, passed_rehearsal, remembered_of, unchanged
+from ..._state.route_claims import about_ingress
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import survival
 from ...verbs.app import AppPlan, DeployArguments, RollbackArguments
 from ...verbs.rows import PlanRow
-from ..admission import admit, admit_update
-from ..app.app_records import catch_up, contents, find_app, passed_rehearsal, remembered_of, unchanged
-from ..traffic.route_claims import about_ingress
-from ..unit.edits import EDIT_TRIES, CheckedFiles
 from . import old_containers
 from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
 from .app_data import homes_transaction

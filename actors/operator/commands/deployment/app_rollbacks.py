@@ -46,12 +46,12 @@ from fleet.volumes.usage import contains, mounted
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....leader import storage_ledger
+from ..._changes.admission import admit, cancellation_warnings
+from ..._state.app_records import catch_up, contents, find_app
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from ...verbs.volume import RestoreArguments
-from ..admission import admit, cancellation_warnings
-from ..app.app_records import catch_up, contents, find_app
 from ..backup.app_exports import known_volumes, specs_of
 from ..backup.volume_backups import read_snapshots, repository_of
 from ..volume.volume_operations import plan_operation

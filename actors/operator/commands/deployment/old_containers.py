@@ -9,10 +9,10 @@ from fleet.apps.records import APPS, RetiredContainer
 from fleet.records import key_of
 from kernel.errors import Failed
 
+from ..._state.app_records import catch_up
 from ...call import Call
 from ...verbs import volume as volume_verbs
 from ...verbs.volume import RESTARTS_S, RestartsArguments
-from ..app.app_records import catch_up
 from ..volume.volumes import with_volumes
 from .app_drafts import Draft
 

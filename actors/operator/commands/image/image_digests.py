@@ -13,12 +13,12 @@ from fleet.images.port import LocalImage
 from fleet.unitfile import secrets
 from kernel.errors import Failed
 
+from ..._changes.image_pins import find_pushed, stored_images
 from ...access import Forbidden
 from ...call import Call
 from ...verbs import image as image_verbs
 from ...verbs.image import Pull, Resolution, ResolveArguments, Resolved, Wanted
 from .image_hosts import STEP_S
-from .image_pins import find_pushed, stored_images
 from .image_platforms import runnable_images
 
 #: The most machines whose engines are asked for an image, and the number of images that are looked up at once.

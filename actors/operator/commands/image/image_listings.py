@@ -12,10 +12,10 @@ from kernel.errors import Failed
 from ....images import stored
 from ....images.messages import Cleaned
 from ....images.stored import StoredImages
+from ..._changes.edits import EDIT_TRIES, parts
 from ...call import Call
 from ...verbs import image as image_verbs
 from ...verbs.image import ApplicationArguments, NamesArguments, PruneArguments
-from ..unit.edits import EDIT_TRIES, parts
 from .image_hosts import CLEAN_S
 from .image_pushes import keepers
 

@@ -30,13 +30,13 @@ from transport.errors import LinkLostError
 from ....blobs.kinds import LAYER
 from ....images import stored
 from ....replica.parts import in_parts
+from ..._changes.edits import EDIT_TRIES
 from ...app_rights import check_tag
 from ...call import Call
 from ...command import Command
 from ...verbs import blob
 from ...verbs import image as image_verbs
 from ...verbs.image import BeginArguments, Begun, LayersArguments, PushArguments, Pushed, TagArguments, WriteArguments
-from ..unit.edits import EDIT_TRIES
 from .image_hosts import CLEAN_S, STEP_S
 
 _DIGEST = re.compile(names.DIGEST.pattern.encode())

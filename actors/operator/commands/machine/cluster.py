@@ -10,13 +10,13 @@ from fleet.updates import drift
 from kernel._aliases import keep_old_names
 
 from ....replica.messages import MemberInfo, ReplicaStatus
+from ..._state.quorum import votes_in
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import MachineCondition, conditions
 from ...verbs import cluster as cluster_verbs
 from ...verbs.cluster_status import ClusterStatus, MemberRow, ProblemRow
 from .members import STORES
-from .quorum import votes_in
 
 
 def show_version(call: Call, _: Arguments) -> dict[str, str]:

@@ -24,17 +24,17 @@ from kernel.errors import BadRequest, Failed
 from ....leader import inventory
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
+from ..._changes import retirements as stored_retirement
+from ..._changes.storage_guards import await_copies, drain_warnings
+from ..._state.quorum import stop_warnings
 from ...arguments import MachineArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...secret_users import missing_secrets
 from ...verbs.machine import DRAIN_DEADLINE_S, DrainArguments, Drained
-from ..retirement import stored as stored_retirement
-from ..volume.storage_guards import await_copies, drain_warnings
 from ._drain_watch import DrainWatch
 from .machines import change_orders
-from .quorum import stop_warnings
 
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400

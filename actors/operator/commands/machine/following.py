@@ -14,13 +14,13 @@ from fleet.scheduling.relocation import Separation
 
 from ....leader.inventory import moves_of
 from ....pace import Pace
+from ..._changes.admission import admit_and_commit
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...misplaced import Placed, far_from_data, placed_units, safe_move
 from ...verbs.cluster import PER_MINUTE
 from ...verbs.distances import FollowArguments, Follower, NeededImage
-from ..admission import admit_and_commit
 
 #: Seconds for which a unit and the keeper of its data must have been running where they are.
 SETTLED_S = 60.0

@@ -14,12 +14,12 @@ from kernel.errors import ArgosyError, BadRequest, Failed
 from ....lock_manager import WAIT_S_MAX, Acquire, LockStatus, Release, SetMax
 from ....replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ....update.releases import GROUP, GROUP_KEY
+from ..._changes.storage_guards import POLL_S, await_copies, own_storage
 from ...arguments import MachineArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.lock import AcquireArguments, GroupArguments, HolderArguments, MaxArguments, ReleaseArguments
 from ...verbs.lock_status import GroupStatus
-from ..volume.storage_guards import POLL_S, await_copies, own_storage
 from .machines import change_orders
 
 #: FleetLock's clients can create a lock group only while there are fewer than this.

@@ -23,16 +23,16 @@ from transport.ca import CERTIFICATE_DAYS
 from ....leader.inventory import orders
 from ....pace import TURN_RECORDS, Pace
 from ....replica.messages import ChangeConfig
+from ..._changes.admission import admit_and_commit
+from ..._state import quorum
+from ..._state.snapshots import take_part
 from ...arguments import Arguments, MachineArguments
 from ...call import Call
 from ...conditions import MachineCondition, conditions
 from ...fleet_mirror import FleetMirror
 from ...reboot_deadlines import is_rebooting
 from ...verbs.machine import REMOVE, MachineDetails, MachineRow, MetadataArguments, RemoveArguments
-from ..admission import admit_and_commit
-from ..unit.snapshots import take_part
 from ..volume.storage import check_removal
-from . import quorum
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX = 100

@@ -12,10 +12,10 @@ from fleet.version import KNOWS_EXTERNAL_STORE
 from kernel.errors import ArgosyError, BadRequest, Failed
 
 from ....replica.messages import NO_LEADER, ChangeConfig, TransferLeadership
+from ..._state.quorum import voters_wanted
 from ...arguments import MachineArguments
 from ...call import Call
 from ...verbs.cluster import StoreArguments, TransferArguments, VoterList, VotersArguments
-from .quorum import voters_wanted
 
 #: The stores that can keep the log, and the seconds in which the new one must catch up.
 STORES = (EXTERNAL, "built-in")

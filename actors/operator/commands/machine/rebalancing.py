@@ -13,12 +13,12 @@ from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
 from ....stored_units import template_of
+from ..._changes.admission import admit_and_commit
 from ...call import Call
 from ...fleet_view import view_of
 from ...misplaced import Placed, safe_move, unadopted_services
 from ...secret_users import missing_secrets
 from ...verbs.cluster import PER_MINUTE, MoveRow, Rebalance, RebalanceArguments
-from ..admission import admit_and_commit
 
 #: The highest rate of a rebalance, in moves per minute.
 PER_MINUTE_MAX = 600

@@ -16,15 +16,15 @@ from kernel.errors import BadRequest, Failed
 from ....leader.reboots import cluster_of, policy_of, round_of
 from ....leader.running_work import InterruptedWork
 from ....leader.standings import ask_standings
+from ..._changes.admission import Admission, admit
+from ..._state.quorum import votes_in
 from ...arguments import Arguments, MachineArguments
 from ...call import Call
 from ...clone_guard import is_of_preview
 from ...verbs.ingress import OutagesArguments
 from ...verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
-from ..admission import Admission, admit
 from ..traffic.site_outages import list_outages
 from .drains import stranded
-from .quorum import votes_in
 
 #: The most machines that are searched for units which cannot leave them.
 EXAMINED_MAX = 20

@@ -33,6 +33,7 @@ from kernel.errors import ArgosyError
 from ....pace import Pace
 from ....storage.access import cluster_of
 from ... import _accepted_advice
+from ..._state.app_records import contents, rehearsals_of
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of
@@ -62,7 +63,6 @@ from ...troubles.probes import probe_all
 from ...troubles.stopped import stopped_services
 from ...verbs.cluster_status import ClusterStatus
 from ...verbs.trouble import ProbeArguments, TroublesArguments
-from ..app.app_records import contents, rehearsals_of
 from ..backup import cluster_backups
 from ..machine.cluster import show_status
 from ..traffic.ingress import config_of

@@ -18,13 +18,13 @@ from fleet.records import DONE, VOLUMES, JobEnd, VolumeCopy, key_of, name_in, na
 from fleet.storage.volumes import REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
 
 from ....pace import Pace
+from ..._state.app_records import contents, rehearsals_of
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles.examiner import app_of
 from ...verbs.app import AppRow
 from ...verbs.metrics import Gauge
-from ..app.app_records import contents, rehearsals_of
 from ..app.apps import list_apps
 from ..traffic.ingress_election import Steering
 from ..traffic.ingress_front import holdings

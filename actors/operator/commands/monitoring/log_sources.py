@@ -20,12 +20,12 @@ from kernel.errors import BadRequest, Missing
 
 from ....pace import TURN_RECORDS, Pace
 from ....replica.window import scan
+from ..._state.app_records import contents, find_app
 from ...call import Call
 from ...command import Command
 from ...fleet_mirror import FleetMirror
 from ...verbs import unit as unit_verbs
 from ...verbs.unit import LogsArguments
-from ..app.app_records import contents, find_app
 
 #: Logs (of a unit on a machine) that one command may show, and with those on earlier machines.
 LOG_SOURCES_MAX = 200

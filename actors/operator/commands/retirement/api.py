@@ -13,11 +13,12 @@ from fleet.retirement.records import NAMED_MAX, Retirement
 from kernel.errors import Failed, Missing
 
 from ....leader.inventory import orders
+from ..._changes import retirements as stored
+from ..._changes.admission import admit_and_commit
 from ...arguments import MachineArguments
 from ...call import Call
 from ...verbs.retirement import Lookup, Progress, RetireArguments
-from ..admission import admit_and_commit
-from . import stored, workloads
+from . import workloads
 from .planning import plan
 
 #: The deadline of a retirement's drain, in seconds. It must never arrive, because it would stop what has not moved.

@@ -21,11 +21,11 @@ from transport.handshake import AGENT
 from ....pace import Pace
 from ....storage.access import cluster_of, status_of
 from ....storage.server_requests import Members
+from ..._changes import retirements as stored
+from ..._changes.storage_guards import own_storage
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ..volume.storage_guards import own_storage
 from ..volume.volumes import is_replicated
-from . import stored
 from .pending import Pending, blocked
 
 

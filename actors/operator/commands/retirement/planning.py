@@ -10,12 +10,13 @@ from fleet.volumes import host_paths, kept
 from kernel.errors import BadRequest, Failed
 
 from ....leader import inventory
+from ..._changes import retirements as stored
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import _costs
 from ...verbs.cluster import CostsArguments
 from ...verbs.retirement import RetireArguments
-from . import belongings, copies, room, stored, traffic, vote, workloads
+from . import belongings, copies, room, traffic, vote, workloads
 
 
 async def plan(call: Call, args: RetireArguments) -> Plan:

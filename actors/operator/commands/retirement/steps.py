@@ -14,10 +14,12 @@ from fleet.records import MACHINES, key_of
 from fleet.retirement.records import Phase, Retirement
 from kernel.errors import BadRequest, Failed
 
+from ..._changes import retirements as stored
+from ..._state import quorum
 from ...arguments import Arguments
 from ...call import Call
-from ..machine import machines, quorum
-from . import copies, stored, traffic, vote, workloads
+from ..machine import machines
+from . import copies, traffic, vote, workloads
 from .pending import BLOCKED_S, Pending
 
 #: Seconds for which a retirement waits for its machine if that is lost, which allows for a reboot.

@@ -11,10 +11,10 @@ from transport.handshake import AGENT
 from ....agent.agent import VOTERS_S
 from ....leader.reach_monitor import step_down
 from ....secret_keys import HandOver
+from ..._state import quorum
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.retirement import CAN_SIGN_HERE
-from ..machine import quorum
 from ..security.secrets import KEYS_S, keys_actor
 from .pending import BLOCKED_S, Pending, blocked
 

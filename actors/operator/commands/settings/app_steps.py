@@ -17,6 +17,7 @@ from fleet.troubles.trouble import argosy
 from fleet.volumes import backups, host_paths
 from kernel.errors import BadRequest, Failed
 
+from ..._state.app_records import contents, find_app
 from ...verbs import _app_preview as preview_verbs
 from ...verbs import app as app_verbs
 from ...verbs import app_rehearsal as rehearsal_verbs
@@ -24,7 +25,6 @@ from ...verbs import volume as volume_verbs
 from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import Risk
 from ..app import app_rehearsals
-from ..app.app_records import contents, find_app
 from ..clones import _preview_plans, _preview_settings
 from .backup_steps import plan_backup
 from .planner import Planner, check_calendar, differences

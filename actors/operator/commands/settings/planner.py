@@ -16,11 +16,11 @@ from fleet.settings.spelling import Shape, fields_of, masked, shape_of, spelled
 from fleet.unitfile import calendar
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
+from ..._state.supplied_secrets import read_credential, read_supplied
 from ...call import Call
 from ...command import Command
 from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import PendingSetting, Risk, SettingsPlan, SettingsStep
-from ..security.supplied_secrets import read_credential, read_supplied
 
 _S = TypeVar("_S", bound=Struct)
 _Result = TypeVar("_Result")

@@ -17,10 +17,10 @@ from fleet.ingress import routes
 from fleet.settings.model import AppSettings
 from kernel.errors import BadRequest, Failed
 
+from ..._state.app_records import contents, find_app
 from ...verbs import app as app_verbs
 from ...verbs.app_rehearsal import deployment_of
 from ...verbs.settings import Risk
-from ..app.app_records import contents, find_app
 from ..app.app_updates import changed_by_hand, running_replicas
 from ..deployment.app_contents import read_deployed
 from ..deployment.app_drafts import draft_release

@@ -11,10 +11,10 @@ from fleet.ingress.records import SERVING
 from fleet.records import name_in
 
 from ....ingress.messages import INGRESS, ShowInterruptions
+from ..._state.app_records import find_app
 from ...call import Call
 from ...verbs._interruptions import SHOW_HERE, AgesArguments
 from ...verbs.app import AppArguments
-from ..app.app_records import find_app
 from .ingress import items_below
 
 #: The most ingresses that are asked. All of them see the same instances, but one may have been restarted.

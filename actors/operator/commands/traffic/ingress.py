@@ -25,11 +25,11 @@ from kernel.errors import BadRequest, Failed
 
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import new_record, unit_record
+from ..._changes.edits import EDIT_TRIES
+from ..._state.supplied_secrets import read_supplied
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.ingress import DisableArguments, EnableArguments, ProxyRow
-from ..security.supplied_secrets import read_supplied
-from ..unit.edits import EDIT_TRIES
 from .ingress_acme import with_credentials
 from .ingress_election import Steering, change_election, refuse_unsuitable_options
 from .ingress_front import changed_floating, floating_of, front_of, holdings

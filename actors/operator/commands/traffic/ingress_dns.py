@@ -16,10 +16,10 @@ from fleet.version import STEERS_VISITORS
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.steering import inspect_all, read_secret
+from ..._state.supplied_secrets import read_supplied
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.steering import DnsArguments, DnsChange
-from ..security.supplied_secrets import read_supplied
 from .ingress_election import Steering, providers_of, secret_step
 
 #: The most characters of the credentials.

@@ -26,12 +26,12 @@ from kernel.problems import PROBLEM_CHARS_MAX
 
 from ....network.overlay import PROBLEM
 from ....replica.messages import TIMED_OUT, ReplicaError
+from ..._changes.storage_guards import own_storage
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of
 from ...verbs import network as network_verbs
 from ...verbs.network import EnableArguments, NetworkRow, SurveyArguments, TunnelsArguments
-from ..volume.storage_guards import own_storage
 
 #: Machines that are asked at the same time, and the seconds that they have to answer.
 ASKED_AT_ONCE = 250

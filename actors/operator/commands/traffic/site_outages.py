@@ -17,14 +17,14 @@ from fleet.troubles.trouble import argosy
 from fleet.unitfile import names
 
 from ....pace import Pace
+from ..._changes.edits import refuse_many_units
+from ..._state.app_records import contents, find_app, with_extras
 from ...call import Call
 from ...route_index import RouteIndex
 from ...troubles.examiner import app_of
 from ...verbs.ingress import Outages, OutagesArguments
-from ..app.app_records import contents, find_app, with_extras
 from ..app.app_services import parts_of
 from ..machine.drains import stranded
-from ..unit.edits import refuse_many_units
 
 #: The most sites of each kind that an answer names.
 SITES_MAX = 20

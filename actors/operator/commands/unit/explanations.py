@@ -21,6 +21,8 @@ from fleet.volumes.usage import UNIT_VOLUMES_MAX
 from ....leader import new_volumes
 from ....leader.scheduler import Staying
 from ....pace import Pace
+from ..._changes.edits import finished_run, is_timer
+from ..._state.snapshots import take_part
 from ...call import Call
 from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
@@ -28,8 +30,6 @@ from ...fleet_view import view_of
 from ...verbs.unit import WHY, ExplainArguments
 from ...verbs.unit_status import Explanation
 from ..machine import brake
-from .edits import finished_run, is_timer
-from .snapshots import take_part
 
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"

@@ -20,6 +20,7 @@ from kernel.errors import BadRequest, Missing
 from ....pace import Pace
 from ....replica.messages import ReplicaError
 from ....replica.window import scan
+from ..._changes.edits import is_timer
 from ...arguments import Arguments, UnitArguments
 from ...call import Call
 from ...completion import Completion
@@ -30,7 +31,6 @@ from ...verbs.unit import ExplainArguments, RecordsArguments
 from ...verbs.unit_status import StatusRow, UnitDetails, UnitEvent, UnitStateRow, UnitStatus
 from ..clones.past import log_horizon
 from ..monitoring.logs import LogReply
-from .edits import is_timer
 from .explanations import why
 
 #: The most requests to machines for one ``unit status``.

@@ -34,15 +34,7 @@ from ....pace import Pace
 from ....replica.window import scan_items
 from ....stored_units import StoredUnits, new_record, unit_record
 from ....stored_versions import NO_GATE, Begun, Gate, PlannedChange, StoredVersions, begin
-from ...call import Call
-from ...fleet_mirror import FleetMirror
-from ...fleet_view import view_of
-from ...troubles import volatile_paths
-from ...verbs.deploy import ApplyArguments, PlanArguments
-from ...verbs.rows import PlanRow
-from ..traffic.route_claims import reserve
-from . import handovers
-from .edits import (
+from ..._changes.edits import (
     CheckedFiles,
     Edits,
     change_units,
@@ -58,6 +50,14 @@ from .edits import (
     refuse_many_units,
     refuse_other_names,
 )
+from ..._state.route_claims import reserve
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...fleet_view import view_of
+from ...troubles import volatile_paths
+from ...verbs.deploy import ApplyArguments, PlanArguments
+from ...verbs.rows import PlanRow
+from . import handovers
 from .gates import gates_of, in_order
 from .scaling import surplus
 from .versions import read_stored, transact

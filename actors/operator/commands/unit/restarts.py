@@ -16,15 +16,15 @@ from kernel.errors import BadRequest, Failed, Missing
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits
+from ..._changes.admission import admit
+from ..._changes.edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
+from ..._changes.storage_guards import refuse_storage_units
 from ..._start_order import Replacement, choose
 from ...arguments import PAGE_MAX, Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, Overlaps
-from ..admission import admit
-from ..volume.storage_guards import refuse_storage_units
-from .edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
 from .explanations import in_short
 from .listings import rows_in_turns
 

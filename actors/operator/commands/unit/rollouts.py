@@ -19,16 +19,23 @@ from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....stored_versions import Begun, PlannedChange, StoredVersions, begin
+from ..._changes.admission import admit
+from ..._changes.edits import (
+    check_files,
+    new_meanings,
+    parse_related,
+    refuse_cycles,
+    refuse_many_instances,
+    refuse_other_names,
+)
+from ..._state.route_claims import reserve
 from ...arguments import Arguments, UnitArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import volatile_paths
 from ...verbs.deploy import RollbackArguments, RolloutArguments, RolloutRow, UpdateArguments
-from ..admission import admit
 from ..deployment.shipped import require_stored
-from ..traffic.route_claims import reserve
 from . import handovers
-from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_many_instances, refuse_other_names
 from .versions import read_stored, transact
 
 

@@ -11,9 +11,9 @@ from fleet.unitfile import names
 from kernel.errors import BadRequest, Missing
 
 from ....stored_units import StoredUnits
+from ..._changes.edits import UNITS_MAX, Edits, change_units, numbered
 from ...call import Call
 from ...verbs.deploy import ScaleArguments
-from .edits import UNITS_MAX, Edits, change_units, numbered
 
 
 class Scaled(Struct, frozen=True):

@@ -21,15 +21,8 @@ from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits, new_record
 from ....unit.messages import Reload
-from ...arguments import UnitArguments, UnitsArguments
-from ...call import Call
-from ...fleet_mirror import CHECK_S, FleetMirror
-from ...troubles import volatile_paths
-from ...verbs import unit as unit_verbs
-from ...verbs.rows import UnitRow
-from ...verbs.unit import ChangeArguments, SubmitArguments, Submitted
-from ..admission import admit
-from .edits import (
+from ..._changes.admission import admit
+from ..._changes.edits import (
     EDIT_BATCH,
     Edits,
     change_units,
@@ -44,6 +37,13 @@ from .edits import (
     want,
     want_with_others,
 )
+from ...arguments import UnitArguments, UnitsArguments
+from ...call import Call
+from ...fleet_mirror import CHECK_S, FleetMirror
+from ...troubles import volatile_paths
+from ...verbs import unit as unit_verbs
+from ...verbs.rows import UnitRow
+from ...verbs.unit import ChangeArguments, SubmitArguments, Submitted
 from .explanations import in_short, start_hold
 from .listings import rows_in_turns
 

@@ -12,9 +12,9 @@ from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ....stored_versions import PlannedChange, StoredVersions
+from ..._changes.edits import EDIT_TRIES, mirrored_units
+from ..._state.route_claims import CLAIM_TRIES, reserve
 from ...call import Call
-from ..traffic.route_claims import CLAIM_TRIES, reserve
-from .edits import EDIT_TRIES, mirrored_units
 
 T = TypeVar("T")
 

@@ -33,16 +33,16 @@ from kernel.findings import Question
 
 from ....leader import storage_ledger
 from ....pace import Pace
+from ..._changes.admission import admit
+from ..._state.app_records import catch_up, contents, find_app, unchanged
+from ..._state.path_volumes import converted_paths, existing_volumes, refuse_converted_part, refuse_other_units
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.volume import OperationArguments, OperationRow, ReplicateArguments
-from ..admission import admit
-from ..app.app_records import catch_up, contents, find_app, unchanged
 from ..backup.app_exports import specs_of
 from ..deployment import app_contents, app_releases
 from ..deployment.app_data import check_inner_paths, survey_machines
 from ..deployment.app_releases import DataRestores
-from ..deployment.path_volumes import converted_paths, existing_volumes, refuse_converted_part, refuse_other_units
 from . import volume_operations
 from .volumes import all_copies, running_on
 

@@ -46,6 +46,8 @@ from ....replica.messages import TIMED_OUT, ReplicaError
 from ....secret_keys import Encrypt
 from ....storage.access import cluster_of, status_of
 from ....storage.server_requests import Members
+from ..._changes.storage_guards import own_storage
+from ..._state.supplied_secrets import read_supplied
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.storage import (
@@ -56,8 +58,6 @@ from ...verbs.storage import (
     MemberRow,
     StorageReport,
 )
-from ..security.supplied_secrets import read_supplied
-from .storage_guards import own_storage
 
 #: Seconds between two looks at a change that is under way.
 POLL_S = 0.2

@@ -24,6 +24,7 @@ from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from kernel.errors import BadRequest, Failed
 
+from ..._changes.admission import admit
 from ...call import Call
 from ...verbs import volume as volume_verbs
 from ...verbs.volume import (
@@ -37,7 +38,6 @@ from ...verbs.volume import (
     VolumeArguments,
     WriteArguments,
 )
-from ..admission import admit
 from .volumes import STEP_S, all_copies, commit_change, find_copy, is_replicated, units_using, with_volumes
 
 

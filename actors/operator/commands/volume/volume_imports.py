@@ -27,14 +27,14 @@ from ....leader import storage_ledger
 from ....leader.volume_operations import PROGRESS_S
 from ....leader.volume_work import VolumeWork
 from ....volume_worker import Workers
+from ..._changes.admission import admit
+from ..._changes.edits import check_files
+from ..._state import path_volumes
 from ...arguments import FilesArguments
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.volume import ImportArguments, ImportPieceArguments, OperationRow
-from ..admission import admit
-from ..deployment import path_volumes
 from ..deployment.shipped import refuse_older_machines
-from ..unit.edits import check_files
 from .volume_operations import ATTEMPTS_MAX, begin_operation, draft_operation, require_mounter
 
 

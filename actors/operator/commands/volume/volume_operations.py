@@ -44,11 +44,11 @@ from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....leader import inventory, storage_ledger
+from ..._changes.admission import admit
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import FleetView, view_of
 from ...verbs.volume import OperationArguments, OperationRow, StartMoveArguments, VolumeArguments
-from ..admission import admit
 from ..unit.explanations import in_short
 from .volumes import all_copies, commit_change, find_copy, running_on
 

@@ -29,10 +29,10 @@ from kernel.replicated import successor
 
 from ....leader import inventory, storage_ledger
 from ....repositories import open_repository
+from ..._changes.admission import cancellation_warnings
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.volume import OperationRow, RestoreArguments, RestoreSource
-from ..admission import cancellation_warnings
 from ..backup.volume_backups import read_snapshots, repository_of
 from .volume_operations import (
     begin_operation,

@@ -25,6 +25,9 @@ from ....leader import kept_data, storage_ledger
 from ....storage.access import status_of
 from ....storage.messages import REPAIR_S, Repair
 from ....volume_worker import Workers
+from ..._changes.admission import admit
+from ..._state.app_records import held_snapshots
+from ..._state.path_volumes import existing_volumes
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.volume import (
@@ -37,9 +40,6 @@ from ...verbs.volume import (
     SnapshotsArguments,
     VolumeArguments,
 )
-from ..admission import admit
-from ..app.app_records import held_snapshots
-from ..deployment.path_volumes import existing_volumes
 from . import path_conversions
 from .volume_operations import begin_operation, draft_operation, draft_replicated, require_mounter
 from .volume_restores import choose_snapshot, kept_of, snapshots_of

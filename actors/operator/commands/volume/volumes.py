@@ -35,12 +35,12 @@ from kernel.ports import Volumes
 
 from ....leader import inventory
 from ....pace import Pace
+from ..._changes.admission import admit
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import volume as volume_verbs
 from ...verbs.volume import CopyProgress, Forgotten, VolumeArguments, VolumeRow
-from ..admission import admit
 
 T = TypeVar("T")
 #: Seconds for one step of a copy on one machine.

@@ -8,9 +8,9 @@ from brain.store import Item
 from fleet.records import MACHINES, MOVES, PLACES, STATES, key_of
 from fleet.scheduling.placement import Placements
 
-from ....leader.inventory import placements
-from ....pace import Pace
-from ...call import Call
+from ...leader.inventory import placements
+from ...pace import Pace
+from ..call import Call
 
 
 async def take_part(call: Call, machines: Iterable[str], units: Iterable[str]) -> Placements:

@@ -10,8 +10,8 @@ from fleet.storage.judgement import reboot_blocker
 from fleet.storage.status import STATUS
 from kernel.errors import BadRequest
 
-from ....storage.access import cluster_of, status_of
-from ...call import Call
+from ...storage.access import cluster_of, status_of
+from ..call import Call
 
 #: Seconds between two looks at the copies.
 POLL_S = 0.2

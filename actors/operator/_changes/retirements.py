@@ -13,9 +13,9 @@ from fleet.storage import membership
 from fleet.storage.cluster import CLUSTER
 from kernel.errors import Failed
 
-from ....leader.inventory import orders
-from ....storage.access import cluster_of
-from ...call import Call
+from ...leader.inventory import orders
+from ...storage.access import cluster_of
+from ..call import Call
 
 #: How often a cancellation is tried while the leader keeps recording progress.
 _CANCEL_TRIES = 5

@@ -14,11 +14,11 @@ from fleet.images.usage import images_in
 from fleet.records import key_of
 from kernel.errors import BadRequest
 
-from ....images.pins import Named, named_images, with_pins
-from ....pace import Pace
-from ...access import Forbidden
-from ...arguments import UnitFile
-from ...call import Call
+from ...images.pins import Named, named_images, with_pins
+from ...pace import Pace
+from ..access import Forbidden
+from ..arguments import UnitFile
+from ..call import Call
 
 
 def find_pushed(store: Store, image: str) -> tuple[str, ImageRecord] | None:

@@ -9,9 +9,9 @@ from fleet.settings.model import SUPPLIED_NAME
 from kernel.errors import BadRequest, Missing
 from kernel.text import TextError, decode
 
-from ....secret_keys import Decrypt
-from ...call import Call
-from .secrets import KEYS_S, keys_actor
+from ...secret_keys import Decrypt
+from ..call import Call
+from ..commands.security.secrets import KEYS_S, keys_actor
 
 
 async def read_credential(call: Call, name: str) -> str | None:

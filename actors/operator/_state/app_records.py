@@ -17,9 +17,9 @@ from fleet.apps.remembered import REMEMBERED, Remembered
 from fleet.records import key_of, name_in
 from kernel.errors import BadRequest, Failed, Missing
 
-from ....leader.app_units import UnitStates, Verdicts
-from ...call import Call
-from ...fleet_mirror import FleetMirror
+from ...leader.app_units import UnitStates, Verdicts
+from ..call import Call
+from ..fleet_mirror import FleetMirror
 
 _contents = lru_cache(16)(Contents.load)
 

@@ -20,16 +20,16 @@ from fleet.version import KNOWS_DIALECTS, OUTLASTS_STALLS
 from fleet.volumes import partitions, usage
 from kernel.errors import BadRequest, Failed, Missing
 
-from ....pace import Pace, batches
-from ....replica.messages import NO_LEADER, ReplicaError
-from ....stored_units import StoredUnits
-from ...arguments import FilesArguments
-from ...call import Call
-from ...fleet_mirror import FleetMirror
-from ..deployment.shipped import check_versions
-from ..image.image_pins import pin_pushed
-from ..traffic.route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
-from ..volume.storage_guards import refuse_storage_units
+from ...pace import Pace, batches
+from ...replica.messages import NO_LEADER, ReplicaError
+from ...stored_units import StoredUnits
+from .._state.route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
+from ..arguments import FilesArguments
+from ..call import Call
+from ..commands.deployment.shipped import check_versions
+from ..fleet_mirror import FleetMirror
+from .image_pins import pin_pushed
+from .storage_guards import refuse_storage_units
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX = 10_000

@@ -18,14 +18,14 @@ from fleet.version import CONVERTS_PATHS
 from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 
-from ....pace import Pace
-from ...access import Forbidden
-from ...arguments import DropIn, UnitFile
-from ...call import Call
-from ...fleet_mirror import FleetMirror
-from ...fleet_view import view_of
-from ..app.app_records import contents
-from ..volume.volumes import is_replicated
+from ...pace import Pace
+from ..access import Forbidden
+from ..arguments import DropIn, UnitFile
+from ..call import Call
+from ..commands.volume.volumes import is_replicated
+from ..fleet_mirror import FleetMirror
+from ..fleet_view import view_of
+from .app_records import contents
 
 #: The most paths that one deployment adopts.
 ADOPTED_MAX = 50

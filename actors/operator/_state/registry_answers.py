@@ -18,10 +18,10 @@ from fleet.scheduling.platforms import family_of
 from fleet.unitfile import parser, secrets
 from kernel.actor import AskTimeout
 
-from ....pace import Pace
-from ...call import Call
-from ...fleet_mirror import FleetMirror
-from ...verbs import image as image_verbs
+from ...pace import Pace
+from ..call import Call
+from ..fleet_mirror import FleetMirror
+from ..verbs import image as image_verbs
 
 #: Seconds to wait for registries, and for which an answer with and without the image is remembered.
 _ANSWER_S = 5.0

@@ -35,15 +35,15 @@ from fleet.unitfile.secrets import is_version
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest
 
-from ....pace import Pace
-from ....replica.messages import NO_LEADER, ReplicaError
-from ....replica.parts import in_parts
-from ....stored_units import StoredUnits, unit_record
-from ....unit.messages import ReadSecrets
-from ...call import Call
-from ...deploying import DEPLOYMENT_MARK, Deploying
-from ...route_index import RouteIndex
-from ..app.app_records import unit_states
+from ...pace import Pace
+from ...replica.messages import NO_LEADER, ReplicaError
+from ...replica.parts import in_parts
+from ...stored_units import StoredUnits, unit_record
+from ...unit.messages import ReadSecrets
+from ..call import Call
+from ..deploying import DEPLOYMENT_MARK, Deploying
+from ..route_index import RouteIndex
+from .app_records import unit_states
 
 #: Attempts of a command whose claims other commands overtake; each failure means that one of those has succeeded.
 CLAIM_TRIES = 200

@@ -19,11 +19,11 @@ from fleet.records import ROLLOUTS, UNITS, VOLUME_OPERATIONS, RolloutRecord, key
 from fleet.version import REPAIRS_RELEASES
 
 from ...leader import inventory
+from .._state.app_records import find_app, rehearsals_of, unchanged
+from .._state.task_states import task_of
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from .app.app_records import find_app, rehearsals_of, unchanged
-from .backup.task_states import task_of
-from .unit.edits import EDIT_TRIES
+from .edits import EDIT_TRIES
 
 #: The runs in a clone, which are canceled by a change of their record.
 _RUNS = frozenset({Kind.REHEARSAL, Kind.DRILL, Kind.SCHEDULED_UPDATE, Kind.SCHEDULED_DRILL})
