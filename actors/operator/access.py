@@ -31,6 +31,8 @@ JOIN_TOKEN = "join token"  # noqa: S105 - not a secret
 
 #: Looks up the access that was granted to a name.
 Find = Callable[[str], Access | None]
+#: The most names with access.
+GRANTS_MAX = 1_000
 
 
 class Forbidden(ArgosyError):

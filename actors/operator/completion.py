@@ -8,7 +8,7 @@ from functools import cached_property
 from fleet.records import Desired, StateRecord, UnitRecord
 from fleet.unitfile import parser
 
-from ._changes.edits import finished_run
+from ._state.units import finished_run
 from .fleet_mirror import FleetMirror
 
 

@@ -20,7 +20,7 @@ from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from fleet.unitfile.spec import UnitSpec
 
 from ..stored_units import StoredUnits
-from ._changes.edits import UNITS_MAX, numbered, refuse_many_units
+from ._state.units import UNITS_MAX, numbered, refuse_many_units
 from .access import Forbidden, matches
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right
@@ -54,7 +54,7 @@ _PROCESS_KEYS = frozenset(
 _CONTAINER_KEYS = frozenset(
     {("Unit", "Description"), ("Container", "Environment"), ("Container", "Exec"), ("Container", "Image")}
 )
-#: It may change these too; ``commands/deployment/shipped.py`` checks whose versions they name.
+#: It may change these too; ``_state/shipped_files.py`` checks whose versions they name.
 _VERSION_KEYS = frozenset({("X-Argosy", FILE_VERSION_KEY), ("X-Argosy", SECRET_VERSION_KEY)})
 
 #: Characters that are a line break or white space to only some readers of unit files, and control characters.

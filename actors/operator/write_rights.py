@@ -44,10 +44,10 @@ from ..stored_units import unit_record
 from ..stored_versions import StoredVersions
 from . import app_rights, rights, route_rights
 from ._state.app_records import rehearsals_of
+from ._state.units import read_stored
 from .access import Forbidden
 from .call import Call
 from .clone_guard import includes
-from .commands.unit.versions import read_stored
 
 
 @dataclass(slots=True)

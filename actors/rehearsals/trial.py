@@ -22,7 +22,7 @@ from fleet.notify.messages import one_line
 from fleet.records import ALIVE, STATES, UNITS, StateRecord, key_of
 from kernel.errors import ArgosyError, Missing
 
-from ..operator.commands.app.app_rehearsals import service_of
+from ..operator._state.app_services import service_of
 from ..operator.verbs import _app_preview as preview_verbs
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_clone, app_rehearsal, app_service

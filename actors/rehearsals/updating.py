@@ -25,7 +25,7 @@ from fleet.troubles import rehearsals as wording
 from fleet.troubles.report import Problem, some
 from kernel.errors import ArgosyError, Failed, Missing
 
-from ..operator.commands.app.app_rehearsals import service_of
+from ..operator._state.app_services import service_of
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs import image as image_verbs

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from brain import commands
 from brain.commands import Compare, Operation
-from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord, name_in
+from fleet.records import Desired, name_in
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
 from fleet.storage.volumes import REPLICATED
@@ -21,31 +21,24 @@ from fleet.volumes import partitions, usage
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...pace import Pace, batches
-from ...replica.messages import NO_LEADER, ReplicaError
 from ...stored_units import StoredUnits
 from .._state.route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
+from .._state.shipped_files import check_versions
+from .._state.units import CLUSTER_UNITS_MAX, NAME_RECORDS, finished_run, is_timer, mirrored_units
 from ..arguments import FilesArguments
 from ..call import Call
-from ..commands.deployment.shipped import check_versions
 from ..fleet_mirror import FleetMirror
 from .image_pins import pin_pushed
 from .storage_guards import refuse_storage_units
 
-#: The most units in one command, and in one transaction (other commands run between batches).
-UNITS_MAX = 10_000
+#: The most units in one transaction; other commands run between batches.
 EDIT_BATCH = 100
 #: The instances of a template that is updated or restarted as a whole; an entry of the log holds fewer names.
 INSTANCES_MAX = 600_000
-#: The records that resolving a name counts for.
-NAME_RECORDS = 2
-#: Seconds that a change waits for the mirror of the units while that is read again.
-MIRROR_S = 6.0
 #: The bytes of unit files in one transaction, which the scheduler parses in one turn.
 EDIT_BATCH_BYTES = 256 * 1024
 #: The bytes of the files of all instances that one command creates.
 INSTANCE_BYTES_MAX = 64 * 1024 * 1024
-#: The units of a cluster.  In sets they take far less of the store's quota than of the voters' memory.
-CLUSTER_UNITS_MAX = 2_000_000
 #: The names in After=, Wants= and the like, of all units of a cluster.
 DEPENDENCIES_MAX = 500_000
 #: The most problems, and the most warnings of a kind, that one command reports.
@@ -56,66 +49,6 @@ EDIT_TRIES = 10
 Edits = dict[str, Operation]
 
 
-async def unit_names(call: Call, texts: list[str], verb: str = "", *, paths: bool = False) -> list[str]:
-    """The full names of units that a command names; ranges are expanded.
-
-    With a ``verb`` a template with replicas stands for its instances: for all desired ones
-    in a ``start``, else for those that exist.  ``paths``: the path of a unit file names its unit, as
-    clients before 0.3.0 expect; not for commands that destroy, because a host cannot see whether the file exists.
-    """
-    parse = names.parse_name_or_path if paths else names.parse_name
-    fleet = call.fleet
-    pace = Pace(call.actor)
-    out = list[str]()
-    named = 0  # also templates without instances
-    for text in texts:
-        for name in names.expand(text):
-            await pace.count(NAME_RECORDS)
-            known = fleet.stored_units()
-            named = named + 1
-            unit = known.canonical(parse(name).full)
-            count = replicas(known, unit) if verb else None
-            if count is None:
-                out.append(unit)
-            elif verb == "start":
-                refuse_many_units(count)
-                out += numbered(unit, count)
-            else:
-                out += islice(fleet.instances(unit), UNITS_MAX + 1)
-            refuse_many_units(max(named, len(out)))
-    if not out:
-        raise BadRequest("name at least one unit")
-    return list(dict.fromkeys(out))
-
-
-def refuse_many_units(count: int) -> None:
-    """Refuse a command about more than :data:`UNITS_MAX` units."""
-    if count > UNITS_MAX:
-        raise BadRequest(f"units_max: a command changes at most {UNITS_MAX} units; use several commands")
-
-
-def replicas(known: StoredUnits, template: str) -> int | None:
-    """The desired number of instances of a template (``unit scale`` or Replicas=); None if it is not set."""
-    if template not in known or not names.parse(template).is_template:
-        return None
-    record = known[template].record
-    if record.replicas is not None:
-        return record.replicas
-    spec = known.spec(template)
-    return spec.replicas if spec is not None else None
-
-
-def instance(template: str, number: int) -> str:
-    """The name of an instance."""
-    parsed = names.parse(template)
-    return f"{parsed.prefix}@{number}{parsed.suffix}"
-
-
-def numbered(template: str, count: int) -> list[str]:
-    """The names of the instances from 1 to ``count``."""
-    return [instance(template, number) for number in range(1, count + 1)]
-
-
 def refuse_many_instances(fleet: FleetMirror, units: Iterable[str]) -> None:
     """Refuse to read all instances of these templates at once, if there are more than :data:`INSTANCES_MAX`."""
     for unit in units:
@@ -124,11 +57,6 @@ def refuse_many_instances(fleet: FleetMirror, units: Iterable[str]) -> None:
                 f"instances_max: {unit} has more than {INSTANCES_MAX} instances, too many to change as a whole; "
                 "name ranges of them, or divide them among several templates"
             )
-
-
-def is_timer(unit: str) -> bool:
-    """Whether a unit is a timer."""
-    return unit.endswith(".timer")
 
 
 class CheckedFiles(NamedTuple):
@@ -379,17 +307,6 @@ def parts(units: list[str]) -> list[list[str]]:
     return [units[first : first + EDIT_BATCH] for first in range(0, len(units), EDIT_BATCH)]
 
 
-async def mirrored_units(call: Call) -> StoredUnits:
-    """The stored units, at least as new as this replica was at the call.  They follow the store between turns."""
-    fleet = call.fleet
-    await call.actor.events_taken()
-    while not (fleet.follows(UNITS) and fleet.is_indexed):
-        if not await call.until(lambda: (fleet.follows(UNITS) and fleet.is_indexed) or None, MIRROR_S):
-            raise ReplicaError(NO_LEADER, "this host is reloading its list of units; try again")
-        await call.actor.events_taken()
-    return fleet.stored_units()
-
-
 def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desired, again: bool = False) -> Edits:
     """The edits that set the desired state of units; instances are made from templates.  ``again``: a new run."""
     edits: Edits = {}
@@ -451,9 +368,3 @@ def _is_skipped(fleet: FleetMirror, known: StoredUnits, unit: str) -> bool:
     """Whether a rollback has given a job its old file; it then runs only if a command names it."""
     end = finished_run(fleet, unit, known[unit].record) if unit in known else None
     return end is not None and not end.machine
-
-
-def finished_run(fleet: FleetMirror, unit: str, record: UnitRecord) -> JobEnd | None:
-    """When and where a job has completed, in its current run."""
-    end = fleet.find(JobEnd, DONE, unit)
-    return end if end is not None and end.run_id == record.run_id else None

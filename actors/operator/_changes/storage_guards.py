@@ -4,23 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.judgement import reboot_blocker
 from fleet.storage.status import STATUS
 from kernel.errors import BadRequest
 
-from ...storage.access import cluster_of, status_of
+from ...storage.access import status_of
+from .._state.volumes import own_storage
 from ..call import Call
 
 #: Seconds between two looks at the copies.
 POLL_S = 0.2
-
-
-async def own_storage(call: Call) -> StorageCluster | None:
-    """Return the replicated storage if this cluster's own machines serve it."""
-    cluster = cluster_of(await call.read(lambda store: store.live.get(CLUSTER), linearizable=False))
-    return cluster if cluster is not None and cluster.members else None
 
 
 async def refuse_storage_units(call: Call, units: Collection[str]) -> None:

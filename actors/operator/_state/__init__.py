@@ -1,1 +1,1 @@
-"""Reads the cluster's state for commands, troubles and rights, from the store and from machines.  It changes nothing."""
+"""Reads the cluster's state from the store and from machines, for commands, troubles and rights."""

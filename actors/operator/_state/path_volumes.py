@@ -22,10 +22,10 @@ from ...pace import Pace
 from ..access import Forbidden
 from ..arguments import DropIn, UnitFile
 from ..call import Call
-from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from .app_records import contents
+from .volumes import is_replicated
 
 #: The most paths that one deployment adopts.
 ADOPTED_MAX = 50

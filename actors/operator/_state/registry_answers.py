@@ -31,6 +31,8 @@ _FAILED_S = 60.0
 _ASKED_MAX = 20
 _REMEMBERED_MAX = 1000
 _PLATFORMS_MAX = 20
+#: The most machines whose engines are asked for an image.
+ENGINES_MAX = 16
 
 
 class RegistryAnswer(NamedTuple):

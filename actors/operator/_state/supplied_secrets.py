@@ -11,7 +11,7 @@ from kernel.text import TextError, decode
 
 from ...secret_keys import Decrypt
 from ..call import Call
-from ..commands.security.secrets import KEYS_S, keys_actor
+from .secrets import KEYS_S, keys_actor
 
 
 async def read_credential(call: Call, name: str) -> str | None:

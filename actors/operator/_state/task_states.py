@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from fleet.records import Desired
 
-from .._changes.edits import finished_run
 from ..fleet_mirror import FleetMirror
 from ..verbs.app_backup import Task
+from .units import finished_run
 
 
 def task_of(fleet: FleetMirror, unit: str) -> Task:

@@ -44,8 +44,8 @@ from fleet.unitfile import names, needed_secrets, parser
 from fleet.unitfile.timer import TimerSpec
 from fleet.volumes import backups, old_copies
 
-from .._changes.edits import is_timer
 from .._state.app_records import rehearsals_of
+from .._state.units import is_timer
 from ..completion import Completion
 from ..conditions import PROBLEMS_MAX, MachineCondition, reach_of
 from ..fleet_mirror import FleetMirror

@@ -7,9 +7,9 @@ from fleet.troubles.report import Check, Findings, some
 from fleet.volumes.host_paths import path_of
 from kernel.findings import Question
 
+from .._state.host_paths import survey_machines
 from .._state.path_volumes import existing_volumes
 from ..call import Call
-from ..commands.deployment.app_data import survey_machines
 
 
 async def check_originals(call: Call, findings: Findings) -> None:

@@ -12,9 +12,8 @@ from fleet.troubles.trouble import argosy
 from fleet.unitfile import secrets
 from fleet.unitfile.spec import UnitSpec
 
-from .._state.registry_answers import ask_registries, login_revision
+from .._state.registry_answers import ENGINES_MAX, ask_registries, login_revision
 from ..call import Call
-from ..commands.image.image_digests import ENGINES_MAX
 from ..verbs import image as image_verbs
 
 #: Seconds for which a verdict waits for the machines' engines, and the most images that it asks them about.

@@ -30,10 +30,9 @@ from fleet.troubles.units import Copy
 
 from ...ingress.ingress import STATISTICS_S
 from ...ingress.sources import routed_endpoint
+from .._state.certificates import unreadable_secrets
+from .._state.ingress import Steering, holdings
 from ..call import Call
-from ..commands.traffic.certificates import unreadable_secrets
-from ..commands.traffic.ingress_election import Steering
-from ..commands.traffic.ingress_front import holdings
 from ..conditions import reach_of
 from ..fleet_mirror import FleetMirror
 from ..verbs import ingress as ingress_verbs

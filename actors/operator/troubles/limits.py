@@ -28,12 +28,12 @@ from fleet.troubles.trouble import argosy
 from ...leader.inventory import candidate
 from ...network.followed import INSTANCES_MAX
 from ...pace import TURN_RECORDS, TURN_ROWS, Pace
-from .._changes.edits import CLUSTER_UNITS_MAX
 from .._state.route_claims import ROUTES_LIMIT
+from .._state.secrets import SecretCensus
+from .._state.units import CLUSTER_UNITS_MAX
+from ..access import GRANTS_MAX
 from ..call import Call
 from ..clone_guard import all_clones
-from ..commands.security.access import GRANTS_MAX
-from ..commands.security.secrets import SecretCensus
 from . import watches
 
 _MIB = 1024**2

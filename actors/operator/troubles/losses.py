@@ -13,9 +13,9 @@ from fleet.troubles.trouble import Kind, Trouble
 
 from ...pace import Pace
 from ...replica.window import scan_items, scan_samples
+from .._state.repositories import known_repository
 from ..access import FOUNDER
 from ..call import Call
-from ..commands.backup.volume_backups import known_repository
 from ..conditions import reach_of
 from .examiner import app_of
 

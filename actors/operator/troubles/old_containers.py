@@ -11,9 +11,9 @@ from fleet.volumes.host_paths import path_of
 from kernel.findings import ComposeContainer, Question
 
 from ...leader.inventory import volume_operations
+from .._state.host_paths import survey_machines
 from .._state.path_volumes import existing_volumes
 from ..call import Call
-from ..commands.deployment.app_data import survey_machines
 from ..fleet_mirror import FleetMirror
 
 #: The most machines that are searched.  Those with volumes come first.

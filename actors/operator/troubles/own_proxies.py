@@ -21,8 +21,8 @@ from kernel.host_port import join_host_port
 
 from ...ingress.sources import routed_endpoint
 from ...pace import Pace
+from .._state.ingress import items_below
 from ..call import Call
-from ..commands.traffic.ingress import items_below
 from ..verbs import trouble as trouble_verbs
 from ..verbs.trouble import OwnProxyArguments
 from .examiner import app_of

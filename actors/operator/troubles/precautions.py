@@ -35,12 +35,11 @@ from ...pace import Pace
 from ...replica.window import scan_samples
 from ...stored_units import unit_record
 from .. import _start_order
-from .._changes.edits import is_timer
-from .._changes.storage_guards import own_storage
 from .._start_order import Replacement
+from .._state.app_services import stored_specs
+from .._state.units import is_timer
+from .._state.volumes import is_replicated, own_storage
 from ..call import Call
-from ..commands.backup.app_exports import stored_specs
-from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from .examiner import app_of
 

@@ -18,9 +18,9 @@ from fleet.version import BACKS_UP_ITSELF, REPORTS_OUTAGES
 from fleet.volumes import backups
 
 from .._state.app_records import rehearsals_of
+from .._state.app_services import stored_specs
+from .._state.repositories import is_scheduled
 from ..call import Call
-from ..commands.backup.app_exports import stored_specs
-from ..commands.backup.cluster_backups import is_scheduled
 from . import equipment, survival
 from .image_machines import boots_image
 from .precautions import Services

@@ -34,8 +34,8 @@ from fleet.version import RELEASES_BRAKE
 
 from ...pace import Pace
 from ...storage.access import cluster_of, status_of
+from .._state.ingress import items_below
 from ..call import Call
-from ..commands.traffic.ingress import items_below
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import LARGE_UNITS
 from ..locations import Locations

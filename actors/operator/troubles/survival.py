@@ -38,9 +38,9 @@ from ...leader.storage_ledger import mounters
 from ...pace import Pace
 from ...storage.access import status_of
 from .._state.app_records import contents
+from .._state.ingress import items_below
+from .._state.volumes import is_replicated
 from ..call import Call
-from ..commands.traffic.ingress import items_below
-from ..commands.volume.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from ..locations import Locations

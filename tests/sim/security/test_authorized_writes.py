@@ -105,7 +105,8 @@ def test_every_command_of_an_operator_is_listed_here():
 def test_no_handler_of_an_operator_has_another_way_to_the_store():
     ways = {"Propose", "propose", "ChangeConfig", "TransferLeadership", "Call"}
     found = set()
-    for path in (ROOT / "actors/operator/commands").rglob("*.py"):
+    folders = [ROOT / "actors/operator" / name for name in ("commands", "_changes", "_state")]
+    for path in (path for folder in folders for path in folder.rglob("*.py")):
         for call in (node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Call)):
             name = ast.unparse(call.func)
             if name.rpartition(".")[2] in ways or name.endswith("actor.change"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 
 from actors.operator import fleet_view, pace
 from actors.operator._changes import edits
+from actors.operator._state import units
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.stored_units import new_record
@@ -108,19 +110,19 @@ def test_explanations_parse_little_in_one_turn(stage: Stage, parsed: list[tuple[
 
 
 @pytest.mark.parametrize(
-    ("constant", "limit"),
+    ("module", "constant", "limit"),
     [
-        ("UNITS_MAX", "units_max"),
-        ("INSTANCE_BYTES_MAX", "instance_bytes_max"),
-        ("DEPENDENCIES_MAX", "dependencies_max"),
+        (units, "UNITS_MAX", "units_max"),
+        (edits, "INSTANCE_BYTES_MAX", "instance_bytes_max"),
+        (edits, "DEPENDENCIES_MAX", "dependencies_max"),
     ],
 )
 def test_instances_count_towards_limits(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch, constant: str, limit: str
+    stage: Stage, monkeypatch: pytest.MonkeyPatch, module: ModuleType, constant: str, limit: str
 ) -> None:
     template = FILE + "[Unit]\nAfter=a b\n[X-Argosy]\nReplicas=6\n"
     stage.fleet.do("unit.submit", files=[file("u@.service", template)])
-    monkeypatch.setattr(edits, constant, 5)
+    monkeypatch.setattr(module, constant, 5)
     assert str(ask(stage, "unit.start", units=["u@{1..3}", "u@{4..6}"]).error).startswith(limit)
     assert str(ask(stage, "unit.plan", files=[file("u@.service", template)]).error).startswith(limit)
 

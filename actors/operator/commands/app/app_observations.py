@@ -22,15 +22,16 @@ from kernel.errors import ArgosyError, Failed, code_of
 
 from ....pace import Pace
 from ....unit.sessions import SessionError
-from ..._changes.edits import is_timer
 from ..._state.app_records import contents
+from ..._state.app_services import service_of
+from ..._state.clones import find_clone
+from ..._state.units import is_timer
 from ...call import Call
 from ...verbs import app_service
 from ...verbs import unit as unit_verbs
 from ...verbs.app_rehearsal import ObserveArguments, SubjectsArguments
 from ...verbs.app_service import OpenArguments, Replica, ServiceArguments
-from ..clones.records import find_clone
-from .app_rehearsals import live_app, service_of
+from .app_rehearsals import live_app
 from .app_services import list_replicas
 
 #: Seconds for which a machine holds back its answer, and for a whole observation.

@@ -18,11 +18,12 @@ from kernel.errors import Failed
 
 from ....pace import Pace
 from ..._state.app_records import contents, rehearsals_of
+from ..._state.app_services import service_of, specs_of
+from ..._state.volumes import known_volumes
 from ...call import Call
 from ...verbs.app_rehearsal import ImagesArguments, ObstaclesArguments, SubjectsArguments
-from ..backup.app_exports import known_volumes, specs_of
 from .app_observations import list_subjects
-from .app_rehearsals import live_app, service_of
+from .app_rehearsals import live_app
 from .app_updates import plan_update
 
 

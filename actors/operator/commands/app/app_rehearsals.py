@@ -29,22 +29,23 @@ from fleet.apps.restart_with import as_submitted
 from fleet.conflicts import Request
 from fleet.container.weak_checks import only_connects
 from fleet.records import key_of
-from fleet.unitfile import names
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES, HAS_MAINTENANCE
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....pace import Pace
 from ..._changes.admission import admit, admit_update
-from ..._changes.edits import EDIT_TRIES, is_timer
+from ..._changes.edits import EDIT_TRIES
 from ..._state.app_records import catch_up, contents, find_app, rehearsals_of, unchanged
+from ..._state.app_services import parts_of, service_of
+from ..._state.units import is_timer
 from ...access import Forbidden
 from ...call import Call
 from ...verbs.app import AppArguments
 from ...verbs.app_rehearsal import NEVER, NOW, RehearseArguments, ScheduleArguments, Service, ShowArguments
 from ..deployment.app_contents import read_deployed
 from ..deployment.app_releases import plan
-from .app_services import parts_of
 
 #: The most tests of a run, and the characters of one.
 TESTS_MAX = 20
@@ -189,11 +190,6 @@ def _lag(spec: UnitSpec, has_health: bool, is_changed: bool) -> float:
     return spec.container.health_interval * spec.container.health_retries if spec.container is not None else 0.0
 
 
-def service_of(application: str, unit: str) -> str:
-    """The name of a unit within its application."""
-    return names.parse(unit).prefix.removeprefix(f"{application}-")
-
-
 async def live_app(call: Call, name: str) -> AppRecord:
     """The record of an application that can be cloned."""
     await catch_up(call, name)
@@ -329,3 +325,6 @@ async def _edit(
             await fleet.catch_up(REHEARSALS, revision)
             return await show(call, ShowArguments(name))
     raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+
+
+keep_old_names(globals())

@@ -20,8 +20,9 @@ from kernel.errors import BadRequest, Failed
 
 from ....stored_units import new_record
 from ....unit.sessions import ABANDONED_S
-from ..._changes.edits import finished_run, is_timer
 from ..._state.app_records import one_offs
+from ..._state.app_services import parts_of
+from ..._state.units import finished_run, is_timer
 from ...access import Forbidden
 from ...app_rights import check_one_off
 from ...call import Call
@@ -30,7 +31,7 @@ from ...rights import root_problem
 from ...verbs.app_service import OneOff, OneOffArguments, RunArguments, Whereabouts
 from ..unit.explanations import in_short
 from ..unit.sessions import renew_lease
-from .app_services import may_run, needed_by, parts_of, settled_parts, start_parts, stored_units
+from .app_services import may_run, needed_by, settled_parts, start_parts, stored_units
 
 #: Seconds for which one command waits for a machine.
 AWAIT_S = 3.0

@@ -18,7 +18,9 @@ from kernel.errors import BadRequest, Failed
 from ....replica.messages import ReplicaError
 from ....stored_units import new_record
 from ... import rights
-from ..._changes.edits import change_units, instance, is_timer, numbered
+from ..._changes.edits import change_units
+from ..._state.app_services import parts_of
+from ..._state.units import instance, is_timer, numbered
 from ...app_rights import check_confined
 from ...call import Call
 from ...verbs import deploy as deploy_verbs
@@ -27,7 +29,7 @@ from ...verbs.unit import ChangeArguments
 from ..unit import scaling, units
 from ..unit._forecast import Forecast, forecast
 from ..unit.listings import rows_in_turns
-from .app_services import parts_of, settled_parts, stored_units
+from .app_services import settled_parts, stored_units
 
 #: Seconds to wait for the scheduler to place the replicas that fit.
 _PLACING_S = 5.0

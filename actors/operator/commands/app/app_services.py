@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from fleet.apps.records import Part
-from fleet.compose.context import slug
 from fleet.conflicts import Kind, Request
 from fleet.records import MACHINES, Desired, MachineRecord
 from fleet.unitfile import names
 from fleet.version import OPENS_CHANNELS
-from kernel.errors import Missing
+from kernel._aliases import keep_old_names
 
 from ....unit.messages import SetGrace
 from ..._changes.admission import admit
-from ..._changes.edits import is_timer
 from ..._state.app_records import catch_up, contents, find_app, unit_states, with_extras
+from ..._state.app_services import parts_of
 from ...app_rights import check_confined
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -24,17 +23,6 @@ from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments
 from ..unit import units as unit_commands
 from ..unit.listings import rows_in_turns
-
-
-def parts_of(application: str, parts: Collection[str], service: str) -> list[str]:
-    """The parts of a service: its unit or template first, and then any extra template and timer."""
-    stems = {part: names.parse(part).prefix.removeprefix(f"{application}-") for part in parts}
-    for wanted in (service, slug(service)):
-        if found := [part for part, stem in stems.items() if stem == wanted]:
-            return sorted(found, key=lambda part: (is_timer(part), part))
-    raise Missing(
-        f"{application} has no service {service[:80]}; it has {', '.join(sorted({*stems.values()})) or 'none'}"
-    )
 
 
 def stored_units(fleet: FleetMirror, application: str, parts: Iterable[str]) -> list[str]:
@@ -155,3 +143,6 @@ def may_run(fleet: FleetMirror, unit: str) -> bool:
     record = fleet.unit(unit)
     is_launched = record is not None and record.desired is Desired.LAUNCHED
     return is_launched or any(state.is_any_run_busy for state in fleet.states_of(unit).values())
+
+
+keep_old_names(globals())

@@ -16,11 +16,10 @@ from fleet.ingress.routes import TLS, host_of, is_stream
 from fleet.records import name_in
 from kernel import host_port
 
+from ..._state.certificates import certificates_of
+from ..._state.ingress import Steering, items_below
 from ...call import Call
 from ...verbs.app import Site
-from ..traffic.certificates import certificates_of
-from ..traffic.ingress import items_below
-from ..traffic.ingress_election import Steering
 
 #: The most sites that are listed, and the most ingresses whose addresses a client compares with the DNS.
 SITES_MAX = 100

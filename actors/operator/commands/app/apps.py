@@ -30,8 +30,11 @@ from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 from ....pace import Pace
 from ....replica.messages import ReplicaError
 from ..._changes.admission import admit, admit_and_commit
-from ..._changes.edits import EDIT_TRIES, change_units, is_timer, want
+from ..._changes.edits import EDIT_TRIES, change_units, want
 from ..._state.app_records import catch_up, contents, find_app, one_offs, remembered_of, unit_states, with_extras
+from ..._state.app_services import parts_of
+from ..._state.units import is_timer
+from ..._state.volumes import all_copies, find_copy, is_replicated
 from ...access import Forbidden
 from ...arguments import Arguments
 from ...call import Call
@@ -64,7 +67,6 @@ from ..unit.units import destroy
 from ..volume import volume_storage, volumes
 from .app_maintenance import open_entrances
 from .app_schedules import schedules
-from .app_services import parts_of
 from .app_sites import sites_of
 from .failure_logs import read_failure_log
 from .leftovers import Leftovers, secrets_of
@@ -389,9 +391,9 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         more = "; nothing else was deleted, repeat the command" if deletes else ""
         why_not = f"the units of {name} are still stopping, and the cluster goes on with it{more}"
         await fleet.until(lambda: key not in fleet.items(APPS) or None, args.within, lambda: why_not)
-    copies = [(volume, machine) for volume, machine in volumes.all_copies(fleet) if volume.startswith(scoped(name, ""))]
+    copies = [(volume, machine) for volume, machine in all_copies(fleet) if volume.startswith(scoped(name, ""))]
     named = (name_in(REPLICATED, key) for key in fleet.items(REPLICATED))
-    replicated = [one for one in named if one.startswith(scoped(name, "")) and volumes.is_replicated(fleet, one)]
+    replicated = [one for one in named if one.startswith(scoped(name, "")) and is_replicated(fleet, one)]
     own = sorted({volume for volume, _ in copies}.union(replicated))
     ended |= await _end_volume_backups(call, own if args.volumes else [], args.within)
     for volume in replicated if args.volumes else ():
@@ -460,7 +462,7 @@ def _repository(fleet: FleetMirror, unit: str) -> str:
 async def _delete_volume(call: Call, volume: str, machine: str) -> None:
     fleet = call.fleet
     key = key_of(VOLUMES, machine, volume)
-    copy = volumes.find_copy(fleet, volume, machine)[1]
+    copy = find_copy(fleet, volume, machine)[1]
     admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:
         raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it")

@@ -6,10 +6,10 @@ from fleet.apps.failure_logs import FAILURE_LOGS, FailureLog
 from fleet.apps.records import LogSpan, Release
 from fleet.records import key_of
 
+from ..._state.clones import log_horizon
 from ...call import Call
 from ...verbs.logs import LogRow, LogStream
 from ...verbs.unit import LogsArguments
-from ..clones.past import log_horizon
 from ..monitoring.logs import show_logs
 
 

@@ -22,10 +22,10 @@ from fleet.unitfile.dialect import unmarked
 from ....pace import Pace
 from ....replica.window import scan_items
 from ..._state.app_records import contents, remembered_of
+from ..._state.secrets import counts_as_secret, readable_value
 from ...access import Forbidden
 from ...call import Call
 from ...troubles.examiner import app_of
-from ..security.secrets import counts_as_secret, readable_value
 
 
 async def secrets_of(call: Call, application: str) -> list[str]:

@@ -6,8 +6,6 @@ from dataclasses import dataclass, field
 
 from brain import commands
 from brain.store import prefix_end
-from fleet.records import UNITS, key_of, name_in
-from fleet.volumes import backups
 from fleet.volumes._known_repositories import (
     REPOSITORIES,
     REPOSITORIES_MAX,
@@ -16,8 +14,7 @@ from fleet.volumes._known_repositories import (
     key_of_address,
 )
 
-from ....pace import Pace
-from ....replica.window import scan
+from ..._state.repositories import addresses_by_service
 from ...call import Call
 from ...verbs.backup import SeenRepositoryArguments
 
@@ -80,18 +77,3 @@ async def note_seen(call: Call, args: SeenRepositoryArguments) -> str:
     if destination.writes:
         await call.transaction([], destination.writes)
     return destination.warning
-
-
-async def addresses_by_service(call: Call) -> dict[str, str]:
-    """Return the address of the repository in each service that makes backups."""
-    fleet = call.fleet
-    await fleet.wait_until_ready()
-    addresses: dict[str, str] = {}
-    pace = Pace(call.actor)
-    for key in scan(fleet.items(UNITS), key_of(UNITS, "backup")):
-        await pace.rows()
-        unit = name_in(UNITS, key)
-        record = fleet.unit(unit)
-        if record is not None and (address := backups.repository_in(record.content)):
-            addresses[unit] = address
-    return addresses

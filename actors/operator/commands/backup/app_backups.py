@@ -32,18 +32,19 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ..._changes.admission import cancellation_warnings
 from ..._state.app_records import catch_up, remembered_of
+from ..._state.clones import refuse_clone
+from ..._state.repositories import read_snapshots, sample_ids
 from ..._state.task_states import task_of
+from ..._state.volumes import all_copies
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...hold import is_being_rebuilt
 from ...troubles import volatile_paths
 from ...verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
-from ..clones.records import refuse_clone
 from ..volume.volume_operations import cut_off_warnings
-from ..volume.volumes import all_copies
 from . import app_settings, app_tasks
 from .app_exports import live_inventory
-from .volume_backups import open_destination, read_snapshots, sample_ids
+from .volume_backups import open_destination
 
 #: The most machines on which a command tries a repository.
 CHECKED_MAX = 16

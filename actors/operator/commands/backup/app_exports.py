@@ -23,10 +23,9 @@ from fleet.images import names as image_names
 from fleet.images.records import IMAGES, ImageRecord
 from fleet.images.usage import images_in
 from fleet.records import MACHINES, SECRETS, MachineRecord, key_of, name_in
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser, pins, secrets
 from fleet.unitfile.spec import UnitSpec
-from fleet.volumes.usage import Volumes
+from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing, outcome_of
 from kernel.findings import Findings, Question
 
@@ -38,8 +37,12 @@ from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....secret_keys import Decrypt, readable_piece
 from ..._changes.admission import admit
-from ..._changes.edits import is_timer
-from ..._state.app_records import catch_up, contents, find_app, unit_states, with_extras
+from ..._state.app_records import catch_up, contents, find_app, unit_states
+from ..._state.app_services import specs_of, stored_specs
+from ..._state.host_paths import SEARCH_S
+from ..._state.secrets import KEYS_S, keys_actor
+from ..._state.shipped_files import require_stored
+from ..._state.volumes import all_copies, known_volumes
 from ...access import Forbidden
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -47,10 +50,6 @@ from ...verbs import blob
 from ...verbs import volume as volume_verbs
 from ...verbs.app import AppArguments
 from ...verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
-from ..deployment.app_data import SEARCH_S
-from ..deployment.shipped import require_stored
-from ..security.secrets import KEYS_S, keys_actor
-from ..volume.volumes import all_copies
 from . import app_settings, app_trust
 
 
@@ -170,48 +169,6 @@ async def _absent_on(call: Call, machine: str, volumes: set[str]) -> set[str]:
         return set()
 
 
-async def specs_of(call: Call, release: Contents) -> list[UnitSpec]:
-    """Return the parsed services of a release, with one entry for each instance of a template."""
-    pace = Pace(call.actor)
-    specs = []
-    for name, part in release.parts.items():
-        if is_timer(name):
-            continue
-        for unit in part.units or [name.replace("@.", "@1.")]:
-            specs.append(parser.load_shared(unit, part.content))
-            await pace.spend(len(part.content))
-    return specs
-
-
-def stored_units(fleet: FleetMirror, name: str) -> list[str]:
-    """Return an application's units, without templates. ``unit`` commands may have changed them since the release."""
-    parts = contents(fleet, name, find_app(fleet, name).current).parts
-    seen = unit_states(fleet).seen(name, with_extras(fleet, name, parts))
-    return [unit for part in seen.values() if not part.is_foreign for unit in part.runs]
-
-
-async def stored_specs(call: Call, name: str) -> list[UnitSpec]:
-    """Return the parsed services among :func:`stored_units`."""
-    pace = Pace(call.actor)
-    specs = []
-    for unit in stored_units(call.fleet, name):
-        stored = call.fleet.stored_units()
-        if unit in stored and (spec := stored.spec(unit)) is not None:
-            specs.append(spec)
-            await pace.spend(stored.size(unit))
-    return specs
-
-
-def known_volumes(fleet: FleetMirror) -> Volumes:
-    """Return a new index of which machines have which volumes."""
-    known = Volumes()
-    for (volume, machine), copy in all_copies(fleet).items():
-        known.set(volume, machine, copy)
-    for key, item in fleet.items(REPLICATED).items():
-        known.set_replicated(name_in(REPLICATED, key), ReplicatedVolume.load(item.value))
-    return known
-
-
 def _image(store: Store, application: str, digest: str, name: str) -> Image:
     """Describe a pushed image for the inventory, with its manifest as the first blob."""
     record = _image_record(store, digest, name)  # Its tag is that of whoever has pushed it last.
@@ -286,3 +243,6 @@ def require_local(call: Call) -> None:
     """Raise :class:`Forbidden` unless the command came through this host's Unix socket."""
     if not call.is_local:
         raise Forbidden("secrets cannot be read back; only backups and restores do that, through a voter's Unix socket")
+
+
+keep_old_names(globals())

@@ -47,6 +47,9 @@ from ....secret_keys import Encrypt
 from ..._changes.edits import change_units, want
 from ..._changes.image_pins import find_pushed
 from ..._state.app_records import catch_up, unchanged, unit_states
+from ..._state.app_services import specs_of, stored_specs, stored_units
+from ..._state.secrets import KEYS_S, keys_actor
+from ..._state.volumes import known_volumes
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
@@ -67,10 +70,10 @@ from ...verbs.volume import VolumeArguments
 from ..app.app_maintenance import window_for_restore
 from ..deployment import app_contents, app_exposure, app_releases
 from ..security.secret_repairs import is_substitute
-from ..security.secrets import KEYS_S, check_value, keys_actor
+from ..security.secrets import check_value
 from ..volume import volume_operations
 from . import app_settings, app_trust
-from .app_exports import architectures_of, known_volumes, read_secret, specs_of, stored_specs, stored_units
+from .app_exports import architectures_of, read_secret
 
 #: Seconds to fetch an image; well below :data:`RESUME_S`, because the service gives no sign of life meanwhile.
 FETCH_S = 600.0

@@ -15,8 +15,9 @@ from kernel.errors import Failed
 
 from ....stored_units import new_record
 from ..._changes.admission import admit_and_commit
-from ..._changes.edits import check_files, is_timer
+from ..._changes.edits import check_files
 from ..._state.task_states import task_of
+from ..._state.units import is_timer
 from ...arguments import FilesArguments, UnitArguments, UnitFile
 from ...call import Call
 from ...fleet_mirror import FleetMirror

@@ -21,19 +21,21 @@ from fleet.troubles.report import Check, Findings, Problem, some
 from fleet.version import BACKS_UP_ITSELF
 from fleet.volumes import backups
 from fleet.volumes.backup_policy import Policy, Takeover
+from kernel._aliases import keep_old_names
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Missing
 
 from ....secret_keys import Export
+from ..._state.repositories import is_scheduled, read_snapshots
+from ..._state.secrets import KEYS_S, keys_actor
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import volatile_paths
 from ...verbs.rebuild import BackupArguments, BackupBegun, BackupKey, RepositoryArguments
-from ..security.secrets import KEYS_S, keys_actor
 from . import app_backups, app_tasks
 from .app_exports import require_local
-from .volume_backups import open_destination, read_snapshots
+from .volume_backups import open_destination
 
 _UNIT = tasks.backup_unit(WHOLE_CLUSTER)
 _TIMER = tasks.backup_timer(WHOLE_CLUSTER)
@@ -97,11 +99,6 @@ def key_problems(store: Store) -> list[Problem]:
     if current is None or (saved is not None and saved.value.decode() == CurrentKey.load(current.value).key):
         return []
     return [problems.outdated_recovery_key(was_saved=saved is not None, key=CurrentKey.load(current.value).key)]
-
-
-def is_scheduled(scheduled: set[str]) -> bool:
-    """Return whether the cluster's backup is among the services that timers start."""
-    return _UNIT in scheduled
 
 
 async def check(call: Call, findings: Findings, scheduled: set[str]) -> None:
@@ -174,3 +171,6 @@ def _applications_without_schedule(fleet: FleetMirror) -> list[str]:
     names = [name_in(APPS, key) for key in fleet.items(APPS)]
     originals = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
     return [name for name in originals if fleet.unit(tasks.backup_timer(name)) is None]
+
+
+keep_old_names(globals())

@@ -39,6 +39,8 @@ from ....replica.messages import OVERLOADED, ReplicaError
 from ....repositories import open_repository
 from ....secret_keys import Decrypt, Encrypt
 from ....storage.access import cluster_of
+from ..._state.repositories import list_on, sample_on
+from ..._state.secrets import KEYS_S, keys_actor
 from ...call import Call
 from ...verbs import backup as backup_verbs
 from ...verbs.backup import ReadDumpArguments
@@ -58,7 +60,6 @@ from ..security import secrets
 from ..traffic import ingress_front
 from .app_backups import CHECKED_MAX
 from .cluster_backups import checked_address, key_problems
-from .repository_listings import list_on, sample_on
 
 #: Seconds to wait for the first figures of machines that have just joined.
 _FIGURES_S = 2 * SAMPLE_S
@@ -211,14 +212,14 @@ async def _adopt_keys(call: Call, text: str) -> None:
 
     for key, item in await call.read(with_other_keys):  # a new cluster has a few, such as the ingress's authority
         name = name_in(SECRETS, key)
-        values = await call.ask(secrets.keys_actor(call), Decrypt({name: item.value}), secrets.KEYS_S)
+        values = await call.ask(keys_actor(call), Decrypt({name: item.value}), KEYS_S)
         await _put_secret(call, name, values[name], commands.modified_at(key, item.mod))
     await _commit(call, [], [commands.put(RECOVERY_KEY_SAVED, newest_key.encode())])
 
 
 async def _put_secret(call: Call, name: str, value: bytes, *guards: Compare) -> None:
     """Encrypt a secret with the current key, and store it."""
-    encrypted = await call.ask(secrets.keys_actor(call), Encrypt(name, value), secrets.KEYS_S)
+    encrypted = await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S)
     await _commit(call, list(guards), [commands.put(key_of(SECRETS, name), encrypted)])
 
 

@@ -5,61 +5,33 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from fleet.apps.backups import tasks
 from fleet.apps.backups.parts import dump_for
 from fleet.apps.records import APPS, AppRecord
-from fleet.programs import RESTIC
-from fleet.records import MACHINES, MachineRecord
-from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older, lacking, refusal
-from fleet.volumes import backups, usage, writers
+from fleet.version import LISTS_BACKUPS, READS_DUMPS, lacking, refusal
+from fleet.volumes import backups, writers
 from fleet.volumes._known_repositories import about_missing
 from fleet.volumes.backup_jobs import Backups
-from kernel.backups import Repository, Snapshot
-from kernel.errors import BadRequest, Failed, Missing
+from kernel._aliases import keep_old_names
+from kernel.backups import Snapshot
+from kernel.errors import Failed, Missing
 
 from ....repositories import open_repository
 from ....storage.lender import LENDER
 from ....storage.messages import HOLD_S
 from ....unit_manager import UnitManager
 from ....volume_worker import LIST_S
+from ..._state.repositories import identify_on, is_too_old, keeping_client, read_snapshots, repository_of, sample_ids
+from ..._state.volumes import all_copies, find_copy, is_replicated, with_volumes
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import backup as backup_verbs
 from ...verbs.backup import DumpArguments, LoanArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
 from ...verbs.volume import BackupArguments, InitializeArguments
-from ..volume.volumes import all_copies, find_copy, is_replicated, with_volumes
 from ._used_addresses import Destination, look_up, note_repository
-from .repository_listings import identify_on, keeping_client, list_on, sample_on
 
 T = TypeVar("T")
 #: Seconds for the first piece of a dump, before which restic reads the whole index.  Its machine notices a stall.
 _FIRST_PIECE_S = 3600.0
-
-
-def known_repository(fleet: FleetMirror, volume: str) -> str:
-    """Return the repository of a volume's own backups, or else of its application's, or else an empty string."""
-    application = volume.partition(".")[0]
-    service = fleet.unit(f"{backups.unit_stem(volume)}.service") or fleet.unit(tasks.backup_unit(application))
-    return backups.repository_in(service.content) if service is not None else ""
-
-
-def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
-    """Return the repository that was named, or else the one that the volume is backed up to."""
-    address = given or known_repository(fleet, volume)
-    if not address:
-        raise Missing(f"no backups of {volume} are set up in this cluster: name the repository")
-    try:
-        usage.check_name(volume)
-        backups.check_repository(address)
-    except ValueError as error:
-        raise BadRequest(backups.without_password(str(error))) from None
-    return address
-
-
-def is_too_old(fleet: FleetMirror, machine: str) -> bool:
-    """Return whether a machine runs a version that has no worker for volumes."""
-    record = fleet.find(MachineRecord, MACHINES, machine)
-    return record is not None and is_older(record.argosy, OPERATES_VOLUMES)
 
 
 async def list_backups(call: Call, args: BackupArguments) -> list[Snapshot]:
@@ -113,34 +85,6 @@ async def open_destination(call: Call, machine: str, address: str, allows_new: b
     if allows_new:
         destination.warning = ""
     return destination
-
-
-def _has_old_restic(fleet: FleetMirror) -> bool:
-    """Return whether some machine's restic is too old, so that a new repository must have the first format."""
-    installed = (
-        record.distribution.programs for record in fleet.machines().values() if record.distribution is not None
-    )
-    return any(RESTIC.problem(versions.get(RESTIC.name, "")) for versions in installed)
-
-
-async def read_snapshots(call: Call, machine: str, address: str, create: bool, through: str = "") -> list[Snapshot]:
-    """Return the snapshots that a machine sees in a repository, which ``create`` creates if it does not exist.
-
-    ``through`` names the leader, which lets only one machine at a time create a repository.
-    """
-    if create and not await sample_ids(call, machine, address, create, through):
-        return []
-    return await list_on(call, machine, await open_repository(call.actor, address))
-
-
-async def sample_ids(call: Call, machine: str, address: str, create: bool = False, through: str = "") -> set[str]:
-    """Open a repository as :func:`read_snapshots` does, but return only some ids, which is quick at any size."""
-    repository = await open_repository(call.actor, address)
-    if create and _has_old_restic(call.fleet):
-        repository = Repository(repository.address, repository.variables | {backups.FIRST_FORMAT: "1"})
-    if through and is_too_old(call.fleet, through):
-        through = ""
-    return await sample_on(call, machine, repository, create, through)
 
 
 async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
@@ -214,3 +158,6 @@ async def loan_here(call: Call, args: LoanArguments) -> int | str:
     lender = call.actor.system.find(LENDER)
     answer: int | str = await call.ask(lender, args, HOLD_S) if lender is not None else 0
     return answer
+
+
+keep_old_names(globals())

@@ -19,6 +19,7 @@ from fleet.version import HAS_PREVIEWS
 from kernel.errors import BadRequest, Failed
 
 from ..._state.app_records import catch_up, find_app
+from ..._state.clones import refuse_clone
 from ..._state.route_claims import claims_of_others
 from ...call import Call
 from ...clone_guard import all_clones
@@ -29,7 +30,6 @@ from ..app.app_sites import public_ports
 from . import _preview_plans as plans
 from ._preview_logins import login_problem
 from ._previews import url_of
-from .records import refuse_clone
 
 
 async def configure(call: Call, args: verbs.SettingsArguments) -> verbs.Previews:

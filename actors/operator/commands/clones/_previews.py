@@ -11,6 +11,7 @@ from fleet.version import HAS_PREVIEWS
 from kernel.errors import BadRequest, Failed
 
 from ..._state.app_records import catch_up
+from ..._state.clones import find_clone
 from ...call import Call
 from ...clone_guard import all_clones
 from ...verbs import _app_preview as verbs
@@ -19,7 +20,7 @@ from ...verbs.app_clone import Clone, CloneArguments
 from ..app.app_sites import origin_of, public_ports
 from . import _preview_plans as plans
 from . import api
-from .records import as_host, begin_removal, find_clone, update
+from .records import as_host, begin_removal, update
 
 #: Seconds for which a command waits for the removal of a preview that is in its way.
 _REMOVAL_S = 20.0

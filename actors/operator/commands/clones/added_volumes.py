@@ -11,9 +11,10 @@ from fleet.volumes import usage
 from kernel.errors import Failed
 
 from ....leader import storage_ledger
+from ..._state.app_services import specs_of
+from ..._state.volumes import known_volumes
 from ...call import Call
 from ...verbs.app import DeployArguments
-from ..backup.app_exports import known_volumes, specs_of
 from ..deployment.app_contents import read_deployed
 
 

@@ -27,6 +27,7 @@ from ....stored_units import new_record
 from ..._changes.admission import admit
 from ..._changes.edits import EDIT_TRIES
 from ..._state.app_records import catch_up
+from ..._state.clones import find_clone, refuse_clone
 from ...access import Forbidden
 from ...call import Call
 from ...verbs.app import AppPlan, DeployArguments, RemoveArguments, Removed
@@ -47,7 +48,7 @@ from ..deployment import app_releases
 from . import names, planning, sealing, supplies, targets
 from .added_volumes import AddedVolumes, find_added
 from .copying import Copy
-from .records import as_host, begin_removal, confirm, find_clone, refuse_clone, update
+from .records import as_host, begin_removal, confirm, update
 from .steps import patiently
 
 

@@ -32,10 +32,10 @@ from ....storage import moments
 from ....volume_worker import Action, Mounted, Progress, Step
 from ..._changes.admission import admit
 from ..._state.app_records import find_app
+from ..._state.volumes import all_copies, is_replicated
 from ...call import Call
 from ...verbs.app_clone import Clone
 from ..deployment import app_releases
-from ..volume.volumes import all_copies, is_replicated
 from .planning import Plan, require_storage
 from .records import as_host, begin_removal, confirm, update
 from .steps import StepFailed, delete_snapshot, patiently, run_step, snapshot_name, workers_of

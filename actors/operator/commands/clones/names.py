@@ -21,11 +21,11 @@ from ....pace import Pace
 from ....replica.window import scan_items
 from ....stored_units import unit_record
 from ..._state.app_records import catch_up, contents, find_app
+from ..._state.volumes import all_copies
 from ...access import matches
 from ...call import Call
 from ...clone_guard import all_clones
 from ...verbs.app import AppArguments
-from ..volume.volumes import all_copies
 from ._preview_plans import settings_of
 
 #: Random names that are tried if the usual one for a rehearsal is taken.

@@ -1,66 +1,28 @@
-"""Reads and changes the record of past clones, and derives from it how far back a caller may read logs and usage."""
+"""Changes the record of past clones."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import lru_cache
 
 from brain import commands
 from fleet.apps.clones.past import PAST_CLONES, PastClones
-from fleet.apps.clones.records import CLONES, CloneRecord
-from fleet.records import Role
+from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ..._changes.edits import EDIT_TRIES
+from ..._state.clones import load_past
 from ...call import Call
-from ...clone_guard import owner_of_unit
-
-#: For the full name of a unit, the Unix time before which that name may have been another application's.
-Horizon = Callable[[str], float]
-
-_load = lru_cache(1)(PastClones.load)
-
-
-async def read_past(call: Call) -> PastClones:
-    """The record as this host has it.  This needs no quorum, so that logs stay readable without one."""
-    item = await call.read(lambda store: store.live.get(PAST_CLONES), linearizable=False)
-    return _load(item.value) if item is not None else PastClones()
 
 
 async def change_past(call: Call, change: Callable[[PastClones], PastClones]) -> None:
     """Change the record; the call must have the cluster's own rights."""
     for _ in range(EDIT_TRIES):
         item = await call.read(lambda store: store.live.get(PAST_CLONES))
-        after = change(_load(item.value) if item is not None else PastClones())
+        after = change(load_past(item.value) if item is not None else PastClones())
         guard = commands.modified_at(PAST_CLONES, item.mod if item is not None else 0)
         if await call.transaction([guard], [commands.put(PAST_CLONES, after.dump())]):
             return
     raise Failed("too many clones are being removed at once; try again")
 
 
-async def read_horizon(call: Call) -> Horizon:
-    """A clone's units begin with its creation, and any unit after the last clone that may have had its name."""
-    fleet = call.fleet
-    past = await read_past(call)
-
-    def horizon(unit: str) -> float:
-        if (clone := fleet.find(CloneRecord, CLONES, owner_of_unit(fleet, unit))) is not None:
-            return clone.created
-        times = [0.0]
-        for name in (unit[:at] for at, char in enumerate(unit) if char == "-"):
-            times.append(past.ends.get(name, 0.0))
-            if (clone := fleet.find(CloneRecord, CLONES, name)) is not None:  # it may have had the unit until now
-                times.append(max(clone.created, clone.ended))
-        return max(times)
-
-    return horizon
-
-
-async def log_horizon(call: Call) -> Horizon:
-    """The horizon for the caller's logs.  Administrators have none, and readers none for units that are destroyed."""
-    if not call.keeps_rights:
-        return lambda unit: 0.0
-    horizon = await read_horizon(call)
-    if call.access.role is Role.READER:
-        return lambda unit: horizon(unit) if owner_of_unit(call.fleet, unit) else 0.0
-    return horizon
+keep_old_names(globals())

@@ -32,15 +32,15 @@ from kernel.findings import Question
 
 from ....leader import storage_ledger
 from ..._changes.admission import admit
+from ..._state.app_services import specs_of
+from ..._state.host_paths import survey_machines
 from ...arguments import UnitFile
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import Clone
-from ..backup.app_exports import specs_of
 from ..deployment import app_contents
-from ..deployment.app_data import survey_machines
 from ..volume.volume_operations import require_mounter
 from . import names, sealing
 

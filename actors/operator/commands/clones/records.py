@@ -1,4 +1,4 @@
-"""Reads and changes the record of a clone."""
+"""Confirms and changes the record of a clone."""
 
 from __future__ import annotations
 
@@ -9,29 +9,16 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.records import key_of
-from kernel.errors import Failed, Missing
+from kernel._aliases import keep_old_names
+from kernel.errors import Failed
 
 from ..._changes.edits import EDIT_TRIES
 from ..._state.app_records import catch_up
 from ...call import Call
-from ...fleet_mirror import FleetMirror
 from ...verbs.app_clone import Clone
 
 #: The maximum length of a stored reason.
 REASON_CHARS_MAX = 1_000
-
-
-def find_clone(fleet: FleetMirror, name: str) -> Clone:
-    """A clone that must exist."""
-    if (record := fleet.find(CloneRecord, CLONES, name)) is None:
-        raise Missing(f"there is no clone {name[:80]}; 'argosy app list' shows them")
-    return Clone(name, record)
-
-
-def refuse_clone(fleet: FleetMirror, name: str, action: str) -> None:
-    """Raise :class:`Failed` if an application is a clone."""
-    if (record := fleet.find(CloneRecord, CLONES, name)) is not None:
-        raise Failed(f"{name} is a clone of {record.source}, and a clone cannot be {action}")
 
 
 def as_host(call: Call) -> Call:
@@ -79,3 +66,6 @@ async def begin_removal(
         return replace(record, phase=ClonePhase.REMOVING, reason=why, copy_failed=copy_failed, lacked_room=lacked_room)
 
     await update(call, clone, leaving)
+
+
+keep_old_names(globals())

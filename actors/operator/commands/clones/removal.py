@@ -24,7 +24,9 @@ from ....images.messages import UNAVAILABLE
 from ....leader import storage_ledger
 from ....volume_worker import Mounted, Step
 from ..._state.app_records import catch_up
+from ..._state.clones import find_clone
 from ..._state.task_states import task_of
+from ..._state.volumes import all_copies, running_on
 from ...call import Call
 from ...clone_guard import all_clones, owner_of_unit
 from ...verbs import app_clone as verbs
@@ -32,11 +34,10 @@ from ...verbs.app import AppArguments
 from ...verbs.app_clone import Clone
 from ...verbs.volume import VolumeArguments
 from ..volume import volume_operations
-from ..volume.volumes import all_copies, running_on
 from ._preview_plans import why_outdated
 from .past import change_past
 from .planning import disk_shortage
-from .records import REASON_CHARS_MAX, begin_removal, find_clone, update
+from .records import REASON_CHARS_MAX, begin_removal, update
 from .steps import delete_snapshot, run_step
 
 logger = logging.getLogger("argosy.clones")

@@ -13,11 +13,11 @@ from fleet.unitfile import secrets
 from kernel.errors import Failed
 
 from ....secret_keys import Decrypt, Encrypt, readable_piece
+from ..._state.secrets import KEYS_S, keys_actor
 from ...call import Call
 from ...verbs.app_clone import Clone
 from ...verbs.file import OfferArguments, PutArguments
 from ..deployment import shipped
-from ..security.secrets import KEYS_S, keys_actor
 from .records import update
 
 

@@ -11,11 +11,12 @@ from fleet.records import ACCESS, Access, Role, key_of
 from kernel.errors import ArgosyError, Failed, Missing
 
 from ..._state.app_records import catch_up
+from ..._state.clones import read_past
 from ...call import Call
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import CloneArguments
 from . import names, sealing
-from .past import change_past, read_past
+from .past import change_past
 from .records import as_host
 
 logger = logging.getLogger("argosy.clones")

@@ -22,18 +22,18 @@ from ..._changes.edits import (
     CheckedFiles,
     check_files,
     count_dependencies,
-    is_timer,
     refuse_large_instances,
     refuse_many_dependencies,
 )
 from ..._state import path_volumes
 from ..._state.app_records import catch_up, contents, find_app
+from ..._state.shipped_files import require_stored
+from ..._state.units import is_timer
 from ...arguments import FilesArguments, UnitFile
 from ...call import Call
 from ...verbs.app import DeployArguments
 from ..clones import sealing, targets
 from . import app_exposure
-from .shipped import require_stored
 
 
 async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:

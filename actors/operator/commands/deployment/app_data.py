@@ -9,9 +9,6 @@ The caller stores the outcome together with the release, through :func:`homes_tr
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
-import msgspec
 from msgspec.structs import replace
 
 from brain import commands
@@ -22,32 +19,31 @@ from fleet.apps.clones.records import CLONES
 from fleet.apps.data_search import Search
 from fleet.apps.records import APPS, Contents
 from fleet.apps.replication import Replicator, share_excess
-from fleet.container.devices import engine_problem
 from fleet.container.host_names import generate
 from fleet.records import VOLUMES, VolumeCopy, key_of, name_in
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import yielding_volume
 from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import GUARDS_DATA, NESTS_PATHS, is_older
+from fleet.version import GUARDS_DATA
 from fleet.volumes import host_paths
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
-from kernel.findings import Finding, Findings, Question
+from kernel.findings import Findings
 
 from ....leader.storage_ledger import put_volume
 from ....pace import Pace
-from ..._changes.edits import MESSAGES_MAX, is_timer
+from ..._changes.edits import MESSAGES_MAX
+from ..._state.host_paths import check_inner_paths, survey_machines
 from ..._state.path_volumes import existing_volumes, refuse_other_units
+from ..._state.units import is_timer
+from ..._state.volumes import with_volumes
 from ...access import Forbidden
 from ...call import Call
 from ...fleet_view import view_of
-from ...verbs import volume as volume_verbs
 from ...verbs.volume import SearchArguments
-from ..volume.volumes import with_volumes
 from . import removed_volumes
 
-#: Seconds for which a search waits for a machine.
-SEARCH_S = 10.0
 #: The most Compose projects of one search.
 PROJECTS_MAX = 4
 
@@ -179,27 +175,6 @@ def _about_paths(name: str, specs: list[UnitSpec]) -> list[str]:
     return [f"the volume {host_paths.volume_of(name, path)} is mounted instead of {path}" for path in sorted(paths)]
 
 
-async def check_inner_paths(call: Call, specs: Collection[UnitSpec], volume: str, machine: str) -> dict[str, Finding]:
-    """Examine the mounted paths inside a machine's directory; raises :class:`Failed` unless its copy can serve them."""
-    inner = path_volumes.inner_paths(specs, volume)
-    if not inner:
-        return {}
-    call.fleet.require(NESTS_PATHS)
-    path = host_paths.path_of(volume)
-    record = call.fleet.machines()[machine]
-    problem = f"{path} on {record.name} cannot become a volume"
-    reason = engine_problem(record.engine_version or "", has_subpath=True)
-    if reason:
-        raise Failed(f"{problem}: {inner[0]} would be mounted as a part of it, but {reason}; upgrade Docker")
-    survey = await survey_machines(call, Question(paths=(path, *inner)), among=[machine])
-    if machine not in survey.answers:
-        raise Failed(f"{problem}: the machine does not answer; see 'argosy doctor'")
-    reason = path_volumes.nesting_obstacle(path, inner, survey.answers[machine].found)
-    if reason:
-        raise Failed(f"{problem}: {reason}")
-    return {inner_path: survey.answers[machine].found[inner_path] for inner_path in inner}
-
-
 def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:
     """Return the guards and writes that tie a release's units to the place of their data, before any is placed."""
     if data.copies:
@@ -233,32 +208,6 @@ def _checked(call: Call, name: str, search: Search) -> Search:
     return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))
 
 
-async def survey_machines(
-    call: Call, question: Question, among: Collection[str] | None = None, seconds: float = SEARCH_S
-) -> Survey:
-    """Ask every machine with an engine, or those ``among`` them."""
-    fleet = call.fleet
-    machines = {machine: record for machine, record in fleet.machines().items() if record.engine}
-    if among is not None:
-        machines = {machine: record for machine, record in machines.items() if machine in among}
-    older = {machine for machine, record in machines.items() if is_older(record.argosy, GUARDS_DATA)}
-    asked = [machine for machine in machines if machine not in older and fleet.is_alive(machine)]
-    command = volume_verbs.SEARCH_HERE(question)
-    replies = await call.on_all([(machine, command) for machine in asked], seconds)
-    answers = {
-        machine: msgspec.convert(reply, Findings)
-        for machine, reply in zip(asked, replies, strict=True)
-        if not isinstance(reply, BaseException) and fleet.is_alive(machine)
-    }
-    silent = machines.keys() - answers.keys() - older
-    return Survey(
-        answers,
-        sorted(machines[machine].name for machine in silent),
-        sorted(machines[machine].name for machine in older),
-        sorted(record.name for record in fleet.machines().values() if not record.engine),
-    )
-
-
 async def _specs(call: Call, contents: Contents) -> list[UnitSpec]:
     """Return the parsed services of a release. Of a template without volumes, one instance stands for all."""
     specs = []
@@ -273,3 +222,6 @@ async def _specs(call: Call, contents: Contents) -> list[UnitSpec]:
             if not spec.volumes:
                 break
     return specs
+
+
+keep_old_names(globals())

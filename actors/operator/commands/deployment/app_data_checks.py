@@ -12,10 +12,10 @@ from fleet.unitfile.spec import UnitSpec
 
 from ....pace import Pace
 from ..._state.app_records import catch_up, contents
+from ..._state.app_services import service_of
 from ...call import Call
 from ...verbs.app import DataCheck, DeployArguments
 from ...verbs.image import Declared, VolumesArguments
-from ..app.app_rehearsals import service_of
 from ..image.image_volumes import declared
 from .app_contents import read_deployed
 

@@ -27,12 +27,13 @@ from kernel.errors import Failed
 from ....leader import storage_ledger
 from ....pace import Pace
 from ..._changes.admission import admit
-from ..._changes.edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
+from ..._changes.edits import CheckedFiles, parse_related, refuse_cycles, refuse_other_names
 from ..._start_order import Replacement, StartOrder, choose
 from ..._state.app_records import contents, remembered_of, unit_states, with_extras
 from ..._state.path_volumes import converted_paths
 from ..._state.registry_answers import platforms_of
 from ..._state.route_claims import Reservation, reserve
+from ..._state.units import is_timer
 from ...app_rights import check_release
 from ...call import Call
 from ...fleet_view import view_of

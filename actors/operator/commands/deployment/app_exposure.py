@@ -20,9 +20,9 @@ from fleet.records import SECRETS, key_of
 from fleet.unitfile import parser
 
 from ....pace import Pace
-from ..._changes.edits import is_timer
 from ..._state.app_records import catch_up, contents, remembered_of
 from ..._state.route_claims import claims_of_others
+from ..._state.units import is_timer
 from ...call import Call
 from ...verbs.app import DeployArguments
 from ...verbs.app_choice import Waiting, WaitingArguments

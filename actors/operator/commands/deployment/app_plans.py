@@ -18,8 +18,9 @@ from fleet.volumes import partitions
 
 from ....pace import Pace
 from ... import _accepted_advice
-from ..._changes.edits import CheckedFiles, is_timer
+from ..._changes.edits import CheckedFiles
 from ..._state.app_records import contents
+from ..._state.units import is_timer
 from ...call import Call
 from ...troubles import _other_networks, shared_names, tunnels
 from ...verbs.app import AppPlan, ServiceChange

@@ -20,9 +20,9 @@ from kernel.errors import Failed
 from ....leader.inventory import candidate
 from ....pace import Pace
 from ..._state.app_records import contents
+from ..._state.ingress import config_of, items_below
 from ...call import Call
 from ...fleet_view import view_of
-from ..traffic.ingress import config_of, items_below
 from .app_drafts import Draft
 
 _HTTP_PORTS = (80, 443)

@@ -49,6 +49,7 @@ from ..._changes.admission import admit, admit_update
 from ..._changes.edits import EDIT_TRIES, CheckedFiles
 from ..._state.app_records import catch_up, contents, find_app, passed_rehearsal, remembered_of, unchanged
 from ..._state.route_claims import about_ingress
+from ..._state.shipped_files import require_stored
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import survival
@@ -60,7 +61,6 @@ from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_plans import plan_of, with_summary
 from .app_ports import refuse_collisions
-from .shipped import require_stored
 
 #: The operations that the release of a backup does not conflict with: it is a step of the restore, and it repairs a
 #: rollback that has restored only some volumes.

@@ -48,12 +48,13 @@ from kernel.errors import BadRequest, Failed, Missing
 from ....leader import storage_ledger
 from ..._changes.admission import admit, cancellation_warnings
 from ..._state.app_records import catch_up, contents, find_app
+from ..._state.app_services import specs_of
+from ..._state.repositories import read_snapshots, repository_of
+from ..._state.volumes import known_volumes
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from ...verbs.volume import RestoreArguments
-from ..backup.app_exports import known_volumes, specs_of
-from ..backup.volume_backups import read_snapshots, repository_of
 from ..volume.volume_operations import plan_operation
 from ..volume.volume_restores import draft_restore, snapshots_of
 from . import app_releases

@@ -10,10 +10,10 @@ from fleet.records import key_of
 from kernel.errors import Failed
 
 from ..._state.app_records import catch_up
+from ..._state.volumes import with_volumes
 from ...call import Call
 from ...verbs import volume as volume_verbs
 from ...verbs.volume import RESTARTS_S, RestartsArguments
-from ..volume.volumes import with_volumes
 from .app_drafts import Draft
 
 

@@ -21,13 +21,15 @@ from fleet.version import HOLDS_MANY_APPS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....secret_keys import Decrypt, Fingerprint
+from ..._state.secrets import KEYS_S, census_of, keys_actor, readable_value
+from ..._state.shipped_files import refuse_older_machines
 from ...access import Forbidden
 from ...app_rights import check_secret
 from ...call import Call
 from ...verbs.file import PinArguments
 from ..security.secret_repairs import is_substitute
-from ..security.secrets import KEYS_S, census_of, check_value, encrypted_put, keys_actor, readable_value
-from .shipped import ATTEMPTS_MAX, refuse_older_machines
+from ..security.secrets import check_value, encrypted_put
+from .shipped import ATTEMPTS_MAX
 
 #: The most versions of one secret, and the most bytes of all versions in a cluster.
 VERSIONS_MAX = 100

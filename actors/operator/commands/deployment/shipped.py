@@ -1,8 +1,8 @@
-"""Stores the files that are shipped with units, and checks the versions that unit files name.
+"""Stores the files that are shipped with units.
 
 1. :func:`offer` reserves room for an archive, and tells the client which pieces are missing.
 2. :func:`put` stores each of them.
-3. :func:`require_stored` lets a unit file name the archive only if it is complete.
+3. ``_state/shipped_files.py`` lets a unit file name the archive only if it is complete.
 
 A crash leaves an archive that no unit names. A repeated command sends only the rest, and otherwise the archive is
 removed after ``GRACE_S``.
@@ -11,11 +11,11 @@ removed after ``GRACE_S``.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection
 
 from brain import commands
 from brain.store import Item, Store, prefix_end
-from fleet.apps.project import ProjectError, check_name, scoped
+from fleet.apps.project import ProjectError, check_name
 from fleet.cluster.keyring import SecretError
 from fleet.files import archive
 from fleet.files.archive import ARCHIVE_BYTES_MAX, PIECE_BYTES
@@ -28,24 +28,23 @@ from fleet.files.records import (
     LAST_OFFER,
     OWNER_BYTES_MAX,
     PIECES,
-    UNIT_BYTES_MAX,
     ArchiveRecord,
-    owner_of,
     piece_key,
     version_in,
 )
-from fleet.records import SECRETS, key_of
+from fleet.records import key_of
 from fleet.sizes import format_size
-from fleet.unitfile import files, names, pins
-from fleet.version import ENCRYPTS_FILES, SHIPS_FILES, refusal
+from fleet.unitfile import files, names
+from fleet.version import ENCRYPTS_FILES
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
-from ....pace import Pace
 from ....secret_keys import EncryptPiece, readable_piece
+from ..._state.secrets import KEYS_S, keys_actor
+from ..._state.shipped_files import refuse_older_machines
 from ...access import Forbidden
 from ...call import Call
 from ...verbs.file import OfferArguments, PutArguments
-from ..security.secrets import KEYS_S, keys_actor
 
 #: Attempts to store an offer while others are stored.
 ATTEMPTS_MAX = 20
@@ -131,14 +130,6 @@ async def put(call: Call, args: PutArguments) -> None:
         raise Failed(expired)
 
 
-async def refuse_older_machines(call: Call, what: str) -> None:
-    """Raise :class:`Failed` while a machine has a version that knows neither shipped files nor versions of secrets."""
-    await call.fleet.wait_until_ready()
-    older = call.fleet.lacking(SHIPS_FILES)
-    if older:
-        raise Failed(f"{what}: {refusal(SHIPS_FILES, older)}")
-
-
 async def _check_owner(call: Call, owner: str) -> None:
     """Raise an error unless ``owner`` names an application, or a unit for which the caller may ship files."""
     await refuse_older_machines(call, "File=")
@@ -151,10 +142,6 @@ async def _check_owner(call: Call, owner: str) -> None:
         raise BadRequest(f"owner {owner!r:.80}: expected the full name of a unit")
     elif call.keeps_rights and not call.fleet.stored_units().source(owner):
         raise Forbidden(f"{owner} is new: an administrator must submit its first file")
-
-
-def _missing(store: Store, version: str, record: ArchiveRecord) -> list[int]:
-    return [number for number in range(len(record.hashes)) if piece_key(version, number) not in store.live]
 
 
 def _check_room(store: Store, owner: str, size: int) -> None:
@@ -171,63 +158,4 @@ def _check_room(store: Store, owner: str, size: int) -> None:
             )
 
 
-async def check_versions(call: Call, texts: Mapping[str, str], is_plan: bool) -> None:
-    """Refuse unit files whose ``File=`` have no content, or the content of somebody else."""
-    pace = Pace(call.actor)
-    pinned = []
-    for unit, text in texts.items():
-        if not pins.may_have(text):
-            continue
-        found = pins.of_unit(text)
-        await pace.spend(len(text))
-        if found.unshipped:
-            raise BadRequest(
-                f"{unit}: the content of File={found.unshipped[0]} was not sent; "
-                f"submit the unit with the command line of version {SHIPS_FILES} or later"
-            )
-        if call.keeps_rights and not is_plan:
-            _check_own(call, unit, found)
-        pinned.append(text)
-    if not is_plan:
-        await require_stored(call, pinned)
-
-
-def _check_own(call: Call, unit: str, wanted: pins.Pins) -> None:
-    """Raise :class:`Forbidden` if a unit newly names the files or the secrets of somebody else."""
-    known = call.fleet.stored_units()
-    source = known.source(unit)
-    given = pins.of_unit(known[source].record.content) if source else pins.Pins()
-    for version, name in wanted.files.items():
-        if owner_of(version) not in (unit, *call.applications) and version not in given.files:
-            raise Forbidden(f"{unit}: the content of File={name} belongs to {owner_of(version)}; ship your own")
-    own = tuple(scoped(application, "") for application in call.applications)
-    for version, name in wanted.secrets.items():
-        if not name.startswith(own) and version not in given.secrets:
-            raise Forbidden(f"{unit}: {name} is not a secret of your application, so you cannot choose its version")
-
-
-async def require_stored(call: Call, texts: Iterable[str]) -> None:
-    """Raise :class:`Failed` unless the store has the files and the versions of secrets that these unit files name."""
-    pace = Pace(call.actor)
-    wanted = []
-    for text in filter(pins.may_have, dict.fromkeys(texts)):
-        wanted.append(pins.of_unit(text))
-        await pace.spend(len(text))
-    if any(pinned.files or pinned.secrets for pinned in wanted):
-        await call.read(lambda store: [_require(store, pinned) for pinned in wanted])
-
-
-def _require(store: Store, wanted: pins.Pins) -> bool:
-    total = 0
-    for version, source in wanted.files.items():
-        item = store.live.get(key_of(ARCHIVES, version))
-        if item is None or _missing(store, version, record := ArchiveRecord.load(item.value)):
-            raise Failed(f"the content of File={source} is not kept in the cluster; repeat the command beside the file")
-        total += record.size
-    if total > UNIT_BYTES_MAX:
-        listed = ", ".join(list(wanted.files.values())[:5])
-        raise Failed(f"unit_bytes_max: the files of one unit ({listed}) have at most {format_size(UNIT_BYTES_MAX)}")
-    for version, name in wanted.secrets.items():
-        if key_of(SECRETS, version) not in store.live:
-            raise Failed(f"the secret {name} was deleted, with its old versions; set it, and deploy the application")
-    return True
+keep_old_names(globals())

@@ -13,13 +13,12 @@ from fleet.volumes.usage import check_name
 from kernel.errors import BadRequest, Failed
 from kernel.replicated import Stored
 
+from ..._state.host_paths import SEARCH_S
+from ..._state.volumes import known_volumes, with_volumes
 from ...access import Forbidden
 from ...call import Call
 from ...verbs import file as file_verbs
 from ...verbs.file import CompareArguments, CompareHereArguments, WrittenArguments
-from ..backup.app_exports import known_volumes
-from ..volume.volumes import with_volumes
-from .app_data import SEARCH_S
 
 #: The most machines that are asked about one volume.
 MACHINES_MAX = 16

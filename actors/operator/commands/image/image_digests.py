@@ -11,9 +11,11 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.images import names, platforms
 from fleet.images.port import LocalImage
 from fleet.unitfile import secrets
+from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ..._changes.image_pins import find_pushed, stored_images
+from ..._state.registry_answers import ENGINES_MAX
 from ...access import Forbidden
 from ...call import Call
 from ...verbs import image as image_verbs
@@ -21,8 +23,7 @@ from ...verbs.image import Pull, Resolution, ResolveArguments, Resolved, Wanted
 from .image_hosts import STEP_S
 from .image_platforms import runnable_images
 
-#: The most machines whose engines are asked for an image, and the number of images that are looked up at once.
-ENGINES_MAX = 16
+#: The number of images that are looked up at once.
 AT_ONCE = 6
 _NO_DIGEST = "the machines' engines know no single digest for it"
 _NO_ANSWER = "its registry did not give one"
@@ -171,3 +172,6 @@ def _image_in(answer: object) -> LocalImage | None:
     except msgspec.ValidationError:
         return None
     return found if not found.digest or names.DIGEST.fullmatch(found.digest) else None
+
+
+keep_old_names(globals())

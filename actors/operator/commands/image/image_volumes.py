@@ -19,11 +19,11 @@ from fleet.volumes import of_images
 from kernel.actor import AskTimeout
 from kernel.errors import StillPulling, code_of
 
+from ..._state.registry_answers import ENGINES_MAX
 from ...call import Call
 from ...verbs import deploy as deploy_verbs
 from ...verbs import image as image_verbs
 from ...verbs.image import Declared, VolumesArguments
-from .image_digests import ENGINES_MAX
 from .image_hosts import STEP_S
 
 #: Seconds for which one request waits for a pull, which continues afterwards.

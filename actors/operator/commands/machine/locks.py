@@ -14,7 +14,8 @@ from kernel.errors import ArgosyError, BadRequest, Failed
 from ....lock_manager import WAIT_S_MAX, Acquire, LockStatus, Release, SetMax
 from ....replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ....update.releases import GROUP, GROUP_KEY
-from ..._changes.storage_guards import POLL_S, await_copies, own_storage
+from ..._changes.storage_guards import POLL_S, await_copies
+from ..._state.volumes import own_storage
 from ...arguments import MachineArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror

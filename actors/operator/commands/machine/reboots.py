@@ -17,6 +17,7 @@ from ....leader.reboots import cluster_of, policy_of, round_of
 from ....leader.running_work import InterruptedWork
 from ....leader.standings import ask_standings
 from ..._changes.admission import Admission, admit
+from ..._state.drains import stranded
 from ..._state.quorum import votes_in
 from ...arguments import Arguments, MachineArguments
 from ...call import Call
@@ -24,7 +25,6 @@ from ...clone_guard import is_of_preview
 from ...verbs.ingress import OutagesArguments
 from ...verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
 from ..traffic.site_outages import list_outages
-from .drains import stranded
 
 #: The most machines that are searched for units which cannot leave them.
 EXAMINED_MAX = 20

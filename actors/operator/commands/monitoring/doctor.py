@@ -34,6 +34,7 @@ from ....pace import Pace
 from ....storage.access import cluster_of
 from ... import _accepted_advice
 from ..._state.app_records import contents, rehearsals_of
+from ..._state.ingress import config_of
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of
@@ -65,7 +66,6 @@ from ...verbs.cluster_status import ClusterStatus
 from ...verbs.trouble import ProbeArguments, TroublesArguments
 from ..backup import cluster_backups
 from ..machine.cluster import show_status
-from ..traffic.ingress import config_of
 from ..traffic.site_outages import unserved_sites
 from . import notify
 from .troubles import list_troubles, low_disks

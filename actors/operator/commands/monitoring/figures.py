@@ -34,11 +34,11 @@ from fleet.unitfile import names
 from kernel.errors import BadRequest, Missing
 
 from ..._state.app_records import contents, find_app
+from ..._state.clones import read_horizon
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import figures as figure_verbs
 from ...verbs.figures import PartArguments, SeriesArguments
-from ..clones.past import read_horizon
 
 #: The period of a series by default, in seconds.
 PERIOD_S = 3600

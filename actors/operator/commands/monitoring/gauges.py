@@ -19,6 +19,7 @@ from fleet.storage.volumes import REPLICATED, USAGE, ReplicatedVolume, VolumeUsa
 
 from ....pace import Pace
 from ..._state.app_records import contents, rehearsals_of
+from ..._state.ingress import Steering, holdings
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -26,8 +27,6 @@ from ...troubles.examiner import app_of
 from ...verbs.app import AppRow
 from ...verbs.metrics import Gauge
 from ..app.apps import list_apps
-from ..traffic.ingress_election import Steering
-from ..traffic.ingress_front import holdings
 
 #: The seconds that a machine has to say whether it holds the floating address.
 _HOLDING_S = 1.5

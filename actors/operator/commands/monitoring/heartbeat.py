@@ -14,12 +14,12 @@ from kernel.errors import BadRequest, Failed
 from ....leader.heartbeat import ShowHeartbeat
 from ....replica.distance import stored_machines
 from ....secret_keys import Encrypt
+from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.supplied_secrets import read_supplied
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs import notify as notify_verbs
 from ...verbs.notify import HeartbeatArguments
-from ..security.secrets import KEYS_S, keys_actor
 from .notify import sender_of
 
 #: Seconds to wait for the status.

@@ -16,13 +16,13 @@ from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, code_of
 from runners.units.logs import only_the_last
 
+from ..._state.clones import log_horizon
 from ...arguments import UnitsArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import unit as unit_verbs
 from ...verbs.logs import LogRow, Logs, LogStream
 from ...verbs.unit import LogArguments, LogsArguments
-from ..clones.past import log_horizon
 from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, check_application, find_sources
 
 #: The most bytes of lines in one answer, which must fit into a frame of the transport.

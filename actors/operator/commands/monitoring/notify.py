@@ -34,11 +34,11 @@ from kernel.errors import BadRequest, Failed, Missing
 from ....notify_urls import read_url
 from ....replica.distance import stored_machines
 from ....secret_keys import Encrypt
+from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.supplied_secrets import read_supplied
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.notify import AddArguments, TargetArguments, TrialArguments
-from ..security.secrets import KEYS_S, keys_actor
 
 #: Attempts at a transaction that conflicts with the notifier's writes.
 ATTEMPTS = 5

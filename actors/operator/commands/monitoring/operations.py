@@ -13,12 +13,12 @@ from fleet.operations import SOURCES
 from fleet.records import ORDERS, ROLLOUTS, UNITS, RolloutRecord, key_of, name_in
 
 from ....pace import Pace
+from ..._state.drains import is_occupied
 from ..._state.task_states import task_of
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.cluster_status import Operations
-from ..machine.drains import is_occupied
 from ..unit.rollouts import rollout_row
 
 #: The most operations in an answer.

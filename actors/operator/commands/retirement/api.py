@@ -13,7 +13,7 @@ from fleet.retirement.records import NAMED_MAX, Retirement
 from kernel.errors import Failed, Missing
 
 from ....leader.inventory import orders
-from ..._changes import retirements as stored
+from ..._changes import retirements
 from ..._changes.admission import admit_and_commit
 from ...arguments import MachineArguments
 from ...call import Call
@@ -29,11 +29,11 @@ async def retire(call: Call, args: RetireArguments) -> Progress:
     """Begin to retire a machine, unless something cannot leave it. A retirement that is running is left as it is."""
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
-    previous, is_still_last = await stored.read(call)
+    previous, is_still_last = await retirements.read(call)
     if previous is not None and previous.machine == machine and not previous.phase.is_over:
         return _progress(call, previous)
     key = key_of(ORDERS, machine)
-    item, has_same_orders = await stored.read_key(call, key)
+    item, has_same_orders = await retirements.read_key(call, key)
     planned = await plan(call, args)
     if planned.blockers:
         raise Failed(f"{planned.name} cannot retire, and nothing was changed: {planned.blockers[0].reason}")
@@ -49,7 +49,7 @@ async def retire(call: Call, args: RetireArguments) -> Progress:
         services=tuple(workloads.healthy_services(fleet, sorted(fleet.units_on(machine))[:NAMED_MAX])),
     )
     drained = replace(orders(item), drain=Drain(now, now + _DRAIN_S, "retirement", retires=True))
-    steps = [stored.put(retirement), commands.put(key, drained.dump())]
+    steps = [retirements.put(retirement), commands.put(key, drained.dump())]
     if not await admit_and_commit(call, Request(Kind.DRAIN), [is_still_last, has_same_orders], steps):
         raise Failed("another command is changing the machines right now; try again")
     return _progress(call, retirement)
@@ -57,7 +57,7 @@ async def retire(call: Call, args: RetireArguments) -> Progress:
 
 async def show(call: Call, args: MachineArguments) -> Lookup:
     """Show the retirement of a machine. The last machine that has retired is still known by its name and ID."""
-    retirement, _ = await stored.read(call)
+    retirement, _ = await retirements.read(call)
     try:
         machine = call.fleet.find_machine(args.machine)
     except Missing:

@@ -26,14 +26,14 @@ from kernel.findings import Findings, Question
 
 from ....pace import Pace
 from ....replica.window import scan
+from ..._state.host_paths import SEARCH_S, survey_machines
+from ..._state.repositories import sample_ids
 from ...call import Call
 from ...fleet_view import view_of
 from ...secret_users import missing_secrets
 from ...troubles import image_obstacles
 from ...verbs import volume as volume_verbs
 from ...verbs.file import WRITTEN_HERE
-from ..backup.volume_backups import sample_ids
-from ..deployment.app_data import SEARCH_S, survey_machines
 from .workloads import healthy_services
 
 #: The most other machines that are asked whether they have a directory too.

@@ -21,11 +21,10 @@ from transport.handshake import AGENT
 from ....pace import Pace
 from ....storage.access import cluster_of, status_of
 from ....storage.server_requests import Members
-from ..._changes import retirements as stored
-from ..._changes.storage_guards import own_storage
+from ..._changes import retirements
+from ..._state.volumes import is_replicated, own_storage
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ..volume.volumes import is_replicated
 from .pending import Pending, blocked
 
 
@@ -63,7 +62,7 @@ def _storage_blocker(fleet: FleetMirror, cluster: StorageCluster, machine: str) 
 async def move_storage(call: Call, retirement: Retirement) -> Pending | None:
     """Have Ceph copy the member's data to the others, and remove the member only when they have all three copies."""
     machine = retirement.machine
-    item, unchanged = await stored.read_key(call, CLUSTER)
+    item, unchanged = await retirements.read_key(call, CLUSTER)
     cluster = cluster_of(item)
     if cluster is None:
         return None
@@ -80,7 +79,7 @@ async def move_storage(call: Call, retirement: Retirement) -> Pending | None:
     if membership.is_changing(cluster):
         return Pending("waiting for another change of the storage's members")
     if not member.is_emptying:
-        current, is_still_current = await stored.read(call)
+        current, is_still_current = await retirements.read(call)
         if current == retirement:  # Otherwise it was canceled, and nobody would take the mark away again.
             marked = membership.emptying(cluster, machine)
             await call.transaction([unchanged, is_still_current], [commands.put(CLUSTER, marked.dump())])

@@ -10,7 +10,7 @@ from fleet.volumes import host_paths, kept
 from kernel.errors import BadRequest, Failed
 
 from ....leader import inventory
-from ..._changes import retirements as stored
+from ..._changes import retirements
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import _costs
@@ -22,7 +22,7 @@ from . import belongings, copies, room, traffic, vote, workloads
 async def plan(call: Call, args: RetireArguments) -> Plan:
     """Return what the retirement of a machine would do, with everything that prevents it."""
     fleet = call.fleet
-    previous, _ = await stored.read(call)
+    previous, _ = await retirements.read(call)
     await call.actor.events_taken()
     machine = fleet.find_machine(args.machine)
     name = fleet.machine_name(machine)

@@ -12,9 +12,9 @@ from fleet.retirement.records import Plan
 from kernel.ports import VolumeError, Volumes
 
 from ....replica.window import scan
+from ..._state.volumes import is_replicated, with_volumes
 from ...call import Call
 from ...verbs.retirement import MEASURE_HERE, MeasureArguments
-from ..volume.volumes import is_replicated, with_volumes
 
 #: Seconds for which a plan waits for the sizes.
 _MEASURE_S = 15.0

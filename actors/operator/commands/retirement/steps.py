@@ -14,7 +14,7 @@ from fleet.records import MACHINES, key_of
 from fleet.retirement.records import Phase, Retirement
 from kernel.errors import BadRequest, Failed
 
-from ..._changes import retirements as stored
+from ..._changes import retirements
 from ..._state import quorum
 from ...arguments import Arguments
 from ...call import Call
@@ -41,7 +41,7 @@ _PARTS: dict[Phase, Callable[[Call, Retirement], Awaitable[Pending | None]]] = {
 async def advance(call: Call, _: Arguments) -> None:
     """Do what the running retirement needs next, and record its progress."""
     await call.fleet.wait_until_ready()
-    retirement, unchanged = await stored.read(call)
+    retirement, unchanged = await retirements.read(call)
     if retirement is None or retirement.phase.is_over:
         return
     await call.actor.events_taken()
@@ -53,9 +53,9 @@ async def advance(call: Call, _: Arguments) -> None:
     elif pending.advanced > retirement.since + _RECORD_S:
         following = replace(following, since=now, repeats_since=0.0)
     if now - following.since >= pending.limit_s:
-        await stored.abandon(call, replace(following, phase=Phase.FAILED), unchanged)
+        await retirements.abandon(call, replace(following, phase=Phase.FAILED), unchanged)
     elif following != retirement:
-        await call.transaction([unchanged], [stored.put(following)])
+        await call.transaction([unchanged], [retirements.put(following)])
 
 
 async def _work(call: Call, retirement: Retirement) -> tuple[Phase, Pending]:

@@ -13,8 +13,8 @@ from fleet.steering import dns
 from fleet.troubles.trouble import argosy
 
 from ....ingress.steering import inspect_all
+from ..._state.ingress import Steering
 from ...call import Call
-from ..traffic.ingress_election import Steering
 from .pending import BLOCKED_S, Pending
 
 

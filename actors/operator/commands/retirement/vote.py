@@ -12,10 +12,10 @@ from ....agent.agent import VOTERS_S
 from ....leader.reach_monitor import step_down
 from ....secret_keys import HandOver
 from ..._state import quorum
+from ..._state.secrets import KEYS_S, keys_actor
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.retirement import CAN_SIGN_HERE
-from ..security.secrets import KEYS_S, keys_actor
 from .pending import BLOCKED_S, Pending, blocked
 
 #: Seconds in which every running agent has refreshed its list of voters.

@@ -15,15 +15,14 @@ from kernel.errors import BadRequest, Failed, Missing
 from transport.handshake import CLIENT
 from transport.identity import CannotSignError
 
-from ...access import FOUNDER, TOKEN_PREFIX, digest, granted_in
+from ...access import FOUNDER, GRANTS_MAX, TOKEN_PREFIX, digest, granted_in
 from ...arguments import Arguments
 from ...audit import ENTRIES_MAX
 from ...call import Call
 from ...refusals import REFUSALS_MAX
 from ...verbs.access import ACCESS_S, AuditLogArguments, GrantArguments, NameArguments
 
-#: The most names with access, and the most unit patterns of one name.
-GRANTS_MAX = 1_000
+#: The most unit patterns of one name.
 PATTERNS_MAX = 100
 #: The longest unit pattern, in characters.
 PATTERN_CHARS_MAX = 256

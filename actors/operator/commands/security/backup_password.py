@@ -9,9 +9,8 @@ from fleet.volumes.backups import PASSWORD
 from kernel.errors import Failed
 
 from ....repositories import open_repository
+from ..._state.repositories import addresses_by_service, sample_on
 from ...call import Call
-from ..backup._used_addresses import addresses_by_service
-from ..backup.repository_listings import sample_on
 
 
 async def check_deletion(call: Call) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -15,32 +14,26 @@ from fleet.cluster.limits import SECRETS_LIMIT
 from fleet.files.records import SECRET_VERSIONS, SecretOffer
 from fleet.images import logins
 from fleet.images.logins import LOGINS_MAX, Login
-from fleet.ingress.certificates import SECRETS_PREFIX
-from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
 from fleet.rebuild.records import RECOVERY_KEY_SAVED
 from fleet.records import CURRENT_KEY, SECRETS, CurrentKey, key_of, name_in
-from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
-from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
 from fleet.version import LOGS_IN_BY_PATH
 from fleet.volumes.backups import PASSWORD
 from kernel._aliases import keep_old_names
-from kernel.errors import ArgosyError, BadRequest, Failed, Missing, code_of
+from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....pace import Pace
 from ....replica.messages import OVERLOADED, ReplicaError
-from ....secret_keys import Decrypt, Encrypt, Export, Fingerprint, Import, Rotate
+from ....secret_keys import Encrypt, Export, Fingerprint, Import, Rotate
+from ..._state.secrets import KEYS_S, census_of, counts_as_secret, keys_actor, readable_value
 from ...arguments import Arguments
 from ...call import Call
-from ...fleet_mirror import FleetMirror
 from ...secret_users import users_of
 from ...verbs.secret import DeleteArguments, RecoverArguments, SecretArguments, SetArguments, Users
 from . import backup_password, secret_repairs
 
 #: Seconds that re-encrypting all secrets may take.
 ROTATION_S = 120.0
-#: Seconds for other requests about keys, which go to all voters.
-KEYS_S = 15.0
 #: The most units that are named as the users of a secret.
 USERS_MAX = 20
 
@@ -73,19 +66,6 @@ async def put(call: Call, args: SetArguments) -> bool:
 async def encrypted_put(call: Call, name: str, value: bytes) -> Operation:
     """Return the step that stores a secret, or a version of one."""
     return commands.put(key_of(SECRETS, name), await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
-
-
-async def readable_value(call: Call, name: str, item: Item | None) -> bytes | None:
-    """Return the value of a stored secret, or None if it does not exist, is damaged or has lost its key."""
-    if item is None:
-        return None
-    try:
-        values: dict[str, bytes] = await call.ask(keys_actor(call), Decrypt({name: item.value}), KEYS_S)
-    except Exception as error:
-        if code_of(error) in ("missing_key", "damaged_secret"):
-            return None
-        raise
-    return values[name]
 
 
 async def _replaces_value(call: Call, name: str, value: bytes) -> bool:
@@ -200,62 +180,6 @@ async def delete(call: Call, args: SecretArguments) -> bool:
 def _names(store: Store) -> list[str]:
     names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
     return list(filter(counts_as_secret, names))
-
-
-def counts_as_secret(name: str) -> bool:
-    """Whether a stored name is an operator's secret, and neither a version of one nor a key of Argosy's own."""
-    is_internal = name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, STEERING_PREFIX, CLIENT_KEY, SERVER_SEED))
-    return not is_internal and not secrets.is_version(name)
-
-
-class SecretCensus:
-    """Counts the mirrored secrets for their limits. It is an index for :meth:`FleetMirror.index`."""
-
-    def __init__(self, fleet: FleetMirror) -> None:
-        self._fleet = fleet
-        self.reset()
-
-    def reset(self) -> None:
-        """Count all secrets."""
-        #: The names for which :func:`counts_as_secret` holds.
-        self.names: set[str] = set()
-        #: The number of versions of each stored size.
-        self.version_sizes = Counter[int]()
-        self._size_of: dict[bytes, int] = {}
-        for key in self._fleet.items(SECRETS):
-            self.changed(SECRETS, key)
-
-    def changed(self, prefix: bytes, key: bytes) -> None:
-        """Count a secret that was written or deleted."""
-        if prefix != SECRETS:
-            return
-        name = name_in(SECRETS, key)
-        self.names.discard(name)
-        if key in self._size_of:
-            self.version_sizes -= Counter([self._size_of.pop(key)])
-        item = self._fleet.items(SECRETS).get(key)
-        if item is not None and secrets.is_version(name):
-            self._size_of[key] = len(item.value)
-            self.version_sizes[len(item.value)] += 1
-        elif item is not None and counts_as_secret(name):
-            self.names.add(name)
-
-
-async def census_of(call: Call) -> SecretCensus:
-    """Return the census with every change that was committed."""
-    await call.read(lambda store: None)
-    if not call.fleet.is_ready(SECRETS):
-        await call.fleet.wait_until_ready()
-    await call.actor.events_taken()
-    return call.fleet.index(SecretCensus)
-
-
-def keys_actor(call: Call) -> Any:
-    """The actor that encrypts on this host."""
-    found = call.actor.system.find("secret-keys")
-    if found is None:
-        raise BadRequest("this host runs only the store: it has no fleet, and no secrets")
-    return found
 
 
 keep_old_names(globals())

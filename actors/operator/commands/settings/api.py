@@ -12,10 +12,10 @@ from fleet.version import APPLIES_SETTINGS
 from kernel.errors import BadRequest
 
 from ....pace import Pace
+from ..._state.volumes import all_copies
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.settings import PlanArguments, SettingsPlan
-from ..volume.volumes import all_copies
 from . import cluster_steps, ingress_steps
 from .app_steps import AppPlanner
 from .backup_steps import plan_backup

@@ -12,10 +12,10 @@ from fleet.records import name_in
 
 from ....ingress.messages import INGRESS, ShowInterruptions
 from ..._state.app_records import find_app
+from ..._state.ingress import items_below
 from ...call import Call
 from ...verbs._interruptions import SHOW_HERE, AgesArguments
 from ...verbs.app import AppArguments
-from .ingress import items_below
 
 #: The most ingresses that are asked. All of them see the same instances, but one may have been restarted.
 _ASKED_MAX = 3

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
 from functools import partial
-from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -13,38 +11,33 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Store, prefix_end
-from fleet.cluster.keyring import SecretError
 from fleet.ingress import orders
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import CertificateRow, rows
 from fleet.ingress.certificates import (
-    ACCOUNT,
     ADDED_MAX,
     AUTHORITY,
     AUTHORITY_KEY,
     BUNDLE_BYTES_MAX,
-    BUNDLES,
-    CERTIFICATES,
     ORDERS,
-    PAUSE,
-    SECRETS_PREFIX,
     AuthorityRecord,
     CertificateRecord,
     Source,
     choose,
-    names_for,
 )
 from fleet.ingress.issuer import Issued
-from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING
-from fleet.records import SECRETS, EncryptedSecret, key_of, name_in
+from fleet.ingress.records import INGRESS
+from fleet.records import key_of
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....ingress.certificate_writes import delete_certificate, delete_secret, put_certificate
-from ....secret_keys import Decrypt, Encrypt
+from ....secret_keys import Encrypt
+from ..._state.certificates import find_keys, unreadable_secrets
+from ..._state.secrets import KEYS_S
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.certificate import AddArguments, AuthorityArguments, CertificateArguments
-from ..security.secrets import KEYS_S
 
 #: Seconds to wait for the leader to create the authority, and between two reads.
 AUTHORITY_S = 20.0
@@ -82,60 +75,6 @@ async def list_certificates(call: Call, _: Arguments) -> list[CertificateRow]:
     return rows((await call.read(_Stored)).inventory, call.wall(), unreadable)
 
 
-async def certificates_of(call: Call, hosts: Collection[str]) -> dict[str, CertificateRow]:
-    """Return the certificate that serves each of these host names, without reading the routes of others."""
-    unreadable = await unreadable_secrets(call)
-    inventory = await call.read(partial(_inventory_of, hosts))
-    found = {host: row for row in rows(inventory, call.wall(), unreadable) for host in row.serves}
-    return {host: row for host in hosts if (row := found.get(inventory.aliases.get(host, host))) is not None}
-
-
-def _inventory_of(hosts: Collection[str], store: Store) -> Inventory:
-    keys = [CONFIG, AUTHORITY, ACCOUNT, PAUSE]
-    prefixes = [SERVING, key_of(CERTIFICATES, Source.OPERATOR, "")]
-    for host in hosts:
-        keys.append(key_of(ROUTES, host))
-        for name in names_for(host):
-            keys.append(key_of(ORDERS, name))
-            keys += [key_of(CERTIFICATES, source, name) for source in (Source.ACME, Source.INTERNAL)]
-        prefixes.append(key_of(ROUTES, host, ""))
-    inventory = Inventory()
-    for key in keys:
-        if (item := store.live.get(key)) is not None:
-            inventory.put(key, item.value)
-    for prefix in prefixes:
-        for key, item in store.range(prefix, prefix_end(prefix)):
-            inventory.put(key, item.value)
-    return inventory
-
-
-async def unreadable_secrets(call: Call) -> dict[str, str]:
-    """The problem of each secret whose key no voter has; one secret is tried for each key."""
-
-    def read(store: Store) -> dict[str, dict[str, bytes]]:
-        by_key: dict[str, dict[str, bytes]] = {}
-        prefix = key_of(SECRETS, SECRETS_PREFIX)
-        for key, item in store.range(prefix, prefix_end(prefix)):
-            if (secret := EncryptedSecret.load(item.value)) is not None:
-                by_key.setdefault(secret.key, {})[name_in(SECRETS, key)] = item.value
-        return by_key
-
-    problems: dict[str, str] = {}
-    for secrets in (await call.read(read)).values():
-        try:
-            await call.ask(_keys(call), Decrypt(dict([next(iter(secrets.items()))])), KEYS_S)
-        except SecretError:
-            problems |= {name: _remedy(name) for name in secrets}
-    return problems
-
-
-def _remedy(secret: str) -> str:
-    recover = "cannot be decrypted; restore the keys of the secrets (argosy secret recover FILE), or"
-    if secret == AUTHORITY_KEY:
-        return f"the key of the authority {recover} replace it: argosy certificate authority --replace"
-    return f"its key {recover} remove it: argosy certificate remove {secret.removeprefix(BUNDLES)}"
-
-
 class Added(Struct):
     """An operator's certificate that was stored."""
 
@@ -152,7 +91,7 @@ async def add(call: Call, args: AddArguments) -> Added:
         raise BadRequest(f"--name {args.name[:80]!r}: use up to 253 lower-case letters, digits and . _ -")
     issued = await _checked(call, args.pem)
     record = replace(issued.record, name=args.name or issued.record.name, stored_at=call.wall())
-    encrypted = await call.ask(_keys(call), Encrypt(record.secret, issued.pem), KEYS_S)
+    encrypted = await call.ask(find_keys(call), Encrypt(record.secret, issued.pem), KEYS_S)
     stored = await call.read(_Stored)
     known = stored.inventory.certificates
     old = known.get(record.id)
@@ -172,7 +111,7 @@ async def add(call: Call, args: AddArguments) -> Added:
 async def _checked(call: Call, pem: bytes) -> Issued:
     issuer = call.host.ports.issuer
     now = call.wall()
-    if issuer is None or _keys(call) is None:
+    if issuer is None or find_keys(call) is None:
         raise BadRequest("this host runs only the store, and has no certificates")
     if len(pem) > BUNDLE_BYTES_MAX:
         raise BadRequest(f"bundle_bytes_max: chain and key have {len(pem)} bytes, more than {BUNDLE_BYTES_MAX}")
@@ -256,5 +195,4 @@ async def authority(call: Call, args: AuthorityArguments) -> AuthorityRecord:
     return AuthorityRecord.load(item.value)
 
 
-def _keys(call: Call) -> Any:
-    return call.actor.system.find("secret-keys")
+keep_old_names(globals())

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from brain import commands
-from brain.store import Item, Store, prefix_end
+from brain.store import Item, prefix_end
 from fleet.causes import Cause
 from fleet.ingress import keepalived
 from fleet.ingress.floating import FLOATING, FLOATING_UNIT, Floating, disagreement
@@ -21,18 +21,20 @@ from fleet.steering.records import ELECTION, SECRETS_PREFIX, STEERING
 from fleet.troubles.machines import SILENT_INGRESS
 from fleet.unitfile import parser, readings
 from fleet.version import HAS_INGRESS
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import new_record, unit_record
 from ..._changes.edits import EDIT_TRIES
+from ..._state.ingress import Steering, config_of, holdings, items_below
 from ..._state.supplied_secrets import read_supplied
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.ingress import DisableArguments, EnableArguments, ProxyRow
 from .ingress_acme import with_credentials
-from .ingress_election import Steering, change_election, refuse_unsuitable_options
-from .ingress_front import changed_floating, floating_of, front_of, holdings
+from .ingress_election import change_election, refuse_unsuitable_options
+from .ingress_front import changed_floating, floating_of, front_of
 
 #: Seconds between two looks at the machines, and that one must have had a problem before ``enable`` stops waiting.
 POLL_S = 0.1
@@ -40,16 +42,6 @@ PATIENCE_S = 3.0
 #: Seconds for which the machines must agree on the holder: longer than one that hears nothing waits to take over.
 AGREED_S = 5.0
 _KEYS = CONFIG, key_of(UNITS, UNIT), FRONT, FLOATING, key_of(UNITS, FLOATING_UNIT)
-
-
-def items_below(store: Store, prefix: bytes) -> dict[bytes, Item]:
-    """The items with a prefix."""
-    return dict(store.range(prefix, prefix_end(prefix)))
-
-
-def config_of(item: Item | None) -> IngressConfig | None:
-    """The stored settings; None while the ingress is disabled."""
-    return IngressConfig.load(item.value) if item is not None else None
 
 
 async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
@@ -244,3 +236,6 @@ async def disable(call: Call, args: DisableArguments) -> bool:
         lambda: "HAProxy is still stopping on " + ", ".join(sorted(map(fleet.machine_name, fleet.states_of(UNIT)))),
     )
     return True
+
+
+keep_old_names(globals())

@@ -16,11 +16,12 @@ from fleet.version import STEERS_VISITORS
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.steering import inspect_all, read_secret
+from ..._state.ingress import Steering
 from ..._state.supplied_secrets import read_supplied
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.steering import DnsArguments, DnsChange
-from .ingress_election import Steering, providers_of, secret_step
+from .ingress_election import providers_of, secret_step
 
 #: The most characters of the credentials.
 _CREDENTIALS_CHARS_MAX = 16_384

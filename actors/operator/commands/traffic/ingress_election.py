@@ -14,15 +14,14 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Operation
-from brain.store import Item, Store, prefix_end
+from brain.store import Item
 from fleet.ingress import floating as floats
-from fleet.ingress.floating import Floating, Holding
-from fleet.ingress.records import CONFIG, SERVING, IngressConfig
+from fleet.ingress.floating import Floating
+from fleet.ingress.records import CONFIG, IngressConfig
 from fleet.ingress.settings import is_selected
 from fleet.notify.heartbeat import HEARTBEAT, Heartbeat
 from fleet.records import MACHINES, SECRETS, MachineRecord, key_of
 from fleet.steering import election as rules
-from fleet.steering.election import Candidate
 from fleet.steering.ports import Account, Assignment, Obstacle, Providers, SteeringError
 from fleet.steering.records import (
     COMMAND_S_MAX,
@@ -30,84 +29,32 @@ from fleet.steering.records import (
     DNS_STATE,
     ELECTION,
     HOLDER,
-    STEERING,
     TOKEN_SECRET,
     TOUR,
     UNCONFIRMED,
-    DnsSettings,
     DnsState,
     Election,
     Holder,
     Provider,
 )
 from fleet.version import STEERS_VISITORS
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import is_loopback
 
-from ....ingress.steering import READ_S, candidates_of, inspect_all, read_secret
+from ....ingress.steering import READ_S, inspect_all, read_secret
 from ....replica.messages import Range
 from ....secret_keys import Encrypt
+from ..._state.ingress import Steering
+from ..._state.secrets import KEYS_S, keys_actor
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.ingress import EnableArguments
 from ...verbs.steering import CommandFailure, InspectArguments, Inspection, RunCommandArguments
-from ..security.secrets import KEYS_S, keys_actor
 from .ingress_front import changed_floating
 
 #: The value of ``--floating-provider`` for keepalived's election.
 _VRRP = "vrrp"
-
-
-class Steering:
-    """The records of steering, and the machines that serve, at one revision."""
-
-    def __init__(self, store: Store) -> None:
-        self.items = dict(store.range(STEERING, prefix_end(STEERING)))
-        values = {key: item.value for key, item in self.items.items()}
-        self.election = Election.load(values[ELECTION]) if ELECTION in values else None
-        self.holder = Holder.load(values[HOLDER]) if HOLDER in values else Holder()
-        self.dns = DnsSettings.load(values[DNS_SETTINGS]) if DNS_SETTINGS in values else None
-        self.dns_state = DnsState.load(values[DNS_STATE]) if DNS_STATE in values else DnsState()
-        item = store.live.get(CONFIG)
-        self.config = IngressConfig.load(item.value) if item is not None else None
-        if item is not None:
-            self.items[CONFIG] = item
-        self.candidates: dict[str, Candidate] = {}
-        if self.config is not None:
-            serving = (key for key, _ in store.range(SERVING, prefix_end(SERVING)))
-            self.candidates = candidates_of(serving, self.config, lambda prefix, key: store.live.get(key))
-
-    def unchanged(self, *keys: bytes) -> list[commands.Compare]:
-        """The conditions that these records are still as they were read."""
-        return [commands.modified_at(key, self.items[key].mod if key in self.items else 0) for key in keys]
-
-    def problems(self, cluster: str) -> dict[str, str]:
-        """Why the ``address`` or the ``records`` would not follow a failover now, and any damage to the ``zone``."""
-        found = {}
-        if self.election is not None:
-            found["address"] = self.holder.problem if self.election.cluster == cluster else UNCONFIRMED
-        if self.dns is not None:
-            found["records"] = self.dns_state.problem if self.dns.cluster == cluster else UNCONFIRMED
-            found["zone"] = self.dns_state.damage
-        return {subject: problem for subject, problem in found.items() if problem}
-
-    def holdings(self, cluster: str) -> dict[str, Holding]:
-        """The part of each serving machine in the elected address, by name."""
-        if self.election is None:
-            return {}
-        holder = self.holder
-        found = {}
-        for machine, candidate in self.candidates.items():
-            if self.election.cluster != cluster:
-                state = "unknown"
-            elif machine == holder.chosen:
-                state = "moving" if holder.is_moving else "holding"
-            elif holder.servers.get(machine) == "" or candidate.verdict.is_ingress_silent:
-                state = "unready"
-            else:
-                state = "standby" if holder.problem or (holder.chosen and machine in holder.servers) else "starting"
-            found[candidate.name] = Holding(state)
-        return found
 
 
 def providers_of(call: Call) -> Providers:
@@ -355,3 +302,6 @@ async def run_command_here(call: Call, args: RunCommandArguments) -> CommandFail
     except SteeringError as error:
         return CommandFailure(error.cause, str(error))
     return None
+
+
+keep_old_names(globals())

@@ -12,10 +12,11 @@ from fleet.ingress.front import FRONT, Front
 from fleet.ingress.listeners import has_proxies
 from fleet.ingress.records import CONFIG, SERVING
 
+from ..._state.ingress import config_of, items_below
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.ingress import FIREWALL_HERE, PORTS_HERE, Entrance
-from .ingress import config_of, items_below, proxy_rows
+from .ingress import proxy_rows
 from .routes import ANSWER_S, ASKED_MAX
 
 _Ports = Annotated[list[Annotated[int, msgspec.Meta(ge=1, le=65535)]], msgspec.Meta(min_length=1, max_length=2)]

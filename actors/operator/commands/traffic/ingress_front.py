@@ -2,30 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from functools import partial
 
-import msgspec
 from msgspec.structs import replace
 
 from brain.store import Item
 from fleet.ingress import floating as floats
-from fleet.ingress.floating import FLOATING, FLOATING_UNIT, Floating, Holding, Share
+from fleet.ingress.floating import Floating, Holding, Share
 from fleet.ingress.front import STOP_NOTICE_S_MAX, Front, ranges
 from fleet.ingress.records import IngressConfig
 from fleet.ingress.settings import is_selected
 from fleet.records import SECRETS, key_of
 from fleet.unitfile.secrets import check_name
 from fleet.version import FACES_INTERNET
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import FLOATING_ADDRESS, ReadHolding
 from ...call import Call
 from ...verbs import ingress as ingress_verbs
 from ...verbs.ingress import EnableArguments, HoldingArguments, ShareArguments
-
-#: Seconds that a machine has to say whether it holds the address.
-ANSWER_S = 3.0
 
 
 def front_of(call: Call, item: Item | None, args: EnableArguments) -> Front | None:
@@ -113,21 +109,4 @@ async def holding_here(call: Call, args: HoldingArguments) -> Holding:
     return holding
 
 
-async def holdings(call: Call, within: float = ANSWER_S, linearizable: bool = True) -> Mapping[str, Holding]:
-    """The part of each machine that is up and may hold the address, by name."""
-    item = await call.read(lambda store: store.live.get(FLOATING), linearizable=linearizable)
-    if item is None:
-        return {}
-    asked = list(filter(call.fleet.is_alive, Floating.load(item.value).peers))
-    command = ingress_verbs.HOLDING_HERE(revision=item.mod)
-    answers = await call.on_all([(machine, command) for machine in asked], within)
-    found = {}
-    for machine, answer in zip(asked, answers, strict=True):
-        try:
-            holding = msgspec.convert(answer, Holding)
-        except msgspec.ValidationError:  # an error, or nonsense from an agent
-            holding = Holding("unknown", "it has not said whether it holds the floating address")
-        if (state := call.fleet.states_of(FLOATING_UNIT).get(machine)) is not None and state.problem:
-            holding = replace(holding, problem=state.problem)
-        found[call.fleet.machine_name(machine)] = holding
-    return found
+keep_old_names(globals())

@@ -15,9 +15,9 @@ from fleet.version import LOGS_REQUESTS, lacking, refusal
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import INGRESS, FindRequests
+from ..._state.ingress import items_below
 from ...call import Call
 from ...verbs.ingress import LOGS_HERE, LogsArguments
-from .ingress import items_below
 from .routes import ASKED_MAX
 
 #: More than a host name and a path have.

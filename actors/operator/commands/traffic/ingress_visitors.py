@@ -18,10 +18,10 @@ from fleet.steering.election import staying
 from fleet.steering.records import ELECTION, TOUR, Provider, Tour
 from kernel.errors import Failed
 
+from ..._state.ingress import Steering
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.steering import Approaches, TourArguments, TourPlan, TourProgress
-from .ingress_election import Steering
 
 #: The most routes and machines that a client compares with the DNS.
 _LISTED_MAX = 100

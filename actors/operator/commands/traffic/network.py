@@ -26,7 +26,7 @@ from kernel.problems import PROBLEM_CHARS_MAX
 
 from ....network.overlay import PROBLEM
 from ....replica.messages import TIMED_OUT, ReplicaError
-from ..._changes.storage_guards import own_storage
+from ..._state.volumes import own_storage
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of

@@ -24,13 +24,14 @@ from ....ingress.sources import routed_endpoint
 from ....pace import Pace
 from ....replica.parts import in_parts
 from ....replica.window import scan
+from ..._state.ingress import config_of, items_below
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...route_index import RouteIndex
 from ...verbs import ingress as ingress_verbs
 from ...verbs.ingress import InstanceRow, Listing, ProxyRow, RouteRow
-from .ingress import config_of, items_below, note_holdings, proxy_rows
+from .ingress import note_holdings, proxy_rows
 
 #: The most machines that are asked what their HAProxy serves, and the seconds that they have to answer.
 ASKED_MAX = 32

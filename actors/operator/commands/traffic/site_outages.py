@@ -17,14 +17,14 @@ from fleet.troubles.trouble import argosy
 from fleet.unitfile import names
 
 from ....pace import Pace
-from ..._changes.edits import refuse_many_units
 from ..._state.app_records import contents, find_app, with_extras
+from ..._state.app_services import parts_of
+from ..._state.drains import stranded
+from ..._state.units import refuse_many_units
 from ...call import Call
 from ...route_index import RouteIndex
 from ...troubles.examiner import app_of
 from ...verbs.ingress import Outages, OutagesArguments
-from ..app.app_services import parts_of
-from ..machine.drains import stranded
 
 #: The most sites of each kind that an answer names.
 SITES_MAX = 20

@@ -21,15 +21,15 @@ from fleet.volumes.usage import UNIT_VOLUMES_MAX
 from ....leader import new_volumes
 from ....leader.scheduler import Staying
 from ....pace import Pace
-from ..._changes.edits import finished_run, is_timer
+from ..._state.brake import may_hold
 from ..._state.snapshots import take_part
+from ..._state.units import finished_run, is_timer
 from ...call import Call
 from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.unit import WHY, ExplainArguments
 from ...verbs.unit_status import Explanation
-from ..machine import brake
 
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"
@@ -282,7 +282,7 @@ def _why_lost(fleet: FleetMirror, placed_on: list[str], snapshot: Placements, re
     then = "it will be moved"
     if refusals and all(refusals.values()):
         then = f"no other machine takes it now ({'; '.join(sorted(set(refusals.values()))[:REFUSALS_SHOWN])})"
-    if placement.brake(missing, len(known)) and brake.may_hold(fleet, snapshot):
+    if placement.brake(missing, len(known)) and may_hold(fleet, snapshot):
         then = (
             f"{missing} of {len(known)} machines are lost, so nothing is moved until enough are back; "
             "`argosy cluster release-brake` moves their units anyway, and "

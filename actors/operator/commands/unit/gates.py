@@ -11,7 +11,8 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.version import AWAITS_JOBS
 
 from ....stored_versions import NO_GATE, Gate
-from ..._changes.edits import CheckedFiles, finished_run, numbered
+from ..._changes.edits import CheckedFiles
+from ..._state.units import finished_run, numbered
 from ...fleet_mirror import FleetMirror
 
 

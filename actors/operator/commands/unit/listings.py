@@ -20,7 +20,8 @@ from kernel.errors import BadRequest, Missing
 from ....pace import Pace
 from ....replica.messages import ReplicaError
 from ....replica.window import scan
-from ..._changes.edits import is_timer
+from ..._state.clones import log_horizon
+from ..._state.units import is_timer
 from ...arguments import Arguments, UnitArguments
 from ...call import Call
 from ...completion import Completion
@@ -29,7 +30,6 @@ from ...verbs import unit as unit_verbs
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ExplainArguments, RecordsArguments
 from ...verbs.unit_status import StatusRow, UnitDetails, UnitEvent, UnitStateRow, UnitStatus
-from ..clones.past import log_horizon
 from ..monitoring.logs import LogReply
 from .explanations import why
 

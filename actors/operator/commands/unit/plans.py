@@ -40,17 +40,15 @@ from ..._changes.edits import (
     change_units,
     check_files,
     count_dependencies,
-    is_timer,
-    numbered,
     parse_related,
     refuse_cycles,
     refuse_large_instances,
     refuse_many_dependencies,
     refuse_many_instances,
-    refuse_many_units,
     refuse_other_names,
 )
 from ..._state.route_claims import reserve
+from ..._state.units import is_timer, numbered, read_stored, refuse_many_units
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
@@ -60,7 +58,7 @@ from ...verbs.rows import PlanRow
 from . import handovers
 from .gates import gates_of, in_order
 from .scaling import surplus
-from .versions import read_stored, transact
+from .versions import transact
 
 #: The most lines of a diff that a plan shows for one unit.
 DIFF_LINES_MAX = 200

@@ -17,9 +17,10 @@ from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits
 from ..._changes.admission import admit
-from ..._changes.edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
+from ..._changes.edits import EDIT_TRIES, refuse_many_instances
 from ..._changes.storage_guards import refuse_storage_units
 from ..._start_order import Replacement, choose
+from ..._state.units import is_timer, unit_names
 from ...arguments import PAGE_MAX, Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror

@@ -29,14 +29,15 @@ from ..._changes.edits import (
     refuse_other_names,
 )
 from ..._state.route_claims import reserve
+from ..._state.shipped_files import require_stored
+from ..._state.units import read_stored
 from ...arguments import Arguments, UnitArguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...troubles import volatile_paths
 from ...verbs.deploy import RollbackArguments, RolloutArguments, RolloutRow, UpdateArguments
-from ..deployment.shipped import require_stored
 from . import handovers
-from .versions import read_stored, transact
+from .versions import transact
 
 
 class Updated(Struct, frozen=True):

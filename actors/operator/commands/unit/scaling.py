@@ -11,7 +11,8 @@ from fleet.unitfile import names
 from kernel.errors import BadRequest, Missing
 
 from ....stored_units import StoredUnits
-from ..._changes.edits import UNITS_MAX, Edits, change_units, numbered
+from ..._changes.edits import Edits, change_units
+from ..._state.units import UNITS_MAX, numbered
 from ...call import Call
 from ...verbs.deploy import ScaleArguments
 

@@ -27,16 +27,14 @@ from ..._changes.edits import (
     Edits,
     change_units,
     check_files,
-    finished_run,
-    is_timer,
     new_meanings,
     parts,
     refuse_cycles,
     refuse_other_names,
-    unit_names,
     want,
     want_with_others,
 )
+from ..._state.units import finished_run, is_timer, unit_names
 from ...arguments import UnitArguments, UnitsArguments
 from ...call import Call
 from ...fleet_mirror import CHECK_S, FleetMirror

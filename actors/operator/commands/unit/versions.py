@@ -1,4 +1,4 @@
-"""Reads and changes the versions and rollouts of units, for commands."""
+"""Changes the versions and rollouts of units, for commands."""
 
 from __future__ import annotations
 
@@ -6,27 +6,16 @@ from collections.abc import Callable
 from itertools import count
 from typing import TypeVar
 
-from brain.store import Item, Store, prefix_end
-from fleet.records import ROLLOUTS, VERSIONS
 from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ....stored_versions import PlannedChange, StoredVersions
-from ..._changes.edits import EDIT_TRIES, mirrored_units
+from ..._changes.edits import EDIT_TRIES
 from ..._state.route_claims import CLAIM_TRIES, reserve
+from ..._state.units import read_stored
 from ...call import Call
 
 T = TypeVar("T")
-
-
-def _read(store: Store) -> list[dict[bytes, Item]]:
-    return [dict(store.range(prefix, prefix_end(prefix))) for prefix in (ROLLOUTS, VERSIONS)]
-
-
-async def read_stored(call: Call) -> StoredVersions:
-    """Read versions and rollouts together, and the units from the mirror."""
-    rollouts, versions = await call.read(_read)
-    return StoredVersions(await mirrored_units(call), rollouts, versions)
 
 
 async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:

@@ -35,16 +35,16 @@ from ....leader import storage_ledger
 from ....pace import Pace
 from ..._changes.admission import admit
 from ..._state.app_records import catch_up, contents, find_app, unchanged
+from ..._state.app_services import specs_of
+from ..._state.host_paths import check_inner_paths, survey_machines
 from ..._state.path_volumes import converted_paths, existing_volumes, refuse_converted_part, refuse_other_units
+from ..._state.volumes import all_copies, running_on
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.volume import OperationArguments, OperationRow, ReplicateArguments
-from ..backup.app_exports import specs_of
 from ..deployment import app_contents, app_releases
-from ..deployment.app_data import check_inner_paths, survey_machines
 from ..deployment.app_releases import DataRestores
 from . import volume_operations
-from .volumes import all_copies, running_on
 
 
 async def resolve(call: Call, name: str) -> str:

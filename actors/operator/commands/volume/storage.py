@@ -46,8 +46,8 @@ from ....replica.messages import TIMED_OUT, ReplicaError
 from ....secret_keys import Encrypt
 from ....storage.access import cluster_of, status_of
 from ....storage.server_requests import Members
-from ..._changes.storage_guards import own_storage
 from ..._state.supplied_secrets import read_supplied
+from ..._state.volumes import own_storage
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.storage import (

@@ -25,6 +25,7 @@ from fleet.records import VOLUMES, VolumeCopy, key_of
 from kernel.errors import BadRequest, Failed
 
 from ..._changes.admission import admit
+from ..._state.volumes import all_copies, find_copy, is_replicated, units_using, with_volumes
 from ...call import Call
 from ...verbs import volume as volume_verbs
 from ...verbs.volume import (
@@ -38,7 +39,7 @@ from ...verbs.volume import (
     VolumeArguments,
     WriteArguments,
 )
-from .volumes import STEP_S, all_copies, commit_change, find_copy, is_replicated, units_using, with_volumes
+from .volumes import STEP_S, commit_change
 
 
 class MoveBegun(Struct):

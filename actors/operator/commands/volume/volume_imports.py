@@ -30,11 +30,11 @@ from ....volume_worker import Workers
 from ..._changes.admission import admit
 from ..._changes.edits import check_files
 from ..._state import path_volumes
+from ..._state.shipped_files import refuse_older_machines
 from ...arguments import FilesArguments
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.volume import ImportArguments, ImportPieceArguments, OperationRow
-from ..deployment.shipped import refuse_older_machines
 from .volume_operations import ATTEMPTS_MAX, begin_operation, draft_operation, require_mounter
 
 

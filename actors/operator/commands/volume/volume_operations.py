@@ -45,12 +45,13 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ....leader import inventory, storage_ledger
 from ..._changes.admission import admit
+from ..._state.volumes import all_copies, find_copy, running_on
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import FleetView, view_of
 from ...verbs.volume import OperationArguments, OperationRow, StartMoveArguments, VolumeArguments
 from ..unit.explanations import in_short
-from .volumes import all_copies, commit_change, find_copy, running_on
+from .volumes import commit_change
 
 #: Attempts to store a change while others change the same keys.
 ATTEMPTS_MAX = 5

@@ -30,10 +30,11 @@ from kernel.replicated import successor
 from ....leader import inventory, storage_ledger
 from ....repositories import open_repository
 from ..._changes.admission import cancellation_warnings
+from ..._state.repositories import read_snapshots, repository_of
+from ..._state.volumes import all_copies, find_copy
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.volume import OperationRow, RestoreArguments, RestoreSource
-from ..backup.volume_backups import read_snapshots, repository_of
 from .volume_operations import (
     begin_operation,
     draft_operation,
@@ -42,7 +43,6 @@ from .volume_operations import (
     require_mounter,
     second_copies,
 )
-from .volumes import all_copies, find_copy
 
 
 async def plan(call: Call, args: RestoreArguments) -> RestoreSource:

@@ -28,6 +28,7 @@ from ....volume_worker import Workers
 from ..._changes.admission import admit
 from ..._state.app_records import held_snapshots
 from ..._state.path_volumes import existing_volumes
+from ..._state.volumes import all_copies, find_copy
 from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.volume import (
@@ -43,7 +44,7 @@ from ...verbs.volume import (
 from . import path_conversions
 from .volume_operations import begin_operation, draft_operation, draft_replicated, require_mounter
 from .volume_restores import choose_snapshot, kept_of, snapshots_of
-from .volumes import all_copies, commit_change, find_copy
+from .volumes import commit_change
 
 #: Seconds for which a resize waits for its outcome.  A later failure is reported as a trouble.
 _GROW_S = 8.0

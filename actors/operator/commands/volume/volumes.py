@@ -1,10 +1,10 @@
-"""Commands that list volumes, show their paths and forget them, and the lookups that other commands share."""
+"""Commands that list volumes, show their paths and forget them."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -31,71 +31,23 @@ from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
-from kernel.ports import Volumes
 
 from ....leader import inventory
 from ....pace import Pace
 from ..._changes.admission import admit
+from ..._state.volumes import all_copies, find_copy, is_replicated, running_on, units_using, with_volumes
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import volume as volume_verbs
 from ...verbs.volume import CopyProgress, Forgotten, VolumeArguments, VolumeRow
 
-T = TypeVar("T")
 #: Seconds for one step of a copy on one machine.
 STEP_S = 120.0
 
 
 #: Reading so many keys costs as much as making one row.
 _KEYS_PER_ROW = 10
-
-
-def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
-    """Return the records of all volumes, by the volume's name and the machine's id."""
-    copies = {}
-    for key, item in fleet.items(VOLUMES).items():
-        machine, volume = names_in(VOLUMES, key)
-        if machine != STORAGE_ID:
-            copies[volume, machine] = VolumeCopy.load(item.value)
-    return copies
-
-
-def is_replicated(fleet: FleetMirror, volume: str) -> bool:
-    """Return whether a volume's data is in the replicated storage."""
-    record = fleet.find(ReplicatedVolume, REPLICATED, volume)
-    return record is not None and record.is_active
-
-
-def find_copy(fleet: FleetMirror, volume: str, wanted: str) -> tuple[str, VolumeCopy]:
-    """Return the id of the machine that has a volume, and the volume's record there.
-
-    If several machines have it, ``wanted`` must be the id or the name of one of them.
-    """
-    copies = {machine: copy for (name, machine), copy in all_copies(fleet).items() if name == volume}
-    if not copies:
-        raise Missing(f"no machine has a volume {volume}; 'argosy volume list' shows them all")
-    if wanted:
-        copies = {machine: copy for machine, copy in copies.items() if wanted in (machine, copy.machine)}
-    if len(copies) != 1:
-        homes = ", ".join(sorted(copy.machine for copy in copies.values())) or f"not {wanted}"
-        raise BadRequest(f"volume {volume} is on {homes}: name one machine that has it")
-    [(machine, copy)] = copies.items()
-    return machine, copy
-
-
-def units_using(fleet: FleetMirror, machine: str, copy: VolumeCopy) -> list[str]:
-    """Return the units that use a volume on a machine."""
-    return [unit for unit in copy.units if machine in fleet.placements_of(unit) or machine in fleet.states_of(unit)]
-
-
-def running_on(fleet: FleetMirror, volume: str) -> list[VolumeOperation]:
-    """Return the unfinished operations on a volume."""
-    return [
-        operation
-        for operation in inventory.volume_operations(fleet.items)
-        if volume in operation.volumes and not operation.phase.is_over
-    ]
 
 
 def refuse_busy(operations: list[VolumeOperation]) -> None:
@@ -352,15 +304,6 @@ async def show_path(call: Call, args: VolumeArguments) -> Any:
         return ""
     machine, _ = find_copy(call.fleet, args.volume, args.machine)
     return await call.on(machine, volume_verbs.PATH_HERE(args.volume), STEP_S)
-
-
-async def with_volumes(call: Call, work: Callable[[Volumes], T]) -> T:
-    """Run blocking work on this machine's volumes, outside the actor's thread."""
-    volumes = call.host.ports.volumes
-    if volumes is None:
-        raise Failed("this host runs only the store: it has no volumes")
-    done: T = await call.actor.outcome(lambda done: volumes.call(lambda: work(volumes), done))
-    return done
 
 
 async def path_here(call: Call, args: VolumeArguments) -> str:
