@@ -18,7 +18,7 @@ from actors.blobs.admission import SENDS_MAX
 from actors.network.service_names import FOLLOWED_MAX
 from actors.operator._changes.edits import DEPENDENCIES_MAX
 from actors.operator.commands.deployment.secret_versions import VERSIONS_BYTES_MAX
-from actors.operator.commands.monitoring.log_sources import LOG_SOURCES_MAX
+from actors.operator.commands.unit._log_sources import LOG_SOURCES_MAX
 from actors.operator.commands.unit.listings import LISTED_MAX
 from actors.operator.troubles import limits as counted_limits
 from actors.operator.troubles import watches

@@ -21,6 +21,7 @@ from .commands.app import (
     apps,
 )
 from .commands.backup import (
+    _app_rollbacks,
     _used_addresses,
     app_backups,
     app_exports,
@@ -36,14 +37,13 @@ from .commands.clones import _preview_settings, _previews
 from .commands.clones import api as clones
 from .commands.clones import names as clone_names
 from .commands.clones import removal as clone_removal
-from .commands.clones import targets as clone_targets
 from .commands.deployment import (
+    _targets,
     app_data,
     app_data_checks,
     app_exposure,
     app_readings,
     app_releases,
-    app_rollbacks,
     old_containers,
     secret_versions,
     shipped,
@@ -74,7 +74,6 @@ from .commands.monitoring import (
     figures,
     gauges,
     heartbeat,
-    logs,
     metrics_listener,
     notify,
     operations,
@@ -105,7 +104,7 @@ from .commands.traffic import (
     services,
     site_outages,
 )
-from .commands.unit import explanations, listings, plans, restarts, rollouts, scaling, sessions, units
+from .commands.unit import _logs, explanations, listings, plans, restarts, rollouts, scaling, sessions, units
 from .commands.volume import (
     storage,
     storage_spread,
@@ -206,9 +205,9 @@ _ROWS = (
     _define(unit.RECORDS, READ, listings.list_records),
     _define(unit.STATUS, READ, listings.show_status),
     _define(unit.PROCESSES_HERE, ADMINISTER, listings.list_processes, is_logged=False),
-    _define(unit.LOGS, READ, logs.show_logs),
-    _define(unit.LOG_HERE, ADMINISTER, logs.read_log, is_logged=False),
-    _define(unit.FIND_LOGS_HERE, ADMINISTER, logs.find_logs, is_logged=False),
+    _define(unit.LOGS, READ, _logs.show_logs),
+    _define(unit.LOG_HERE, ADMINISTER, _logs.read_log, is_logged=False),
+    _define(unit.FIND_LOGS_HERE, ADMINISTER, _logs.find_logs, is_logged=False),
     _define(unit.ENTER, ENTER, sessions.enter),
     _define(unit.EXCHANGE, ENTER, sessions.exchange, is_logged=False),
     _define(unit.ENTER_HERE, ADMINISTER, sessions.enter_here),
@@ -227,8 +226,8 @@ _ROWS = (
     _define(app_verbs.PLAN, READ, app_releases.plan),
     _define(app_verbs.DEPLOY, OPERATE, app_releases.deploy),
     _define(app_verbs.ROLLBACK, OPERATE, app_releases.roll_back),
-    _define(app_verbs.PLAN_DATA_ROLLBACK, ADMINISTER, app_rollbacks.plan, is_logged=False),
-    _define(app_verbs.DATA_ROLLBACK, ADMINISTER, app_rollbacks.begin),
+    _define(app_verbs.PLAN_DATA_ROLLBACK, ADMINISTER, _app_rollbacks.plan, is_logged=False),
+    _define(app_verbs.DATA_ROLLBACK, ADMINISTER, _app_rollbacks.begin),
     _define(app_verbs.RESTART, OPERATE, apps.restart),
     _define(app_verbs.REMOVE, OPERATE, clones.remove),
     _define(app_verbs.LIST, LOOK, apps.list_apps),
@@ -258,7 +257,7 @@ _ROWS = (
     _define(app_clone.CREATE, OPERATE, clones.create),
     _define(app_clone.SHOW, READ, clones.show),
     _define(app_clone.FREE_NAME, READ, clone_names.free_name),
-    _define(app_verbs.CHECK_TARGET, READ, clone_targets.check),
+    _define(app_verbs.CHECK_TARGET, READ, _targets.check),
     _define(app_clone.DEPLOY, OPERATE, clones.deploy),
     _define(app_clone.PUT_SECRET, ADMINISTER, clones.put_secret, is_logged=False),
     _define(app_clone.FILL, ADMINISTER, clones.fill, is_logged=False),

@@ -11,8 +11,8 @@ from contextlib import suppress
 import pytest
 
 from actors.operator import route_rights
-from actors.operator.commands.clones import targets
-from actors.operator.commands.monitoring import logs
+from actors.operator.commands.deployment import _targets
+from actors.operator.commands.unit import _logs
 from fleet.apps import confinement
 from fleet.apps.records import APPS
 from fleet.records import ROLLOUTS, UNITS, RolloutRecord, UnitRecord, name_in
@@ -216,14 +216,14 @@ def _logs_have_no_horizon(patch):
     async def everything(call):
         return lambda unit: 0.0
 
-    patch.setattr(logs, "log_horizon", everything)
+    patch.setattr(_logs, "log_horizon", everything)
 
 
 def _every_clone_takes_deployments(patch):
     async def never(call, clone):
         return False
 
-    patch.setattr(targets, "_is_by_operator", never)
+    patch.setattr(_targets, "_is_by_operator", never)
 
 
 @pytest.mark.parametrize(

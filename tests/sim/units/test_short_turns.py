@@ -10,8 +10,8 @@ import pytest
 from actors.operator import fleet_view, pace
 from actors.operator._changes import edits
 from actors.operator.command import Command
-from actors.operator.commands.monitoring import log_sources, pages
-from actors.operator.commands.unit import listings, units
+from actors.operator.commands.monitoring import pages
+from actors.operator.commands.unit import _log_sources, listings, units
 from actors.operator.troubles import index
 from actors.replica import parts
 from actors.replica.proposals import COMMAND_BYTES_MAX
@@ -74,7 +74,7 @@ def stage() -> Iterator[Stage]:
         made.put(u_=ON_PHANTOMS, web="[X-Fleet]\nMachineID=m1\n", mars="[X-Fleet]\nMachineMetadata=planet=mars\n")
         made.do("unit.start", ALL, "web")
         made.do("unit.start", "mars", no_block=True)
-        for module in (pace, log_sources):
+        for module in (pace, _log_sources):
             patch.setattr(module, "TURN_RECORDS", 10)
         for module, name in ((pace, "TURN_ROWS"), (pages, "TURN_ROWS"), (index, "TURN_KEYS"), (parts, "PART_KEYS")):
             patch.setattr(module, name, 5)

@@ -10,7 +10,7 @@ from ..._state.clones import log_horizon
 from ...call import Call
 from ...verbs.logs import LogRow, LogStream
 from ...verbs.unit import LogsArguments
-from ..monitoring.logs import show_logs
+from ..unit._logs import show_logs
 
 
 async def read_failure_log(call: Call, name: str, release: Release, lines: int) -> list[LogStream]:

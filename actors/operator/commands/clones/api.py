@@ -44,8 +44,8 @@ from ...verbs.app_clone import (
 from ..app import apps
 from ..backup import app_backups, app_tasks
 from ..backup.app_exports import live_inventory
-from ..deployment import app_releases
-from . import names, planning, sealing, supplies, targets
+from ..deployment import _sealing, app_releases
+from . import names, planning, supplies, targets
 from .added_volumes import AddedVolumes, find_added
 from .copying import Copy
 from .records import as_host, begin_removal, confirm, update
@@ -188,10 +188,10 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     await catch_up(call, args.name)
     clone = find_clone(call.fleet, args.name)
     args = replace(args, is_named=True, is_clone=True)
-    sealing.target_of(call, args)
+    _sealing.target_of(call, args)
     if (source := clone.record.source) not in call.applications and call.keeps_rights:
         raise Forbidden(f"{source} is not your application")
-    renamed, _ = await sealing.sealed(call, args, source, source)
+    renamed, _ = await _sealing.sealed(call, args, source, source)
     texts = {unit_names.parse(file.name).full: marked(file.merged()[0]) for file in args.files}
     specs = [spec for unit, text in texts.items() for spec in isolation.runnable(unit, text)]
     if _needs_administrator(call, source, specs):

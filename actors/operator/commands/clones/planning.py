@@ -40,9 +40,9 @@ from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import Clone
-from ..deployment import app_contents
+from ..deployment import _sealing, app_contents
 from ..volume.volume_operations import require_mounter
-from . import names, sealing
+from . import names
 
 
 @dataclass(slots=True)
@@ -70,12 +70,12 @@ async def of_release(call: Call, clone: Clone, inventory: Inventory, added: Mapp
     parts = inventory.contents.parts
     files = [UnitFile(name, part.content, name) for name, part in parts.items()]
     replicas = {name: part.replicas for name, part in parts.items() if part.replicas is not None}
-    args, notes = await sealing.sealed(call, DeployArguments(files, clone.name, replicas), source, source)
+    args, notes = await _sealing.sealed(call, DeployArguments(files, clone.name, replicas), source, source)
     if clone.record.preview is not None:  # The branch's release, which has routes, says what it lacks.
         notes = []
     if inventory.omitted:
         raise Failed(f"the clone would lack data: {'; '.join(inventory.omitted[:5])}")
-    plan = Plan(inventory, sealing.without_timers(*await app_contents.read_files(call, args, is_plan=True)), notes)
+    plan = Plan(inventory, _sealing.without_timers(*await app_contents.read_files(call, args, is_plan=True)), notes)
     saved = {volume for group in inventory.volumes.values() for volume in group}
     for spec in await specs_of(call, plan.contents):
         unit = spec.name.full

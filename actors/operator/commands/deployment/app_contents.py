@@ -32,14 +32,13 @@ from ..._state.units import is_timer
 from ...arguments import FilesArguments, UnitFile
 from ...call import Call
 from ...verbs.app import DeployArguments
-from ..clones import sealing, targets
-from . import app_exposure
+from . import _sealing, _targets, app_exposure
 
 
 async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
     """Check the files of a release; those for a clone are sealed first."""
-    await targets.check(call, args)
-    clone = sealing.target_of(call, args)
+    await _targets.check(call, args)
+    clone = _sealing.target_of(call, args)
     if clone is None:
         files, given = await read_files(call, args, is_plan)
         await _refuse_outdated(call, args)
@@ -49,11 +48,11 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
             files = await files_of(call, new)
         return files._replace(warnings=warnings), new
     _refuse_many_files(len(args.files), args.size)
-    args, notes = await sealing.sealed(call, args, clone.source, args.name, clone.preview)
+    args, notes = await _sealing.sealed(call, args, clone.source, args.name, clone.preview)
     files, new = await read_files(call, args, is_plan)
     files.warnings.append(f"{args.name} is a sealed clone: it has its own volumes and networks, also for external ones")
     files.warnings.extend(notes)
-    return files, sealing.without_timers(files, new)
+    return files, _sealing.without_timers(files, new)
 
 
 async def _refuse_outdated(call: Call, args: DeployArguments) -> None:
@@ -156,7 +155,7 @@ def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -
     Older clients and other programs know nothing of choices. A rehearsed release was checked when it was sent.
     """
     record = call.fleet.find(AppRecord, APPS, args.name)
-    if record is None or args.rehearsal or sealing.target_of(call, args) is not None:
+    if record is None or args.rehearsal or _sealing.target_of(call, args) is not None:
         return
     live = contents(call.fleet, args.name, record.current)
     for choice in choices.forgotten(live.texts(), new.texts(), args.dropped_choices):

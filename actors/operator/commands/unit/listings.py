@@ -30,7 +30,7 @@ from ...verbs import unit as unit_verbs
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ExplainArguments, RecordsArguments
 from ...verbs.unit_status import StatusRow, UnitDetails, UnitEvent, UnitStateRow, UnitStatus
-from ..monitoring.logs import LogReply
+from ._logs import LogReply
 from .explanations import why
 
 #: The most requests to machines for one ``unit status``.

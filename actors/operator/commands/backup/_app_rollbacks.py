@@ -55,11 +55,11 @@ from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from ...verbs.volume import RestoreArguments
+from ..deployment import app_releases
+from ..deployment.app_contents import read_earlier
+from ..deployment.app_releases import DataRestores
 from ..volume.volume_operations import plan_operation
 from ..volume.volume_restores import draft_restore, snapshots_of
-from . import app_releases
-from .app_contents import read_earlier
-from .app_releases import DataRestores
 
 #: The most volumes of one rollback; their restores begin in one transaction.
 VOLUMES_MAX = 50

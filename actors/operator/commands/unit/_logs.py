@@ -23,7 +23,7 @@ from ...fleet_mirror import FleetMirror
 from ...verbs import unit as unit_verbs
 from ...verbs.logs import LogRow, Logs, LogStream
 from ...verbs.unit import LogArguments, LogsArguments
-from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, check_application, find_sources
+from ._log_sources import ALL_SOURCES_MAX, Sources, ask_machines, check_application, find_sources
 
 #: The most bytes of lines in one answer, which must fit into a frame of the transport.
 ANSWER_BYTES_MAX = 12 * 1024 * 1024
