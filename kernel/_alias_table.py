@@ -322,6 +322,7 @@ NAMES = {
     "actors.operator.commands.actors:ListArguments": "actors.operator.verbs.actor:ListActorsArguments",
     "actors.operator.commands.actors:MessageArguments": "actors.operator.verbs.actor:MessageArguments",
     "actors.operator.commands.actors:PathArguments": "actors.operator.verbs.actor:PathArguments",
+    "actors.operator.commands.app.app_maintenance:about_routes": "actors.operator._state.app_services:about_routes",
     "actors.operator.commands.app.app_rehearsals:service_of": "actors.operator._state.app_services:service_of",
     "actors.operator.commands.app.app_services:parts_of": "actors.operator._state.app_services:parts_of",
     "actors.operator.commands.app_releases:read_restored": (

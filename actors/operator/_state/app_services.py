@@ -6,6 +6,8 @@ from collections.abc import Collection
 
 from fleet.apps.records import Contents
 from fleet.compose.context import slug
+from fleet.ingress.claims import claims_of
+from fleet.ingress.routes import is_stream
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import Missing
@@ -15,6 +17,9 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from .app_records import contents, find_app, unit_states, with_extras
 from .units import is_timer
+
+#: The most routes that a warning names.
+_STREAMS_SHOWN = 5
 
 
 def parts_of(application: str, parts: Collection[str], service: str) -> list[str]:
@@ -63,3 +68,15 @@ async def stored_specs(call: Call, name: str) -> list[UnitSpec]:
             specs.append(spec)
             await pace.spend(stored.size(unit))
     return specs
+
+
+def about_routes(name: str, texts: dict[str, str]) -> list[str]:
+    """Warn of the visitors that a window does not keep out, given the files of a release."""
+    routes = {claim.route for unit, text in texts.items() for claim in claims_of(unit, text)}
+    streams = sorted(filter(is_stream, routes))
+    warnings = []
+    if len(streams) == len(routes):
+        warnings.append(f"{name} has no HTTP route, so nobody gets the maintenance page")
+    if streams:
+        warnings.append(f"a maintenance window does not close {', '.join(streams[:_STREAMS_SHOWN])}")
+    return warnings

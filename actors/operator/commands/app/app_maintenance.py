@@ -14,12 +14,14 @@ from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.ingress.routes import is_stream
 from fleet.records import key_of
 from fleet.version import HAS_MAINTENANCE
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import INGRESS, CheckMaintenance
 from ....leader.maintenance_pages import lagging_ingresses
 from ..._changes.edits import EDIT_TRIES
 from ..._state.app_records import catch_up, contents, find_app, remembered_of, unchanged
+from ..._state.app_services import about_routes
 from ...call import Call
 from ...verbs.app import MaintenanceArguments, MaintenanceState
 from ...verbs.ingress import CheckMaintenanceArguments
@@ -105,18 +107,6 @@ def _warnings(call: Call, name: str, before: AppRecord, args: MaintenanceArgumen
     return []
 
 
-def about_routes(name: str, texts: dict[str, str]) -> list[str]:
-    """Warn of the visitors that a window does not keep out, given the files of a release."""
-    routes = {claim.route for unit, text in texts.items() for claim in claims_of(unit, text)}
-    streams = sorted(filter(is_stream, routes))
-    warnings = []
-    if len(streams) == len(routes):
-        warnings.append(f"{name} has no HTTP route, so nobody gets the maintenance page")
-    if streams:
-        warnings.append(f"a maintenance window does not close {', '.join(streams[:_NAMED_MAX])}")
-    return warnings
-
-
 def open_entrances(release: Contents) -> list[str]:
     """Name the routes and published ports of a release that a window does not close."""
     claims = (claim for unit, part in release.parts.items() if part.units for claim in claims_of(unit, part.content))
@@ -136,3 +126,6 @@ async def window_for_restore(
         return []
     key = key_of(APPS if record is not None else REMEMBERED, name)
     return [(unchanged(call.fleet, APPS, name), commands.put(key, replace(holder, window=window).dump()))]
+
+
+keep_old_names(globals())

@@ -20,12 +20,12 @@ from ....pace import Pace
 from ... import _accepted_advice
 from ..._changes.edits import CheckedFiles
 from ..._state.app_records import contents
+from ..._state.app_services import about_routes
 from ..._state.units import is_timer
 from ...call import Call
 from ...troubles import _other_networks, shared_names, tunnels
 from ...verbs.app import AppPlan, ServiceChange
 from ...verbs.rows import PlanRow
-from ..app.app_maintenance import about_routes
 from ..unit.plans import DIFF_LINES_MAX, predict
 from .app_drafts import Draft
 
