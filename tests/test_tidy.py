@@ -44,6 +44,24 @@ FLOORS = """
     rehearsals
     _store_actors host_actors stand_in
 """.split()
+#: The same for ``actors/operator/``.  The floors, which docs/internals/architecture.md explains, are set apart.
+OPERATOR_FLOORS = """
+    protocol first_versions access refusals audit fleet_mirror clone_guard call hold
+
+    fleet_view locations conditions deploying reboot_deadlines route_index secret_users service_counts named_identity
+    misplaced _accepted_advice _start_order _state completion unit_index
+
+    troubles rights _output_rights route_rights app_rights write_rights
+
+    _changes
+
+    commands.names commands.kv commands.security commands.system commands.image commands.blobs commands.traffic
+    commands.unit commands.deployment commands.volume commands.machine commands.app
+
+    commands.backup commands.clones commands.retirement commands.monitoring commands.settings
+
+    table control agent_control
+""".split()
 #: The folders of ``fleet/`` that import each other.  Do not add a pair: move the shared code into one of the two.
 MUTUAL_IN_FLEET = {
     ("apps", "compose"),
@@ -133,10 +151,24 @@ def imported_modules(path: Path, tree: ast.Module) -> Iterator[str]:
             yield from (alias.name for alias in node.names)
 
 
-def test_the_folders_of_actors_import_only_from_lower_floors() -> None:
-    files = {".".join(file[0].relative_to(ROOT).with_suffix("").parts): file for file in modules("actors")}
-    del files["actors.__init__"]
-    floor = {name: FLOORS.index("protocol" if PROTOCOL.fullmatch(name) else name.split(".")[1]) for name in files}
+def floor_of(module: str, package: str, floors: list[str]) -> int:
+    """The position of a module, or of the folder that it is in, among the floors of a package."""
+    name = "protocol" if PROTOCOL.fullmatch(module) else module.removeprefix(f"{package}.")
+    found = [number for number, floor in enumerate(floors) if f"{name}.".startswith(f"{floor}.")]
+    assert found, f"{module} is on no floor of {package}; add it above all that it imports"
+    return found[0]
+
+
+@pytest.mark.parametrize(
+    ("package", "floors"), [("actors", FLOORS), ("actors.operator", OPERATOR_FLOORS)], ids=["actors", "operator"]
+)
+def test_the_folders_of_actors_import_only_from_lower_floors(package: str, floors: list[str]) -> None:
+    """If an import runs upwards, move what it takes to a lower floor."""
+    everything = {".".join(file[0].relative_to(ROOT).with_suffix("").parts): file for file in modules("actors")}
+    del everything["actors.__init__"]
+    # A file that has only a docstring, like most ``__init__.py``, needs no floor.
+    files = {name: file for name, file in everything.items() if name.startswith(f"{package}.") and file[1].body[1:]}
+    floor = {name: floor_of(name, package, floors) for name in files}
     upward = [
         f"{name} imports {used}"
         for name, file in files.items()
