@@ -45,6 +45,13 @@ class _Rest:
     unchanged_s: list[float]
 
 
+class _ArgosyWithDefaults(Argosy):
+    """Names the application after the project's folder, which saves a run of Compose."""
+
+    def deploy(self) -> None:
+        self.site.ok("--timeout", f"{DEPLOY_S_MAX:g}", "app", "deploy", str(self.file.parent))
+
+
 def _mib(machine: Machine, pattern: str, field: str) -> float:
     sizes = (
         re.search(rf"^{field}: +(\d+)", (one / "smaps_rollup").read_text(), re.M) for one in processes(machine, pattern)
@@ -93,7 +100,7 @@ def _measure(lab: Lab, containers: int) -> tuple[_Rest, _Rest, _Rest]:
     with _server(lab) as site:
         file = site.folder / APP / "compose.yaml"
         file.parent.mkdir()
-        ours = _at_rest(lab, Argosy(site, file), containers, {"x-argosy": {"route": "shop.test,port=80"}})
+        ours = _at_rest(lab, _ArgosyWithDefaults(site, file), containers, {"x-argosy": {"route": "shop.test,port=80"}})
         reboot = partial(_boot_without_argosy, site)
         reboot()
         plain = _at_rest(lab, Compose(site, file, docker_compose.program()), containers, {})

@@ -81,9 +81,9 @@ class Journal:
         name = wal.segment_name(recovered.sequence)
         data = self._disk.read(name)
         self._size = len(data)
-        rest = data[recovered.end :]
-        if any(rest):  # what a crash left behind must not be taken for records later
-            self._disk.submit([("write", name, recovered.end, bytes(len(rest))), ("sync", name)], lambda error: None)
+        rest = len(data) - recovered.end
+        if data.count(0, recovered.end) < rest:  # what a crash left behind must not be taken for records later
+            self._disk.submit([("write", name, recovered.end, bytes(rest)), ("sync", name)], lambda error: None)
 
     def _after_snapshot(self, recovered: wal.Recovered, base: int, base_term: int) -> list[Entry]:
         first = recovered.first_index

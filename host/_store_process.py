@@ -31,7 +31,7 @@ from kernel.ports import DiskError
 from kernel.system import System
 from metrics.exporter import Exporter
 from metrics.sample import Sample
-from runners.machine import descriptors, garbage_collector, priority
+from runners.machine import allocator, descriptors, garbage_collector, priority
 from runners.machine.clock import RealRng
 from runners.machine.turn_meter import TurnMeter
 from transport import tls
@@ -250,6 +250,7 @@ def serve_process(config: HostConfig, make: Callable[[], StoreProcess]) -> int:
         await host.start()
         _write_pid(host.folder / "host.pid")
         garbage_collector.tune()
+        allocator.release_free_memory()
         logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, config.listeners)
         error = await host.ended
         await host.stop()

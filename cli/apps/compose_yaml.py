@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 import msgspec
 import yaml
 
+if TYPE_CHECKING or not yaml.__with_libyaml__:
+    from yaml import SafeLoader
+else:  # It is ten times as fast.
+    from yaml import CSafeLoader as SafeLoader
 
-class _Loader(yaml.SafeLoader):
+
+class _Loader(SafeLoader):
     yaml_implicit_resolvers: dict[str | None, object] = {}
 
 

@@ -66,25 +66,22 @@ _TIMER_KEYS = {
 _SIZE = r"\d\.|\d\s*[pePE]|[kmgtbKMGTB]\s*\d"
 #: A time span that begins with a point, or has the micro sign.
 _SPAN = r"(^|[\s:])\.\d|\N{MICRO SIGN}"
-#: What it refuses in a value, by a pattern of the keys.
+#: What it refuses in a value, by a pattern of the keys. Few commands need these, so they are compiled on first use.
 _FORMS = {
-    re.compile(keys): re.compile(form)
-    for keys, form in {
-        "Type": "dbus",
-        "(X-Condition)?MachineOf|Unit": r"\.pod\b",
-        "Memory(Max|Limit|High|SwapMax)?|ShmSize": f"{_SIZE}|[%‰‱]",
-        "Limit(FSIZE|DATA|STACK|CORE|RSS|AS|MEMLOCK|MSGQUEUE)": _SIZE,
-        "TasksMax": r"[%‰‱]|\d{10}",
-        "CPUQuota": "[‰‱]",
-        "CPUWeight": "idle",
-        "|".join(native.PERCENTAGES): "(?<!%)%$",
-        ".*Signal": "RTM(IN|AX)[+-]",
-        ".*ExitStatus": rf"\b({'|'.join(values.SYSTEMD_STATUSES)})\b",
-        "Standard(Output|Error)": r"^(tty|socket|fd|syslog\+)",
-        "(Runtime|State|Cache|Logs|Configuration)Directory": r"""//|/["']?(\s|$)|(^|[\s/"'])\.(/|$|\s)""",
-        "RuntimeDirectoryPreserve": "^(?!(no|yes|restart)$)",
-        ".*(Sec|Interval|Timeout|Period|(Lost|Remove)After|Delay)|Limit(CPU|RTTIME)|Update": _SPAN,
-    }.items()
+    "Type": "dbus",
+    "(X-Condition)?MachineOf|Unit": r"\.pod\b",
+    "Memory(Max|Limit|High|SwapMax)?|ShmSize": f"{_SIZE}|[%‰‱]",
+    "Limit(FSIZE|DATA|STACK|CORE|RSS|AS|MEMLOCK|MSGQUEUE)": _SIZE,
+    "TasksMax": r"[%‰‱]|\d{10}",
+    "CPUQuota": "[‰‱]",
+    "CPUWeight": "idle",
+    "|".join(native.PERCENTAGES): "(?<!%)%$",
+    ".*Signal": "RTM(IN|AX)[+-]",
+    ".*ExitStatus": rf"\b({'|'.join(values.SYSTEMD_STATUSES)})\b",
+    "Standard(Output|Error)": r"^(tty|socket|fd|syslog\+)",
+    "(Runtime|State|Cache|Logs|Configuration)Directory": r"""//|/["']?(\s|$)|(^|[\s/"'])\.(/|$|\s)""",
+    "RuntimeDirectoryPreserve": "^(?!(no|yes|restart)$)",
+    ".*(Sec|Interval|Timeout|Period|(Lost|Remove)After|Delay)|Limit(CPU|RTTIME)|Update": _SPAN,
 }
 #: Specifiers that it does not know.
 _SPECIFIER = re.compile(r"(?<!%)(?:%%)*%[ABDJMWdoqw]")
@@ -115,7 +112,7 @@ def _is_new(setting: Setting, is_timer: bool) -> bool:
         is_unknown = key in _SERVICE_KEYS.get(section, ())
     if key in _IGNORED.get(section, ()):
         return is_unknown
-    has_new_form = any(keys.fullmatch(key) and form.search(value) for keys, form in _FORMS.items())
+    has_new_form = any(re.fullmatch(keys, key) and re.search(form, value) for keys, form in _FORMS.items())
     return is_unknown or has_new_form or bool(_SPECIFIER.search(value))
 
 

@@ -1,7 +1,8 @@
-"""Keeps the C library's allocator from slowing down streams."""
+"""Keeps the C library's allocator from slowing down streams, and from holding memory that is free."""
 
 from __future__ import annotations
 
+import ctypes
 from functools import cache
 
 #: The largest buffer that is reused; twice as many bytes may stay with a heap when they are free.
@@ -15,3 +16,10 @@ def reuse_large_buffers() -> None:
     Freeing a large block raises its dynamic thresholds (mallopt(3)), and is harmless with any other allocator.
     """
     bytes(_BUFFER_BYTES)
+
+
+def release_free_memory() -> None:
+    """Give free pages back to the kernel. After a voter has read its log, glibc would keep 32 MiB of them for good."""
+    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)  # Other C libraries lack it.
+    if trim is not None:
+        trim(0)

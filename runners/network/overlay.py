@@ -129,7 +129,7 @@ class HostOverlay(Overlay):
 
     def apply(self, plan: Plan) -> Applied:
         self._claim_namespace()
-        installation = installation_of("ip", *_OCCASIONAL), firewall.transactions.failures
+        installation = installation_of("ip", "wg", *_OCCASIONAL), firewall.transactions.failures
         is_test = installation != self._tested
         links, (routes, other_routes) = self._kernel.current(is_forced=is_test)
         overlap = collision(plan.config, other_routes)
@@ -155,7 +155,7 @@ class HostOverlay(Overlay):
         with _noted(problems):
             self._save(plan)
         with _noted(problems):
-            driver, changed["tunnel"] = self._set_tunnel(plan, links, mtu)
+            driver, changed["tunnel"] = self._set_tunnel(plan, links, mtu, may_differ)
             has_tunnel = True
         with _noted(problems):
             if changed["bridge"] or changed.get("tunnel", True):  # routes disappear with their interface or source
@@ -223,14 +223,20 @@ class HostOverlay(Overlay):
     def _tunnel(self, mode: Mode) -> str:
         return {Mode.WIREGUARD: self._wireguard.name, Mode.VXLAN: VXLAN_INTERFACE, Mode.ROUTES: ""}[mode]
 
-    def _set_tunnel(self, plan: Plan, links: dict[str, Link], mtu: int) -> tuple[str, bool]:
-        """The driver, and whether anything had to change."""
+    def _set_tunnel(self, plan: Plan, links: dict[str, Link], mtu: int, may_differ: bool) -> tuple[str, bool]:
+        """Return the driver, and whether anything had to change.
+
+        Nothing passes through a tunnel without peers, so its settings are read only if the rules ``may_differ``, too.
+        """
         name = self._tunnel(plan.config.mode)
         present = links.get(name)
         has_deleted = run_batch(f"link delete {other}" for other in links if is_tunnel(other) and other != name)
         if plan.config.mode is Mode.WIREGUARD:
             kind = present.kind if present is not None else self._wireguard.create()
-            has_changed = self._wireguard.configure(plan, present, mtu, kept_open(self._public_address, plan.peers))
+            is_up = present is not None and present.is_up and present.mtu == mtu
+            has_changed = False
+            if plan.peers or may_differ or not is_up:
+                has_changed = self._wireguard.configure(plan, present, mtu, kept_open(self._public_address, plan.peers))
             return "wireguard-go" if kind == "tun" else "kernel", has_changed or has_deleted
         return "kernel", (bool(name) and configure_vxlan(plan, present, self._address, mtu)) or has_deleted
 
