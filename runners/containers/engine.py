@@ -116,6 +116,11 @@ class ContainerState:
     check: _HealthCheck = _HealthCheck()
 
     @property
+    def is_from_engine(self) -> bool:
+        """Whether the engine has reported this. The machine's own record has no name, health or volumes."""
+        return bool(self.name)
+
+    @property
     def address(self) -> str:
         """Its address on the private network; empty if it has none."""
         return self.labels.get(ADDRESS, "")

@@ -504,7 +504,7 @@ class ContainerHandle(Handle):
             seal=seen.labels.get(SEAL),
         )
         self._record.save(self._folder)
-        if seen.name:  # without a name, it was taken from the record and not from the engine
+        if seen.is_from_engine:
             self._volumes.note_declared(seen.volumes)
             if not self._stale:
                 certainty.note(self._folder, self._record)

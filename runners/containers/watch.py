@@ -17,7 +17,7 @@ from .engine_log import Tail
 from .record import REMOVED, RunningContainer
 
 #: The seconds between two polls of a container whose output is followed. The end of the output reveals an exit sooner.
-#: Such a poll asks the kernel, and the engine only if the process has ended or a health check is due.
+#: Such a poll asks the kernel, and the engine only if that may have news or has not answered the last request.
 POLL_S = 10.0
 #: The maximum seconds between two polls of a container whose health may change, or whose output cannot be followed.
 HEALTH_POLL_S = 1.0
@@ -117,7 +117,8 @@ class ContainerWatch:
         The result is ``REMOVED`` if the engine no longer knows the container. Raise ``EngineUnavailable`` if its
         process is gone and the engine has not answered for too long.
         """
-        with self._calls.events.listening(self._container.id, self.wake) if seen.health else nullcontext():
+        may_have_check = bool(seen.health) or not seen.is_from_engine
+        with self._calls.events.listening(self._container.id, self.wake) if may_have_check else nullcontext():
             if seen.checked_at:
                 self.wake()  # An adopted container may have changed since it was inspected.
             return await self._follow(seen)
@@ -132,7 +133,8 @@ class ContainerWatch:
             now = time.time()
             pause_s = poll_pause(seen, now) if self._tail.readable else health_pause(seen.check_due, now)
             was_woken = await self._wait(following, pause_s)
-            if not was_woken and following is not None and not following.done() and self._is_unchanged(seen):
+            is_current = seen.is_from_engine and not silent_since and not was_woken
+            if is_current and following is not None and not following.done() and self._is_unchanged(seen):
                 continue
             if following is not None and following.done():
                 following.exception()  # Retrieving the error keeps asyncio from logging it.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from unittest.mock import Mock
 
 import pytest
@@ -46,3 +47,27 @@ def test_a_pause_is_reported_without_a_poll(host: Host, engine: EngineHere, monk
         await_health("unhealthy")
         client.unpause(container)
         await_health("healthy")
+
+
+def test_health_is_followed_after_an_adoption_without_the_engine(make_host, engine: EngineHere, monkeypatch) -> None:
+    monkeypatch.setattr(watch, "poll_pause", lambda seen, _: 3600 if seen.checked_at else 0.1)
+    old = make_host()
+    unit = old.unit()
+    unit.start("Exec=sleep 1000", "HealthCmd=true", "HealthInterval=1s")
+
+    def await_health(status: str) -> None:
+        wait_until(status, lambda: [event.status for event in unit.seen(HealthChanged)[-1:]] == [status])
+
+    await_health("healthy")
+    old.end()
+    engine.signal(signal.SIGSTOP)
+    with monkeypatch.context() as patch:
+        patch.setattr("runners.containers.engine.QUERY_S_MAX", 1.0)
+        unit = make_host().unit()
+    engine.signal(signal.SIGCONT)
+    await_health("healthy")
+    with engine.client() as client:
+        (container,) = client.containers()
+        client.pause(container)
+        await_health("unhealthy")
+        client.unpause(container)

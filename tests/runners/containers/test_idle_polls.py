@@ -11,31 +11,32 @@ from unittest.mock import Mock
 import pytest
 
 from runners.containers import watch
-from runners.containers.engine import Engine, Missing
+from runners.containers.engine import Engine, EngineUnavailable, Missing
 from runners.containers.record import REMOVED, RunningContainer
 from runners.machine.processes import start_time
 
 POLLS = 20
 
 
-def inspections(monkeypatch, start, **state):
-    """Let a watch poll repeatedly, and return how many polls have passed when it first asks the engine."""
+def inspections(monkeypatch, start, unanswered=0, name="argosy-web", **state):
+    """Let a watch poll repeatedly, and return how many polls have passed when the engine first answers it."""
     container = RunningContainer("id", os.getpid(), start, "boot", "main", "run", "SIGTERM")
     pauses = []
+    errors = iter([EngineUnavailable("it is busy")] * unanswered + [Missing("it was removed", 404)])
 
     def poll_pause(seen, now):
         pauses.append(now)
-        if len(pauses) == POLLS:
+        if len(pauses) % POLLS == 0:
             watching.wake()
         return 0.0
 
     async def call(unit, work):
-        raise Missing("it was removed", 404)
+        raise next(errors)
 
-    calls = Mock(call=call, stream=lambda work: asyncio.get_running_loop().create_future())
+    calls = Mock(call=call, patience_s=20.0, stream=lambda work: asyncio.get_running_loop().create_future())
     watching = watch.ContainerWatch(calls, "web.service", container, Mock(readable=True), Mock())
     monkeypatch.setattr(watch, "poll_pause", poll_pause)
-    assert asyncio.run(watching._follow(replace(container.state({}), **state))) == REMOVED
+    assert asyncio.run(watching._follow(replace(container.state({}), name=name, **state))) == REMOVED
     return len(pauses)
 
 
@@ -54,6 +55,14 @@ def test_the_engine_is_asked_if_the_process_is_not_known_to_run(start, monkeypat
 def test_the_engine_is_asked_if_a_health_check_is_due_or_the_clock_was_set_back(age_s, monkeypatch):
     state = {"health": "healthy", "checked_at": time.time() - age_s, "check_interval_s": 30.0}
     assert inspections(monkeypatch, start_time(os.getpid()), **state) == 1
+
+
+def test_the_engine_is_asked_about_a_container_that_was_adopted_without_it(monkeypatch):
+    assert inspections(monkeypatch, start_time(os.getpid()), name="") == 1
+
+
+def test_the_engine_is_asked_again_if_it_has_not_answered_after_an_event(monkeypatch):
+    assert inspections(monkeypatch, start_time(os.getpid()), unanswered=2) == POLLS + 2
 
 
 def test_a_sweep_inspects_only_the_containers_that_no_unit_owns():
