@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -14,7 +15,7 @@ else:  # It is ten times as fast.
     from yaml import CSafeLoader as SafeLoader
 
 
-class _Loader(SafeLoader):
+class _Loader(yaml.SafeLoader):
     yaml_implicit_resolvers: dict[str | None, object] = {}
 
 
@@ -24,9 +25,20 @@ for _tag, _form in _FORMS.items():
     _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_tag}", re.compile(f"({_form})$", re.ASCII), None)
 
 
+class _FastLoader(SafeLoader):
+    yaml_implicit_resolvers = _Loader.yaml_implicit_resolvers
+
+
 def to_json(printed: bytes) -> bytes:
     """The same document as JSON; raises ``ValueError``."""
     try:
-        return msgspec.json.encode(yaml.load(printed, _Loader))  # noqa: S506 - a SafeLoader
+        return msgspec.json.encode(_load(printed))
     except (yaml.YAMLError, TypeError) as error:
         raise ValueError(str(error)) from None
+
+
+def _load(printed: bytes) -> object:
+    """Try libyaml first. It refuses some of what Compose prints, such as a block of text that begins with a tab."""
+    with suppress(yaml.YAMLError):
+        return yaml.load(printed, _FastLoader)  # noqa: S506 - a SafeLoader
+    return yaml.load(printed, _Loader)  # noqa: S506 - likewise
