@@ -42,8 +42,8 @@ LARGE_MAX = 256
 _SMALL_MAX = 1_024
 #: The entries that each application of a cluster adds to that cache, and to the cache of templates.
 _APPLICATION_FILES = 6
-#: What may make the instances of a template differ in more than their names.
-_DIFFERING = re.compile(rf"%|(?<!Network)Alias|@\.(volume|network)|\.pod|\[Pod]|{instances.SECTION}")
+#: What may make the instances of a template differ in more than their names. A share depends on the machine's size.
+_DIFFERING = re.compile(rf"[%‰‱]|(?<!Network)Alias|@\.(volume|network)|\.pod|\[Pod]|{instances.SECTION}")
 #: How the default name of a container begins. A file may give that of one instance to all of them.
 _DEFAULT_NAME = re.compile("systemd-", re.IGNORECASE)
 #: An instance and a machine that differ in every respect from those with which a template is read.

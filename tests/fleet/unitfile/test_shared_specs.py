@@ -27,6 +27,8 @@ DIFFERING = (
     "Volume=data@.volume:/data",
     "[Unit]\nAfter=db@.service",
     "[Service]\nMemoryMax=50%",
+    "[Service]\nMemoryMax=500‰",
+    "[Service]\nTasksMax=100‱",
 )
 
 
