@@ -20,11 +20,13 @@ class Target(StrEnum):
 MARKS = {"slow": Target.SLOW, "thorough": Target.THOROUGH}
 #: Directories whose tests start real processes.
 REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
-#: All that `make test` collects: the layers below the actors, a sample of the simulator, and on real components the store,
-#: a failover and a Compose application. Their tests may need only the packages of the make target `debian-quick`.
+#: All that `make test` collects: the layers below the actors, a sample of the simulator, the costs at the start and at
+#: rest, and on real components the store, a failover and a Compose application. Their tests may need only the packages
+#: of the make target `debian-quick`.
 QUICK_PLACES = (
     "tests/actors/",
     "tests/brain/",
+    "tests/cli/test_imports.py",
     "tests/conformance/test_etcdctl3.py",
     "tests/conformance/test_recorded_requests.py",
     "tests/fleet/",
@@ -34,6 +36,9 @@ QUICK_PLACES = (
     "tests/real/faults/test_actor_kill.py",
     "tests/real/faults/test_kill.py",
     "tests/real/faults/test_power.py",
+    "tests/real/network/test_modes.py",
+    "tests/runners/containers/test_idle_polls.py",
+    "tests/sim/membership/test_lone_voter.py",
     "tests/sim/scheduling/test_bulk.py",
     "tests/sim/scheduling/test_churn.py",
     "tests/sim/scheduling/test_control_loop.py",

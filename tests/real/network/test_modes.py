@@ -82,9 +82,27 @@ for damage, part in ((["nft", "flush table inet argosy"], "rules"), (["iptables"
     for _ in range(3):
         started.clear()
         overlay.apply(plan)
-    assert started == {"ip"}, started
+    assert started <= {"ip"}, started
     run_program(damage)
     assert overlay.apply(plan).repaired == (part,)
+"""
+ALONE = """
+import sys
+from tests.waiting import wait_until
+
+plan, started = Plan(NetworkConfig(Mode.WIREGUARD, *DEFAULT_RANGES[0]), "10.128.0.0/24", ()), []
+sys.addaudithook(lambda event, args: event == "subprocess.Popen" and started.append(args[0]))
+
+def is_at_rest():
+    started.clear()
+    for _ in range(3):
+        assert not overlay.apply(plan).problem
+    return not started
+
+assert not is_at_rest()
+wait_until("the kernel has nothing more to announce", is_at_rest)
+run_program(["ip", "link", "set", overlay._wireguard.name, "down"])
+assert "tunnel" in overlay.apply(plan).repaired
 """
 FOREIGN = """
 from fleet.network.isolation import IsolationTable
@@ -127,6 +145,10 @@ def test_a_table_that_is_emptied_or_deleted_is_reported_as_lost() -> None:
 
 def test_the_rules_are_read_only_after_they_have_changed() -> None:
     run_apart(IDLE)
+
+
+def test_a_machine_without_peers_starts_no_program_at_rest() -> None:
+    run_apart(ALONE)
 
 
 def test_foreign_transactions_are_told_from_own_ones_and_reported_at_a_limited_rate() -> None:
