@@ -34,6 +34,7 @@ class ObstacleKind(StrEnum):
     ARCHITECTURE = "architecture"
     SECRET = "secret"  # noqa: S105 - not a password
     BRAKE = "brake"
+    LOGIN = "login"
     #: A client reads a kind that only a newer host knows as this one.
     OTHER = "other"
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import islice
 
 from fleet.apps.clones.records import CLONES
-from fleet.apps.records import APPS, AppRecord
+from fleet.apps.records import APPS
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.records import UNITS, Role, key_of, name_in
 from fleet.storage.cluster import CLUSTER
@@ -19,7 +19,6 @@ from kernel.errors import ArgosyError
 
 from ...pace import Pace
 from ...stored_units import template_of
-from .._state.app_records import contents
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import LARGE_UNITS
@@ -66,7 +65,7 @@ async def verdicts(call: Call, names: Sequence[str], prospect: Prospect | None =
         await call.actor.sleep(0)
         if fleet.is_outdated or call.actor.now() > deadline:
             break
-        units = _units(fleet, name)
+        units = survival.units_of(fleet, name)
         if not checks_capacity:
             units = await _representatives(call, units)
         try:
@@ -105,15 +104,6 @@ async def add(call: Call, findings: Findings, obstacles: Mapping[str, Sequence[O
     findings.miss(islice(found, PROBLEMS_MAX))
     if next(found, None) is not None:
         findings.skip(Check.UNITS, f"only the first {PROBLEMS_MAX} obstacles to failover are listed")
-
-
-def _units(fleet: FleetMirror, application: str) -> list[str]:
-    record = fleet.find(AppRecord, APPS, application)
-    if record is None:
-        return []
-    stored = fleet.stored_units()
-    parts = contents(fleet, application, record.current).parts
-    return [unit for part in parts for unit in stored.all_instances(part) or [part] if unit in stored]
 
 
 async def _representatives(call: Call, units: list[str]) -> list[str]:

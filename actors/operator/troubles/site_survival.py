@@ -26,6 +26,7 @@ from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
 from fleet.troubles import site_losses
 from fleet.troubles._absence import Facts, Storage, obstacles
+from fleet.troubles._logins import Login
 from fleet.troubles.equipment import NO_EQUIPMENT
 from fleet.troubles.survival import DomainSurvival, Obstacle, ObstacleKind, Survival
 from fleet.troubles.trouble import argosy
@@ -56,6 +57,7 @@ class Subject(NamedTuple):
     wanted: set[str]
     needs_storage: bool
     survival: Survival
+    logins: Sequence[Login] = ()
 
 
 async def judge(call: Call, subject: Subject, prospect: Prospect | None = None) -> Survival:
@@ -158,6 +160,9 @@ class _Check:
             if all(obstacle.kind not in _FOUND_BY_TRIAL for obstacle in found):
                 found += await spare_images.missing(self.call, self.subject.specs, domain)
             found += self._of_pushed_images(domain)
+        if not any(obstacle.is_certain for obstacle in found):
+            of_logins = (obstacle for login in self.subject.logins for obstacle in login.of_domain(domain))
+            found += [obstacle for obstacle in of_logins if obstacle.is_certain or not found]
         return [obstacle if obstacle in self.facts.ties else self._completed(obstacle, domain) for obstacle in found]
 
     async def _judge(self, domain: Domain) -> list[Obstacle]:

@@ -1,12 +1,14 @@
 """Tells whether an application survives the loss of any one machine.
 
 It judges the voters, and what ties each unit to its machine.  It also checks whether other machines have the
-capacity, and could get and run the images.  What is too large to check makes the answer unknown.
+capacity, and could get and run the images, and judges the login services of its routes likewise.  What is too large
+to check makes the answer unknown.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Literal
 
 from msgspec.structs import replace
@@ -23,6 +25,7 @@ from fleet.scheduling.placement import Placements
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
 from fleet.troubles import _absence, architectures
+from fleet.troubles._logins import Login
 from fleet.troubles.equipment import NO_EQUIPMENT
 from fleet.troubles.missing_secrets import cannot_fail_over
 from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
@@ -39,8 +42,10 @@ from ...pace import Pace
 from ...storage.access import status_of
 from .._state.app_records import contents
 from .._state.ingress import items_below
+from .._state.login_services import login_services
 from .._state.volumes import is_replicated
 from ..call import Call
+from ..clone_guard import owner_of_unit
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from ..locations import Locations
@@ -128,6 +133,42 @@ async def of_units(
         return Survival("unknown", ("the cluster has no leader",))
     ties = await _ties(call, units)
     prospect = prospect or await Prospect.present(call)
+    logins = await _logins(call, ties, checks_capacity, prospect)
+    return await _judge(call, units, ties, checks_capacity, prospect, logins)
+
+
+def units_of(fleet: FleetMirror, application: str) -> list[str]:
+    """Return the stored units of an application's live release."""
+    record = fleet.find(AppRecord, APPS, application)
+    if record is None:
+        return []
+    stored = fleet.stored_units()
+    parts = contents(fleet, application, record.current).parts
+    return [unit for part in parts for unit in stored.all_instances(part) or [part] if unit in stored]
+
+
+async def _logins(call: Call, ties: _Ties, checks_capacity: bool, prospect: Prospect) -> list[Login]:
+    """Judge the login services that the routes ask, each with its whole application, but without its own logins."""
+    asked = {auth.host: auth for spec in ties.specs for route in spec.routes if (auth := route.options.auth)}
+    judged = {spec.application for spec in ties.specs}
+    found = []
+    for host, auth in sorted(asked.items()):
+        for service in await call.read(partial(login_services, auth=auth), linearizable=False):
+            owners = (owner_of_unit(call.fleet, unit) for unit in service.units)
+            application = next(owners, service.application)
+            if application and application in judged:
+                continue
+            judged.add(application)
+            units = units_of(call.fleet, application) if application else service.units
+            command = argosy("app", "status", application) if application else argosy("unit", "list")
+            verdict = await _judge(call, units, await _ties(call, units), checks_capacity, prospect) if units else None
+            found.append(Login(host, command, verdict))
+    return found
+
+
+async def _judge(
+    call: Call, units: list[str], ties: _Ties, checks_capacity: bool, prospect: Prospect, logins: Sequence[Login] = ()
+) -> Survival:
     found = list(_of_cluster(call.fleet, ties, prospect))
     machines = await _machines(call, prospect) if checks_capacity else Placements()
     found += await _of_machines(call, ties, machines)
@@ -139,10 +180,11 @@ async def of_units(
     found += await _of_secrets(call, ties)
     if machines.machines and not prospect.gone and not any(obstacle.is_certain for obstacle in found):
         found += await spare_images.missing(call, ties.specs)
+    found += [obstacle for login in logins for obstacle in login.of_machines(found)]
     verdict = _verdict(ties, found, capacity)
     if not checks_capacity or not call.fleet.index(Locations).domains():
         return verdict
-    subject = site_survival.Subject(ties.specs, _wanted(call.fleet, units), ties.needs_storage, verdict)
+    subject = site_survival.Subject(ties.specs, _wanted(call.fleet, units), ties.needs_storage, verdict, logins)
     return await site_survival.judge(call, subject, prospect)
 
 
@@ -173,7 +215,10 @@ async def of_release(
     found = list(_of_cluster(call.fleet, ties, prospect))
     found += await _of_machines(call, ties, machines)
     found = await _with_equipment(call, ties, found, prospect)
-    return _verdict(ties, found + await _of_services(call, ties, machines, prospect), Capacity())
+    found += await _of_services(call, ties, machines, prospect)
+    logins = await _logins(call, ties, checks_capacity=False, prospect=prospect)
+    found += [obstacle for login in logins for obstacle in login.of_machines(found)]
+    return _verdict(ties, found, Capacity())
 
 
 async def _with_equipment(call: Call, ties: _Ties, obstacles: list[Obstacle], prospect: Prospect) -> list[Obstacle]:
@@ -352,11 +397,9 @@ async def unreplicated(call: Call, only: str = "") -> list[Problem]:
     fleet = call.fleet
     found = []
     for app in [only] if only else sorted(name_in(APPS, key) for key in fleet.items(APPS)):
-        if (record := fleet.find(AppRecord, APPS, app)) is None or key_of(CLONES, app) in fleet.items(CLONES):
+        if key_of(CLONES, app) in fleet.items(CLONES):
             continue
-        stored = fleet.stored_units()
-        parts = contents(fleet, app, record.current).parts
-        ties = await _ties(call, [unit for part in parts for unit in stored.all_instances(part) or [part]])
+        ties = await _ties(call, units_of(fleet, app))
         if volumes := ties.local - ties.chosen:
             found.append(
                 Problem(
