@@ -24,6 +24,7 @@ env:
   APP: shop
   ARGOSY_PACKAGE: ${{ vars.ARGOSY_PACKAGE }}
   BUILDX_BUILDER: ci
+  # Add the variables that the Compose file interpolates, such as DB_PASSWORD, from the repository's secrets.
 
 jobs:
   preview:

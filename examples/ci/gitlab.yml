@@ -5,6 +5,7 @@
 #   PREVIEW_CONTEXT   a file, from: argosy access grant previews --role operator --previews shop
 #   DEPLOY_CONTEXT    a file, from: argosy access grant ci --role operator --app shop
 #                     Protect it, so that no merge request can read it.
+# Add the variables that the Compose file interpolates too, such as DB_PASSWORD. Previews need them as well.
 variables:
   APP: shop
   PIPX_BIN_DIR: /usr/local/bin

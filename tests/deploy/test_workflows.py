@@ -12,22 +12,35 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 import yaml
 
 from cli import examples
+from cli.demo.lab.network import in_network
 
 from .. import conda, docker_compose
+from ..browser import chromium
 from ..real.apps.project import RELEASE_S, Project
 from ..real.cluster import argosy_command, environment
 from ..real.ingress.test_route_options import login, users
 from ..real.network import clients
 from ..real.network.site import Site, missing, running_site
-from ..waiting import wait_until
+from ..waiting import PATIENCE_S, wait_until
 
 FOLDER = examples.folder() / "ci"
 PACKAGE = "https://files.test/argosy.whl"
+#: Adds a service that is built, and that no branch changes.
+OVERRIDE = """
+services:
+  worker:
+    build: worker
+    init: true
+    restart: always
+    command: [sleep, infinity]
+    deploy: {update_config: {monitor: 1s}}
+"""
 pytestmark = pytest.mark.timeout(1800)
 
 
@@ -44,6 +57,9 @@ class Runner:
     def __init__(self, site: Site) -> None:
         self.site = site
         self.shop = Project(site, "counter", "shop")
+        (self.shop.folder / "worker").mkdir()
+        (self.shop.folder / "worker/Dockerfile").write_text("FROM argosy.test/musl:1\nRUN echo built >/version\n")
+        (self.shop.folder / "compose.override.yaml").write_text(OVERRIDE)
         self.calls = site.folder / "calls"
         self._programs = site.folder / "bin"
         self._programs.mkdir()
@@ -53,7 +69,15 @@ class Runner:
             (self._programs / name).write_text(f'#!/bin/sh\n{script}\necho {name} "$@" >> {self.calls}\n')
             (self._programs / name).chmod(0o755)
 
-    def github(self, job: str, edition: str) -> str:
+    def commit(self, edition: str) -> str:
+        """Commit a change of the site's text, and return the commit."""
+        (self.shop.folder / ".env").write_text(f"EDITION={edition}\n")
+        git = ["git", "-C", self.shop.folder, "-c", "user.name=Ann", "-c", "user.email=ann@example.test"]
+        for words in (["init"], ["add", "."], ["commit", "-m", edition], ["rev-parse", "HEAD"]):
+            done = subprocess.run([*git, *words], capture_output=True, text=True, check=True)
+        return done.stdout.strip()
+
+    def github(self, job: str) -> str:
         """Run a job for the pull request 7, and return its outputs."""
         workflow = yaml.safe_load((FOLDER / "github.yml").read_text())
         contexts = {"secrets.PREVIEW_CONTEXT": "previews.toml", "secrets.DEPLOY_CONTEXT": "ci.toml"}
@@ -66,10 +90,10 @@ class Runner:
             given = {
                 name: re.sub(r"\$\{\{ (\S+) }}", lambda found: values[found[1]], text) for name, text in written.items()
             }
-            self._run(step["run"], EDITION=edition, RUNNER_TEMP=str(temporary), GITHUB_OUTPUT=str(outputs), **given)
+            self._run(step["run"], RUNNER_TEMP=str(temporary), GITHUB_OUTPUT=str(outputs), **given)
         return outputs.read_text()
 
-    def gitlab(self, job: str, edition: str) -> str:
+    def gitlab(self, job: str) -> str:
         """Run a job for the merge request 7, and return its report."""
         pipeline = yaml.load((FOLDER / "gitlab.yml").read_text(), _GitLabLoader)
         lines = [*pipeline["default"]["before_script"]]
@@ -79,7 +103,7 @@ class Runner:
         secret = {"DEPLOY_CONTEXT": "ci.toml"} if job == "production" else {"PREVIEW_CONTEXT": "previews.toml"}
         given = pipeline["variables"] | {name: str(self.site.folder / file) for name, file in secret.items()}
         script = "\n".join(lines).replace("/tmp/", f"{self._begin()}/")  # Each job has a container of its own.
-        self._run(script, EDITION=edition, ARGOSY_PACKAGE=PACKAGE, CI_MERGE_REQUEST_IID="7", **given)
+        self._run(script, ARGOSY_PACKAGE=PACKAGE, CI_MERGE_REQUEST_IID="7", **given)
         report = self.shop.folder / "preview.env"
         return report.read_text() if report.exists() else ""
 
@@ -101,8 +125,25 @@ class Runner:
             "env", f"PATH={own['PATH']}", "bash", "-eo", "pipefail", "-c", f"cd {self.shop.folder}\n{script}"
         )
         env = environment(self.site.folder / "runner", **own | variables)
-        done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=RELEASE_S, check=False)
-        assert done.returncode == 0, done.stdout + done.stderr
+        done = subprocess.run(
+            command,
+            env=env,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=RELEASE_S,
+            check=False,
+        )
+        print(done.stdout, end="")
+        assert done.returncode == 0
+
+    def review(self, url: str) -> str:
+        """Open a page in Chromium, which gives the password when it is asked for it."""
+        hosts = {urlsplit(url).hostname or "": self.site[1].address}
+        with in_network(self.site.client.process), chromium(hosts) as browser:
+            page = browser.new_page(ignore_https_errors=True, http_credentials={"username": "ann", "password": "one"})
+            page.goto(url, timeout=PATIENCE_S * 1000)
+            return page.inner_text("body").strip()
 
     def visit(self, host: str, password: str = "") -> Any:
         """Count a visit through the ingress of each machine, and return the last status and page."""
@@ -122,7 +163,9 @@ def runner(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Runner]:
     """Do what the guide asks of the administrator."""
     with running_site(tmp_path_factory.mktemp("workflows"), voters=1, agents=1) as site:
         site.ok("--timeout", "150", "ingress", "enable")
+        site.client.start_engine()
         made = Runner(site)
+        made.commit("first")
         made.shop.deploy("--name=shop")
         wait_until("production", lambda: made.visit("counter.test")[0] == 200)
         (site.folder / "reviewers").write_text(":".join(users("one")[0]))
@@ -153,14 +196,18 @@ def test_a_branch_is_previewed_and_then_deployed(runner: Runner, system: str, ho
     run = getattr(runner, system)
     edition, _, visits = runner.visit("counter.test")[1].partition(" edition, ")
     later = f"{int(visits.split()[0]) + len(runner.site.machines)} visits"
-    assert run("preview", system).lower().endswith(f"url=https://{host}\n")
+    commit = runner.commit(system)
+    assert run("preview").lower().endswith(f"url=https://{host}\n")
+    preview = f"shop--{host.partition('.')[0]}"
+    assert list(runner.site.json("app", "releases", preview)[-1]["changes"]) == [f"{preview}-web.service"]
     wait_until("the preview", lambda: runner.visit(host)[0] == 401)
     assert runner.visit(host, "one") == (200, f"{system} edition, {later}")
+    assert runner.review(f"https://{host}/cgi-bin/visit?look") == f"{system} edition, {later}"
     assert runner.visit("counter.test") == (200, f"{edition} edition, {later}")
-    run("remove-preview", system)
+    run("remove-preview")
     assert runner.site.json("app", "previews", "shop") == []
-    run("production", system)
+    run("production")
     assert runner.visit("counter.test")[1].startswith(f"{system} edition")
     newest = runner.site.json("app", "releases", "shop")[-1]
-    assert newest["who"] == "ci" and newest["rehearsal"]
+    assert newest["who"] == "ci" and newest["rehearsal"] and commit in str(newest["commit"])
     assert f"pipx install {PACKAGE}" in runner.calls.read_text()

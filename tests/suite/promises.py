@@ -71,6 +71,15 @@ GUARANTEES = {
     "a planned move fails no request": (
         "real/ingress/test_handover.py::test_a_paused_route_finishes_its_requests_and_forwards_each_new_one_once[installed]"
     ),
+    "a route is closed without its login service": (
+        "real/ingress/test_sign_on.py::test_without_an_answer_the_visitor_gets_503[installed]"
+    ),
+    "only the login service admits a visitor": (
+        "real/ingress/test_sign_on.py::test_any_other_answer_goes_to_the_visitor_and_none_is_cached[installed]"
+    ),
+    "a preview needs its password, and never sees it": (
+        "real/ingress/test_previews.py::test_a_preview_gets_no_password_and_is_not_indexed[installed]"
+    ),
     "Prometheus needs no open store": "deploy/test_prometheus.py::test_the_metrics_listener_serves_no_keys",
     "a slow machine keeps its services": "real/faults/test_kill.py::test_a_paused_host_keeps_its_service",
     "no unit runs twice in a partition": (
