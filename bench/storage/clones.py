@@ -7,6 +7,7 @@ import os
 import ssl
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPException
 from statistics import median
@@ -74,11 +75,21 @@ def preview(lab: Lab) -> list[Row]:
         sources = [f"--file={steps.project / name}" for name in ("compose.yaml", "compose.override.yaml", branch)]
         trust = ssl.create_default_context(cadata=steps.authority)
         site = Blog(next(iter(demo.cluster.machines.values())).address, trust, host=_PREVIEW_HOST)
-        with Readers(demo.blogs, demo.post) as readers:
+        with Readers(demo.blogs, demo.post) as readers, ThreadPoolExecutor(1) as threads:
+            lab.say("deploying the preview")
             begun = time.time()
-            _argosy(steps, "app", "deploy", str(steps.project), *sources, "--preview", "pr-7")
-            until("the preview's picture", lambda: _has(site, demo.post.picture), STEP_S, 0.2)
+            job = threads.submit(_argosy, steps, "app", "deploy", str(steps.project), *sources, "--preview", "pr-7")
+
+            def answers() -> bool:
+                if job.done():
+                    job.result()  # It raises the error of a command that has failed.
+                return _has(site, demo.post.picture)
+
+            until("the preview's picture", answers, 3 * STEP_S, 0.5)
             seconds = time.time() - begun
+            lab.say(f"its URL answers after {seconds:.1f} s\n{job.result()}")
+            whole_command = time.time() - begun
+        volumes = json.loads(_argosy(steps, "volume", "list", "--json"))
         clone = json.loads(_argosy(steps, "app", "previews", APP, "--json"))[0]["app"]
         live, changed = json.loads(_argosy(steps, "app", "releases", clone, "--json"))
         _argosy(steps, "app", "exec", clone, "wordpress", "cmp", f"{_UPLOADS}/1", f"{_UPLOADS}/{files}")
@@ -89,6 +100,7 @@ def preview(lab: Lab) -> list[Row]:
         "the live release": own_start,
         "the client's build": changed["began"] - live["ended"],
         "the branch's release": changed["ended"] - changed["began"],
+        "the whole command": whole_command,
         "production's first release": first["ended"] - first["began"],
     }
     return [
@@ -101,7 +113,13 @@ def preview(lab: Lab) -> list[Row]:
             note="; ".join(
                 [*(f"{stage} {took:.1f} s" for stage, took in stages.items()), f"load average {os.getloadavg()[0]:.1f}"]
             ),
-            data={"s": seconds, "stages": stages, "failures": readers.failures[:5]},
+            data={
+                "s": seconds,
+                "stages": stages,
+                "changed": sorted(changed["changes"]),
+                "kinds of volumes": sorted({volume["kind"] for volume in volumes}),
+                "failures": readers.failures[:5],
+            },
         )
     ]
 
