@@ -113,6 +113,11 @@ class Claim:
 class Conflict(Failed):
     """A running operation prevents the requested one."""
 
+    def __init__(self, *args: object, claim: Claim | None = None) -> None:
+        super().__init__(*args)
+        #: The running operation, if the table has refused the request.
+        self.claim = claim
+
 
 def _refuse(reason: str, *kinds: Kind, scope: Scope = Scope.APPLICATION) -> dict[Kind, Rule]:
     return dict.fromkeys(kinds, Rule(Decision.REFUSE, reason, scope))
@@ -331,7 +336,7 @@ def decide(running: Iterable[Claim], request: Request) -> list[Claim]:
         if claim.kind in request.part_of or not _overlaps(claim, request, rule.scope):
             continue
         if rule.decision is Decision.REFUSE:
-            raise Conflict(claim.refusal)
+            raise Conflict(claim.refusal, claim=claim)
         if rule.decision is Decision.CANCEL:
             canceled.append(claim)
     return canceled

@@ -144,7 +144,8 @@ class Trial:
                 app_clone.CREATE(work.name, self.clone, RUN_S, backup, next_release=release), Clone, tries=1
             )
         except ArgosyError as error:
-            if isinstance(error, NoRoom) and await self._evict_preview():
+            if isinstance(error, NoRoom) and error.preview:
+                await self._evict(error.preview)
                 return await self.create(backup, release)
             raise Ended(Outcome.INCONCLUSIVE, f"{work.name} cannot be cloned: {error}") from None
         about_added = clone.about_added
@@ -152,7 +153,8 @@ class Trial:
             clone = await work.do(app_clone.SHOW(self.clone, POLL_S), Clone)
             if clone.record.phase is ClonePhase.COPYING and clone.record.progress is not None:
                 await work.step(f"{step} the clone {self.clone}: {clone.record.progress.summary}")
-        if clone.record.lacked_room and await self._evict_preview():
+        if clone.record.crowded_out_by:
+            await self._evict(clone.record.crowded_out_by)
             return await self.create(backup, release)
         if clone.record.copy_failed:
             return clone.record.reason.removeprefix("it could not be made: ")
@@ -160,13 +162,11 @@ class Trial:
         work.note(*about_added)
         return ""
 
-    async def _evict_preview(self) -> bool:
-        """Remove a preview to make room for the clone, and return whether there was one."""
+    async def _evict(self, preview: str) -> None:
+        """Remove a preview to make room for the clone."""
         work = self._work
-        has_evicted = await work.send(None, preview_verbs.EVICT(work.name), bool)
-        if has_evicted:
-            await work.pause(2 * SAMPLE_S)  # The machines must report their free memory again.
-        return has_evicted
+        await work.send(None, preview_verbs.EVICT(work.name, preview), object)
+        await work.pause(2 * SAMPLE_S)  # The machines must report their free memory again.
 
     async def start_live(self, release: DeployArguments | None = None) -> None:
         """Clone the application, and wait until its live release is healthy in the clone.

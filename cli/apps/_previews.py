@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import click
@@ -16,9 +18,10 @@ from actors.operator.verbs.app_clone import Clone
 from fleet.apps.clones.records import ClonePhase
 from fleet.version import HAS_PREVIEWS
 
+from ..following import deadline_of
 from ..machine_versions import require
 from ..output import show
-from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..session import TIMED_OUT, USAGE, ClientSession, die, warn
 from . import _cluster_name, loading, progress
 from .options import DeployOptions
 
@@ -29,9 +32,20 @@ HOST_VARIABLE = "ARGOSY_PREVIEW_HOST"
 _UNKNOWN_URL = "https://preview.invalid"
 #: Seconds that the cluster has to check and record a clone.
 _OPEN_S = 120.0
+#: Seconds for which the host holds back its answer while the preview waits for another operation.
+_HOLD_S = 10.0
+#: Seconds for which a preview waits for other operations in all, unless ``--timeout`` is given.
+WAIT_S = 1800.0
 
 
-def open_preview(session: ClientSession, options: DeployOptions) -> tuple[DeployOptions, verbs.Opened]:
+class Preview(NamedTuple):
+    """A preview's clone, and its URL."""
+
+    clone: Clone
+    url: str
+
+
+def open_preview(session: ClientSession, options: DeployOptions) -> tuple[DeployOptions, Preview]:
     """Create or renew a preview, wait until it takes a deployment, and return the options for that.
 
     The preview's variables stay set until the command ends.
@@ -43,29 +57,44 @@ def open_preview(session: ClientSession, options: DeployOptions) -> tuple[Deploy
         project, _ = loading.load(options.path, options.name, options.profiles, options.files, options.env_files)
     _cluster_name.require_intended(session, project.cluster, options.cluster)
     require(session, HAS_PREVIEWS)
-    opened = _open(session, project.name, options.preview)
-    if opened.is_new or opened.record.phase is ClonePhase.COPYING:
-        _await_start(session, opened, options.as_json)
-    click.get_current_context().with_resource(_variables(opened.url))
-    return replace(options, name="", clone=opened.app), opened
+    preview = _await_preview(session, project.name, options.preview, options.as_json)
+    click.get_current_context().with_resource(_variables(preview.url))
+    return replace(options, name="", clone=preview.clone.name), preview
 
 
-def _open(session: ClientSession, source: str, preview: str) -> verbs.Opened:
-    """Ask for a preview until an earlier one with its name is gone.  The host holds back each answer meanwhile."""
-    deadline = time.monotonic() + session.timeout
-    while not (opened := session.fetch(verbs.OPEN.query(source, preview), _OPEN_S)).record.is_live:
-        if opened.record.problem or time.monotonic() >= deadline:
-            die(show.cell(opened.record.unavailable(opened.app)), FAILED)
-    return opened
+def _await_preview(session: ClientSession, source: str, name: str, is_quiet: bool) -> Preview:
+    """Ask for a preview until it exists.  It waits for a release of production, even one that spoils its copy."""
+    from ..commands.app_clone import await_copy, require_data
+
+    deadline = deadline_of(session)
+    if math.isinf(deadline):
+        deadline = time.monotonic() + WAIT_S
+    awaited = ""
+    while True:
+        within = max(0.0, min(_HOLD_S, deadline - time.monotonic())) if awaited else 0.0
+        opened = session.fetch(verbs.OPEN.query(source, name, within), _OPEN_S)
+        if opened.record is None:
+            if time.monotonic() >= deadline:
+                die(show.cell(f"the preview {name} was not made, because {opened.awaited} has not ended"), TIMED_OUT)
+            if opened.awaited != awaited:
+                warn(show.cell(f"waiting for the end of {opened.awaited}"))
+            awaited = opened.awaited
+            continue
+        clone = Clone(opened.app, opened.record)
+        if opened.is_new or clone.record.phase is ClonePhase.COPYING:
+            clone = await_copy(session, clone)
+            if clone.record.was_overtaken and time.monotonic() < deadline:
+                warn(f"{source} has changed during the copy, so that will be repeated")
+                continue
+            _await_start(session, require_data(clone), is_quiet)
+        return Preview(clone, opened.url)
 
 
-def _await_start(session: ClientSession, opened: verbs.Opened, is_quiet: bool) -> None:
-    from ..commands.app_clone import await_data
-
-    await_data(session, Clone(opened.app, opened.record))
-    reason = progress.await_release(session, opened.app, 1, is_quiet, is_new_clone=True).reason
+def _await_start(session: ClientSession, clone: Clone, is_quiet: bool) -> None:
+    warn(f"starting the live release of {clone.record.source} on the copy, before the branch is deployed")
+    reason = progress.await_release(session, clone.name, 1, is_quiet, is_new_clone=True).reason
     if reason:  # The branch may be the repair.
-        warn(show.cell(f"warning: the live release of {opened.record.source} does not start inside the seal: {reason}"))
+        warn(show.cell(f"warning: the live release of {clone.record.source} does not start inside the seal: {reason}"))
 
 
 @contextmanager

@@ -239,7 +239,7 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     plan.warnings.extend(about_data)
     report = PlanReport(plan, Detail.of_options(options.as_json, options.verbose), notes)
     if preview is not None:
-        report.extra |= {"preview": options.preview, "url": preview.url, "expires": preview.record.expires}
+        report.extra |= {"preview": options.preview, "url": preview.url, "expires": preview.clone.record.expires}
     report.print_changes()
     if options.rehearse and plan.changes:
         rehearsals.rehearse(session, release, report, options.tests, options.backup, options.no_block)

@@ -77,7 +77,11 @@ def await_clone(session: ClientSession, made: Clone, is_quiet: bool) -> Clone:
 
 def await_data(session: ClientSession, made: Clone, shown: int = 0) -> Clone:
     """Follow a new clone until it has its data, and print its notes after the first ``shown``; exits if that fails."""
-    made = _await_copy(session, made)
+    return require_data(await_copy(session, made), shown)
+
+
+def require_data(made: Clone, shown: int = 0) -> Clone:
+    """Print the notes of a clone whose copy has ended, after the first ``shown``; exits if the copy has failed."""
     _show_notes(made, shown)
     if not made.record.is_live:
         die(show.cell(f"{made.name}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
@@ -89,8 +93,8 @@ def _show_notes(made: Clone, shown: int = 0) -> None:
         warn(show.cell(note))
 
 
-def _await_copy(session: ClientSession, made: Clone) -> Clone:
-    """The cluster ends the copy by itself, so only an explicit ``--timeout`` limits the wait."""
+def await_copy(session: ClientSession, made: Clone) -> Clone:
+    """Follow a new clone until its copy has ended.  Only an explicit ``--timeout`` limits the wait."""
     warn(f"copying {f'backup {made.record.backup[:8]}' if made.record.backup else 'the data'} of {made.record.source}")
     with _display() as display:
         return _CopyFollower(session, made.name, display).follow(made)

@@ -24,6 +24,18 @@ class PreviewArguments(PreviewsArguments, frozen=True):
     preview: str
 
 
+class OpenArguments(PreviewArguments, frozen=True):
+    """``within``: seconds for which the answer is held back while an operation keeps the preview waiting."""
+
+    within: float = 0.0
+
+
+class EvictArguments(AppArguments, frozen=True):
+    """``clone``: the preview's name as an application."""
+
+    clone: str
+
+
 class RemoveArguments(PreviewArguments, frozen=True):
     """``within``: seconds to wait until it is gone."""
 
@@ -59,19 +71,20 @@ class Previews(Struct, frozen=True):
 
 
 class Opened(Struct, frozen=True):
-    """A preview's clone.  If that is not live, an earlier one is still being removed, and the caller asks again."""
+    """A preview's clone.  If it cannot be made yet, ``awaited`` names the operation, and the caller asks again."""
 
     app: str
-    url: str
-    record: CloneRecord
-    is_new: bool
+    url: str = ""
+    record: CloneRecord | None = None
+    is_new: bool = False
+    awaited: str = ""
 
 
 LIST = Verb("app.previews", PreviewsArguments).answering(Previews)
 CONFIGURE = Verb("app.configure-previews", SettingsArguments).answering(Previews)
 #: Records the clone of a preview if there is none, and otherwise renews its lifetime.
-OPEN = Verb("app.open-preview", PreviewArguments).answering(Opened)
+OPEN = Verb("app.open-preview", OpenArguments).answering(Opened)
 #: Answers whether there was one.
 REMOVE = Verb("app.remove-preview", RemoveArguments).answering(bool)
-#: Removes one preview to make room for a rehearsal of ``name``, and answers whether there was one.
-EVICT = Verb("app.evict-preview", AppArguments).answering(bool)
+#: Removes a preview to make room for a rehearsal of ``name``, and answers whether it is gone.
+EVICT = Verb("app.evict-preview", EvictArguments).answering(bool)

@@ -108,7 +108,8 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     by_operator: bool | None = None
     progress: CopyProgress | None = None  # of a copy that takes a while
     preview: Preview | None = None  # hosts before 0.9.0 drop it
-    lacked_room: bool = False  # the reason is a shortage of memory or space while it was made
+    crowded_out_by: str = ""  # the clone of a preview that had the memory or the space which it needed to be made
+    was_overtaken: bool = False  # its copy has failed, because a release or a volume operation of the source began
 
     @property
     def is_live(self) -> bool:

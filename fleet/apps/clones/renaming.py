@@ -7,10 +7,12 @@ parser makes of the result.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from ...container import companions
+from ...images.names import pushed_digest
+from ...images.usage import images_in
 from ...unitfile import instances, syntax
 from ...unitfile.dialect import unmarked
 from ...unitfile.syntax import Setting
@@ -51,13 +53,25 @@ def file_in_clone(clone: str, version: str) -> str:
     return f"{clone}/{version.partition('/')[2]}"
 
 
-class Renaming(Namespace):
-    """Rewrites the files of one release.  ``origin``: whose names they have, the source's or the clone's."""
+def _without_application(image: str) -> str:
+    """The name of a pushed image without the first part of its path; any other name stays as it is."""
+    return re.sub(r"/[^/]+/", "//", image, count=1) if pushed_digest(image) else image
 
-    def __init__(self, source: str, clone: str, origin: str, texts: Mapping[str, str]) -> None:
+
+class Renaming(Namespace):
+    """Rewrites the files of one release.  ``origin``: whose names they have, the source's or the clone's.
+
+    ``live`` has the files that the clone runs.  A pushed image keeps the name that it has there, because a build for
+    the clone gives the same image another name, which would restart its service.
+    """
+
+    def __init__(
+        self, source: str, clone: str, origin: str, texts: Mapping[str, str], live: Iterable[str] = ()
+    ) -> None:
         super().__init__(clone, texts.items())
         self._source = source
         self._origin = origin
+        self._live_images = {_without_application(image): image for text in live for image in images_in(text)}
         self._timers = {unit for unit in texts if unit.endswith(".timer")}
         #: what the files have lost so far, in words
         self.dropped = {"timers"} if self._timers else set[str]()
@@ -91,6 +105,8 @@ class Renaming(Namespace):
 
     def _rewrite_value(self, setting: Setting) -> str:
         match setting.section.partition(" ")[0], setting.key:
+            case "Container", "Image":
+                return self._live_images.get(_without_application(setting.value), setting.value)
             case "X-Argosy", "Application":
                 return self._application
             case "X-Argosy", "Port":  # the unit keeps its variable, and reserves no fixed port

@@ -23,6 +23,11 @@ _MEMORY_BYTES_MAX = 1 << 30
 class NoRoom(Failed):
     """The cluster cannot spare the memory or the space for a clone."""
 
+    def __init__(self, *args: object, preview: str = "") -> None:
+        super().__init__(*args)
+        #: The clone of a preview that is in the way. It is empty if removing previews would not help.
+        self.preview = preview
+
 
 class Demand(NamedTuple):
     """The memory that a unit is expected to use, and the name of the machine that its volumes tie it to, if any."""

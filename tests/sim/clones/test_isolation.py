@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from fleet.files.records import PIECES
+from fleet.images.names import pinned
 from fleet.images.records import IMAGES, TAGS, ImageRecord
 from fleet.records import SECRETS, UNITS, key_of
 from fleet.unitfile import parser
@@ -188,6 +191,25 @@ def test_an_operator_clones_only_what_it_can_read(site: CloneSite) -> None:
     for verb in ("app.deploy", "app.clone-deploy", "app.remove"):
         with pytest.raises(ArgosyError, match="trial is not your application"):
             site.ask(verb, **release({"db": container(app="trial")}, "trial"))
+
+
+def test_a_deployment_to_a_clone_restarts_no_service_whose_image_is_built_unchanged(yard: Yard) -> None:
+    def built(tag: str, version: int) -> str:
+        return CONTAINER.format(pinned(tag, yard.push(tag, noise(version, 100))["digest"]))
+
+    def project(app: str, version: int) -> dict[str, str]:
+        return {
+            "db.container": built(f"localhost/{app}/db", 0),
+            "web.container": built(f"localhost/{app}/web", version),
+        }
+
+    yard.act_as(role="operator", applications=["shop"])
+    assert not deploy(yard, "shop", project("shop", 1))
+    yard.ok("app", "clone", "shop", "trial")
+    for version in (2, 3):
+        assert not deploy(yard, "trial", project("trial", version))
+        newest = json.loads(yard.ok("app", "releases", "trial", "--json"))[-1]
+        assert (newest["release"], list(newest["changes"])) == (version, ["trial-web.service"])
 
 
 def test_an_operator_previews_its_own_image_and_files_under_the_same_name_again(yard: Yard) -> None:

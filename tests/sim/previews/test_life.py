@@ -1,4 +1,4 @@
-"""A preview is made, renewed and removed, and yields to production and to rehearsals."""
+"""A preview is made, renewed and removed, and ends when production changes its protections."""
 
 from __future__ import annotations
 
@@ -8,11 +8,10 @@ from http import HTTPStatus
 import pytest
 from msgspec.structs import replace
 
-from actors.operator.commands.clones import _preview_plans, planning
+from actors.operator.commands.clones import _preview_plans
 from actors.replica.messages import Propose
 from brain import commands
-from fleet.apps.clones import room
-from fleet.apps.clones.records import CLONES, OF_SOURCE_MAX
+from fleet.apps.clones.records import CLONES, OF_SOURCE_MAX, ClonePhase
 from fleet.ingress.certificates import ORDERS, OrderRecord
 from fleet.ingress.records import CONFIG, IngressConfig
 from fleet.records import MACHINES, MachineRecord, key_of
@@ -134,24 +133,6 @@ def test_a_preview_ends_when_its_protection_is_outdated(team: Team, change, reas
     assert team.answers() == HTTPStatus.NOT_FOUND
 
 
-def test_a_rehearsal_gets_the_room_of_previews(team: Team, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("pr-7", "pr-8"):
-        team.preview(name)
-    require_capacity = planning._require_capacity
-
-    async def has_room_for_three(call, plan) -> None:
-        if len(team.site.containers.running()) == 3:
-            raise room.NoRoom("there is not enough memory for the clone")
-        await require_capacity(call, plan)
-
-    monkeypatch.setattr(planning, "_require_capacity", has_room_for_three)
-    team.write(2)
-    with team.site.as_operator():
-        assert "release 2 of shop is live" in team.app("deploy", "shop", "--rehearse")
-    assert "a rehearsal of shop needed the room" in team.await_end()
-    assert team.answers("pr-8.previews.example") == "shop--pr-8"
-
-
 def test_previews_share_a_wildcard_certificate_where_one_can_be_ordered(team: Team) -> None:
     put(team, CONFIG, IngressConfig(acme="https://acme.test/directory", acme_dns="exec").dump())
     assert "wildcard" not in team.app("previews", "shop")
@@ -198,3 +179,35 @@ def test_a_preview_gets_no_advice(team: Team) -> None:
     report = team.site.ask("doctor", {})
     assert "no-health-check/shop-web.service" in report["order"]
     assert [finding for finding in report["order"] if PREVIEW in finding] == []
+
+
+def test_a_preview_waits_neither_for_a_promotion_nor_for_the_monitoring_of_production(team: Team) -> None:
+    (team.folder / "shop/compose.yaml").unlink()
+    for version in (1, 2):
+        text = f"[Container]\nImage={image_of(version)}\n[X-Argosy]\nReplicas=2\nUpdate=canary 1, monitor 60s\n"
+        (team.folder / "shop/web@.container").write_text(text)
+        began = team.site.world.now
+        assert "is live" in team.preview("pr-7", "--name=shop")
+    assert team.site.world.now - began < 60
+    assert {one.image.partition("@")[0] for one in team.site.containers.running(PREVIEW)} == {image_of(2)}
+
+
+def test_a_preview_has_the_tags_of_productions_images_so_that_no_build_is_exported_again(team: Team) -> None:
+    def tagged(application: str) -> str | None:
+        found = team.site.ask("image.show", {"name": f"localhost/{application}/web"})
+        return found and found["digest"]
+
+    team.site.folder.mkdir(exist_ok=True)
+    digest = team.site.push("localhost/shop/web", b"layer")["digest"]
+    team.write(1, image="localhost/shop/web")
+    team.app("deploy", "shop")
+    team.ask("app.open-preview", name="shop", preview="pr-7")
+    team.site.wait(lambda: team.record().phase is ClonePhase.READY)
+    assert tagged(PREVIEW) == digest
+    team.app("remove", "shop", "--preview", "pr-7")
+    assert (tagged("shop"), tagged(PREVIEW)) == (digest, None)
+
+    team.site.push("localhost/shop/web", b"not deployed")
+    team.ask("app.open-preview", name="shop", preview="pr-7")
+    team.site.wait(lambda: team.record().phase is ClonePhase.READY)
+    assert tagged(PREVIEW) is None

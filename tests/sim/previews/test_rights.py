@@ -56,7 +56,7 @@ def test_the_grant_reaches_neither_production_nor_its_other_clones(team: Team) -
             assert done.exit_code and "not your application" in done.output, f"{words}: {done.output}"
     for verb, args in (
         ("app.configure-previews", {"name": "shop", "limit": 50}),
-        ("app.evict-preview", {"name": "shop"}),
+        ("app.evict-preview", {"name": "shop", "clone": PREVIEW}),
         ("app.clone-deploy", {"name": PREVIEW, "files": []}),
         ("secret.keep-version", {"application": PREVIEW, "name": "shop.reviewers", "value": b"x"}),
         ("unit.stop", {"units": ["shop-web.service"]}),

@@ -6,27 +6,33 @@ from msgspec.structs import replace
 
 from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord, Preview
+from fleet.conflicts import Conflict, Kind, Request
 from fleet.ingress import routes
 from fleet.version import HAS_PREVIEWS
 from kernel.errors import BadRequest, Failed
 
+from ..._changes.admission import admit
 from ..._state.app_records import catch_up
 from ..._state.clones import find_clone
 from ...call import Call
-from ...clone_guard import all_clones
 from ...verbs import _app_preview as verbs
-from ...verbs.app import AppArguments, RemoveArguments
+from ...verbs.app import RemoveArguments
 from ...verbs.app_clone import Clone, CloneArguments
 from ..app.app_sites import origin_of, public_ports
+from ..app.apps import WAIT_S_MAX
 from . import _preview_plans as plans
 from . import api
 from .records import as_host, begin_removal, update
 
 #: Seconds for which a command waits for the removal of a preview that is in its way.
 _REMOVAL_S = 20.0
+#: The operations of production that a new preview waits for.  The others that refuse a clone do not end by themselves.
+_AWAITED = frozenset(
+    {Kind.DEPLOYMENT, Kind.FAILED_RELEASE, Kind.DATA_ROLLBACK, Kind.RESTORE, Kind.VOLUME_RESTORE, Kind.VOLUME_MOVE}
+)
 
 
-async def open_preview(call: Call, args: verbs.PreviewArguments) -> verbs.Opened:
+async def open_preview(call: Call, args: verbs.OpenArguments) -> verbs.Opened:
     """Renew the lifetime of a preview, or record its clone if there is none."""
     source = args.name
     name = await _clone_name(call, args)
@@ -45,10 +51,33 @@ async def open_preview(call: Call, args: verbs.PreviewArguments) -> verbs.Opened
             record = await _renew(call, Clone(name, record), settings.ttl)
             return await _opened(call, name, record, is_new=False)
     if record is not None and not await _await_end(call, name):
-        return await _opened(call, name, find_clone(call.fleet, name).record, is_new=False)
+        earlier = find_clone(call.fleet, name).record
+        if earlier.problem:
+            raise Failed(earlier.unavailable(name))
+        return verbs.Opened(name, awaited=f"the removal of the earlier {name}")
     preview, notes = await plans.plan(call, source, args.preview, settings)
-    clone = await api.record_clone(call, CloneArguments(source, name, settings.ttl), preview, notes)
-    return await _opened(call, name, clone.record, is_new=True)
+    try:
+        clone = await api.record_clone(call, CloneArguments(source, name, settings.ttl), preview, notes)
+    except Conflict as conflict:
+        if conflict.claim is None or conflict.claim.kind not in _AWAITED:
+            raise
+        running = conflict.claim
+    else:
+        return await _opened(call, name, clone.record, is_new=True)
+    await _await_turn(call, Request(Kind.CLONE, (source,), running.volumes), args.within)
+    return verbs.Opened(name, awaited=running.name)
+
+
+async def _await_turn(call: Call, request: Request, seconds: float) -> None:
+    def is_admitted() -> bool | None:
+        try:
+            admit(call, request)
+        except Conflict:
+            return None
+        return True
+
+    if seconds > 0:
+        await call.until(is_admitted, min(seconds, WAIT_S_MAX))
 
 
 async def _renew(call: Call, clone: Clone, ttl: float) -> CloneRecord:
@@ -78,21 +107,14 @@ async def remove(call: Call, args: verbs.RemoveArguments) -> bool:
     return True
 
 
-async def evict(call: Call, args: AppArguments) -> bool:
-    """Remove the preview that expires first, preferably one of this application, or wait for one that is leaving."""
-    await catch_up(call, args.name)
-    previews = [
-        Clone(name, record)
-        for name, record in all_clones(call.fleet).items()
-        if record.preview is not None and record.phase is not ClonePhase.ENDED and not record.problem
-    ]
-    if not previews:
-        return False
-    first = min(previews, key=lambda one: (one.record.is_live, one.record.source != args.name, one.record.expires))
-    if first.record.is_live:
-        await begin_removal(call, first, f"it was evicted, because a rehearsal of {args.name} needed the room")
-    await _await_end(call, first.name)
-    return True
+async def evict(call: Call, args: verbs.EvictArguments) -> bool:
+    """Remove a preview that is in the way of a rehearsal, or wait for it if it is leaving anyway."""
+    await catch_up(call, args.clone)
+    record = call.fleet.find(CloneRecord, CLONES, args.clone)
+    if record is not None and record.preview is not None and record.is_live:
+        reason = f"it was evicted, because a rehearsal of {args.name} needed the room"
+        await begin_removal(call, Clone(args.clone, record), reason)
+    return await _await_end(call, args.clone)
 
 
 async def _clone_name(call: Call, args: verbs.PreviewArguments) -> str:

@@ -251,7 +251,7 @@ async def fill(call: Call, args: FillArguments) -> None:
     try:
         await planning.for_backup(call, clone, plan)
     except NoRoom as error:
-        await begin_removal(call, clone, f"it could not be made: {error}", lacked_room=True)
+        await begin_removal(call, clone, f"it could not be made: {error}", crowded_out_by=error.preview)
         raise
     if not (await confirm(call, clone)).copier and args.id not in call.host.copied_clones:
 

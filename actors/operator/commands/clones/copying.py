@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.apps.clones import room
 from fleet.apps.clones.records import ClonePhase, CopyProgress
-from fleet.apps.records import APPS, release_key
-from fleet.conflicts import Kind, Request
+from fleet.apps.records import APPS, AppRecord, release_key
+from fleet.conflicts import Conflict, Kind, Request
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.sizes import format_size
 from fleet.storage.ledger import Ledger
@@ -36,10 +36,11 @@ from ..._state.volumes import all_copies, is_replicated
 from ...call import Call
 from ...verbs.app_clone import Clone
 from ..deployment import app_releases
+from ._evictions import Freed, require_room
 from .planning import Plan, require_storage
 from .records import as_host, begin_removal, confirm, update
 from .steps import StepFailed, delete_snapshot, patiently, run_step, snapshot_name, workers_of
-from .supplies import copy_supplies
+from .supplies import copy_supplies, copy_tags
 
 logger = logging.getLogger("argosy.clones")
 
@@ -71,6 +72,8 @@ class Copy:
         try:
             if not self._repository:
                 await patiently(call, lambda: copy_supplies(call, clone, plan.inventory.secrets, plan.inventory.files))
+            if clone.record.preview is not None:
+                await patiently(call, lambda: copy_tags(call, clone, plan.inventory.images))
             # a stored release keeps its images, files and versions of secrets, however long the copy takes
             await self._write(commands.put(release_key(clone.name, 1), plan.contents.dump()))
             await (self._from_backup() if self._repository else self._from_source())
@@ -86,14 +89,26 @@ class Copy:
         call = self._call
         clone = self._clone
         reason = f"it could not be made: {str(error) or 'there was no answer'}"
+        copy_failed = isinstance(error, StepFailed)
+        preview = error.preview if isinstance(error, room.NoRoom) else ""
+        was_overtaken = isinstance(error, Conflict) or self._is_source_deployed()
         while call.wall() < clone.record.expires:
             try:
-                await begin_removal(call, clone, reason, isinstance(error, StepFailed), isinstance(error, room.NoRoom))
+                await begin_removal(
+                    call, clone, reason, copy_failed, crowded_out_by=preview, was_overtaken=was_overtaken
+                )
                 return
             except UNAVAILABLE as obstacle:
                 if code_of(obstacle) == Failed.code:  # somebody else has begun its removal
                     return
             await call.actor.sleep(_GIVE_UP_RETRY_S)
+
+    def _is_source_deployed(self) -> bool:
+        """Return whether the data comes from an application that has begun another release since the plan."""
+        source = self._call.fleet.find(AppRecord, APPS, self._clone.record.source)
+        if source is None or self._repository:
+            return False
+        return source.deployment is not None or source.current != self._plan.inventory.release
 
     async def _ledger(self) -> Ledger:
         stored = await patiently(self._call, lambda: self._call.read(storage_ledger.read))
@@ -132,8 +147,8 @@ class Copy:
                 if (origin, machine) not in all_copies(fleet) or is_replicated(fleet, origin):
                     raise Failed(f"the volume {origin} was moved during the copy")
                 await self._switch(volume)
-        source = find_app(fleet, self._clone.record.source)
-        if plan.volumes and (source.deployment is not None or source.current != plan.inventory.release):
+        find_app(fleet, self._clone.record.source)  # It raises an error if the source was removed.
+        if plan.volumes and self._is_source_deployed():
             raise Failed(
                 f"{self._clone.record.source} was deployed during the copy, so its data may not fit the release"
             )
@@ -185,7 +200,7 @@ class Copy:
                 continue
             ledger = await self._ledger()
             record = replace(record, size=ledger.size_for(size, record.size))
-            require_storage(call.fleet, ledger, {volume: record})
+            await self._require_storage(ledger, {volume: record})
             await self._reserve(volume, record)
             await self._fill(record, self._step(volume, "copy-staged"))
             await self._run(self._step(volume, "delete"))  # the local volume in which the backup was staged
@@ -196,11 +211,36 @@ class Copy:
         machine = self._plan.machines[volume]
         await self._run(self._step(volume, "prepare"))
         space = (await patiently(self._call, lambda: workers_of(self._call).inspect(machine, volume))).space
-        if space.free - needed < (reserve := room.disk_reserve(space.size)):
-            raise room.NoRoom(
-                f"it needs {format_size(needed)} on {self._call.fleet.machine_name(machine)}, where "
-                f"{format_size(space.free)} are free and {format_size(reserve)} must stay free"
-            )
+        reserve = room.disk_reserve(space.size)
+        sizes: dict[str, int] = {}  # of the previews' volumes
+
+        async def check(freed: Freed) -> None:
+            for other in sorted(freed.volumes - sizes.keys()):
+                sizes[other] = await self._size_beside(volume, other)
+            free = space.free + sum(sizes[other] for other in freed.volumes)
+            if free - needed < reserve:
+                raise room.NoRoom(
+                    f"it needs {format_size(needed)} on {self._call.fleet.machine_name(machine)}, where "
+                    f"{format_size(free)} are free and {format_size(reserve)} must stay free"
+                )
+
+        await require_room(self._call, self._clone, check)
+
+    async def _size_beside(self, volume: str, other: str) -> int:
+        """Return the bytes that another volume takes on the disk which gets the copy of ``volume``."""
+        fleet = self._call.fleet
+        if key_of(VOLUMES, self._plan.machines[volume], other) in fleet.items(VOLUMES) and not is_replicated(
+            fleet, other
+        ):
+            with suppress(StepFailed):  # It has not been created yet, or has just been deleted.
+                return (await self._run(replace(self._step(volume, "measure"), copy_of=other))).size
+        return 0
+
+    async def _require_storage(self, ledger: Ledger, new: Mapping[str, ReplicatedVolume]) -> None:
+        async def check(freed: Freed) -> None:
+            require_storage(self._call.fleet, ledger, new, freed.volumes)
+
+        await require_room(self._call, self._clone, check)
 
     async def _switch(self, volume: str) -> None:
         await self._run(self._step(volume, "switch"))

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -15,6 +17,7 @@ from fleet.apps.clones import isolation, room
 from fleet.apps.clones.renaming import name_in_clone
 from fleet.apps.records import Contents
 from fleet.conflicts import Kind, Request
+from fleet.figures.values import MachineFigures
 from fleet.records import VolumeCopy
 from fleet.scheduling import placement
 from fleet.sizes import format_size
@@ -43,6 +46,7 @@ from ...verbs.app_clone import Clone
 from ..deployment import _sealing, app_contents
 from ..volume.volume_operations import require_mounter
 from . import names
+from ._evictions import Freed, require_room
 
 
 @dataclass(slots=True)
@@ -75,7 +79,8 @@ async def of_release(call: Call, clone: Clone, inventory: Inventory, added: Mapp
         notes = []
     if inventory.omitted:
         raise Failed(f"the clone would lack data: {'; '.join(inventory.omitted[:5])}")
-    plan = Plan(inventory, _sealing.without_timers(*await app_contents.read_files(call, args, is_plan=True)), notes)
+    checked, contents = await app_contents.read_files(call, args, is_plan=True)
+    plan = Plan(inventory, _sealing.for_clone(checked, contents, clone.record), notes)
     saved = {volume for group in inventory.volumes.values() for volume in group}
     for spec in await specs_of(call, plan.contents):
         unit = spec.name.full
@@ -139,8 +144,12 @@ async def beside_source(call: Call, clone: Clone, plan: Plan) -> None:
         plan.notes.append(f"for a consistent copy, services of {source} are paused briefly ({PAUSE_S:g} s at most)")
     if len({"" if volume in plan.replicated else machine for volume, machine in plan.machines.items()}) > 1:
         plan.notes.append("the local volumes of each machine are copied at a different instant than the other volumes")
-    require_storage(fleet, dataclasses.replace(ledger, usage=used), plan.replicated)
-    await _require_capacity(call, plan)
+
+    async def check(freed: Freed) -> None:
+        require_storage(fleet, dataclasses.replace(ledger, usage=used), plan.replicated, freed.volumes)
+        await _require_capacity(call, plan, freed)
+
+    await require_room(call, clone, check)
 
 
 async def for_backup(call: Call, clone: Clone, plan: Plan) -> None:
@@ -157,13 +166,17 @@ async def for_backup(call: Call, clone: Clone, plan: Plan) -> None:
     groups = {name: [local[one] for one in group if one in local] for name, group in plan.inventory.volumes.items()}
     async with view_of(call) as view:
         plan.machines |= storage.homes(view.state, specs, groups, "")
-    await _require_capacity(call, plan)
+    await require_room(call, clone, partial(_require_capacity, call, plan))
 
 
-def require_storage(fleet: FleetMirror, ledger: Ledger, new: Mapping[str, ReplicatedVolume]) -> None:
-    """Raise :class:`Failed` unless the replicated storage can spare the room for these volumes."""
+def require_storage(
+    fleet: FleetMirror, ledger: Ledger, new: Mapping[str, ReplicatedVolume], freed: Collection[str] = ()
+) -> None:
+    """Raise :class:`Failed` unless the replicated storage can spare the room for these volumes, once ``freed`` go."""
     if not new:
         return
+    kept = {volume: record for volume, record in ledger.volumes.items() if volume not in freed}
+    ledger = dataclasses.replace(ledger, volumes=kept)
     before = room.spare_storage(ledger)
     if (after := room.spare_storage(dataclasses.replace(ledger, volumes={**ledger.volumes, **new}))) < 0:
         needed = format_size(before - after)
@@ -182,13 +195,16 @@ def disk_shortage(fleet: FleetMirror) -> str:
     return pressure.backup_shortage(StorageStatus.load(item.value)) if item is not None else ""
 
 
-async def _require_capacity(call: Call, plan: Plan) -> None:
+async def _require_capacity(call: Call, plan: Plan, freed: Freed) -> None:
     """Place the units on trial, and expect each to use as much memory as its original does now."""
     fleet = call.fleet
     demands = []
     started = [plan.specs[unit] for part in plan.contents.parts.values() for unit in part.units if not part.is_job]
     async with view_of(call) as view:
         state = view.state
+        for unit in freed.units:
+            for machine in list(state.where.get(unit, ())):
+                state.remove(unit, machine)
         for volume in plan.volumes.keys() - plan.replicated.keys():
             state.volumes.set(volume, plan.machines[volume], VolumeCopy(fleet.machine_name(plan.machines[volume]), ()))
         for spec in sorted(started, key=lambda one: not one.volumes):
@@ -203,8 +219,22 @@ async def _require_capacity(call: Call, plan: Plan) -> None:
             measured = (fleet.figures.unit(one, original).memory_bytes or 0 for one in fleet.machines_of(original))
             demands.append(room.Demand(max([spec.memory, *measured]), unit, fleet.machine_name(machine)))
             await call.actor.sleep(0)
-    figures = {one.name: found for key, one in fleet.machines().items() if (found := fleet.figures.machine(key))}
+    figures = _figures_without(fleet, freed.units)
     if unknown := [one.unit for one in demands if not one.memory or one.machine not in figures]:
         plan.notes.append(f"the memory for {some(unknown)} was not checked, because there is no measurement")
     if why := room.memory_shortage(demands, figures):
         raise room.NoRoom(f"there is not enough memory for the clone: {why}")
+
+
+def _figures_without(fleet: FleetMirror, units: Collection[str]) -> dict[str, MachineFigures]:
+    """Return the figures of the machines by their names, less the memory that these units use."""
+    released = Counter[str]()
+    for unit in units:
+        for machine in set(fleet.homes_of(unit)):
+            released[machine] += fleet.figures.unit(machine, unit).memory_bytes or 0
+    found = {}
+    for machine, record in fleet.machines().items():
+        if figures := fleet.figures.machine(machine):
+            used = figures.memory_bytes
+            found[record.name] = replace(figures, memory_bytes=used and max(0, used - released[machine]))
+    return found

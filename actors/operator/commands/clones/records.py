@@ -7,18 +7,27 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from brain import commands
+from brain.store import prefix_end
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
-from fleet.records import key_of
+from fleet.records import UNITS, key_of, name_in
 from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ..._changes.edits import EDIT_TRIES
 from ..._state.app_records import catch_up
 from ...call import Call
+from ...clone_guard import owner_of_unit
 from ...verbs.app_clone import Clone
 
 #: The maximum length of a stored reason.
 REASON_CHARS_MAX = 1_000
+
+
+async def units_of(call: Call, name: str) -> list[str]:
+    """Return the stored units of a clone."""
+    prefix = key_of(UNITS, f"{name}-")
+    keys = await call.read(lambda store: [key for key, _ in store.range(prefix, prefix_end(prefix))], False)
+    return [unit for key in keys if owner_of_unit(call.fleet, unit := name_in(UNITS, key)) == name]
 
 
 def as_host(call: Call) -> Call:
@@ -57,13 +66,25 @@ async def update(
 
 
 async def begin_removal(
-    call: Call, clone: Clone, reason: str, copy_failed: bool = False, lacked_room: bool = False
+    call: Call,
+    clone: Clone,
+    reason: str,
+    copy_failed: bool = False,
+    *,
+    crowded_out_by: str = "",
+    was_overtaken: bool = False,
 ) -> None:
     """Have the cluster delete a clone.  With a reason, its record stays for a while."""
-    why = reason[:REASON_CHARS_MAX]
 
     def leaving(record: CloneRecord) -> CloneRecord:
-        return replace(record, phase=ClonePhase.REMOVING, reason=why, copy_failed=copy_failed, lacked_room=lacked_room)
+        return replace(
+            record,
+            phase=ClonePhase.REMOVING,
+            reason=reason[:REASON_CHARS_MAX],
+            copy_failed=copy_failed,
+            crowded_out_by=crowded_out_by,
+            was_overtaken=was_overtaken,
+        )
 
     await update(call, clone, leaving)
 

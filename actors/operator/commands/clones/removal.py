@@ -28,7 +28,7 @@ from ..._state.clones import find_clone
 from ..._state.task_states import task_of
 from ..._state.volumes import all_copies, running_on
 from ...call import Call
-from ...clone_guard import all_clones, owner_of_unit
+from ...clone_guard import all_clones
 from ...verbs import app_clone as verbs
 from ...verbs.app import AppArguments
 from ...verbs.app_clone import Clone
@@ -37,7 +37,7 @@ from ..volume import volume_operations
 from ._preview_plans import why_outdated
 from .past import change_past
 from .planning import disk_shortage
-from .records import REASON_CHARS_MAX, begin_removal, update
+from .records import REASON_CHARS_MAX, begin_removal, units_of, update
 from .steps import delete_snapshot, run_step
 
 logger = logging.getLogger("argosy.clones")
@@ -96,7 +96,7 @@ async def _shortage(call: Call, clone: Clone) -> str:
     """Why production needs what a clone has; empty if it does not."""
     fleet = call.fleet
     record = clone.record
-    machines = {machine for unit in await _units(call, clone.name) for machine in fleet.machines_of(unit)}
+    machines = {machine for unit in await units_of(call, clone.name) for machine in fleet.machines_of(unit)}
     machines |= {machine for volume, machine in all_copies(fleet) if volume in record.volumes}
     for machine in sorted(machines.union(record.machines.values() if record.phase is ClonePhase.COPYING else ())):
         if (figures := fleet.figures.machine(machine)) is not None and (what := room.pressure(figures)):
@@ -117,12 +117,6 @@ async def _shortage(call: Call, clone: Clone) -> str:
 def _eviction_rank(clone: CloneRecord) -> tuple[bool, float]:
     """The clone with the highest rank gives up its replicated storage first."""
     return clone.preview is not None, clone.created
-
-
-async def _units(call: Call, name: str) -> list[str]:
-    prefix = key_of(UNITS, f"{name}-")
-    keys = await call.read(lambda store: [key for key, _ in store.range(prefix, prefix_end(prefix))], False)
-    return [unit for key in keys if owner_of_unit(call.fleet, unit := name_in(UNITS, key)) == name]
 
 
 async def _remove(call: Call, clone: Clone) -> None:
@@ -162,7 +156,7 @@ async def _remove_units(call: Call, clone: Clone) -> bool:
             step = commands.put(key, replace(app, deployment=Deployment(Phase.REMOVING)).dump())
             await call.transaction([commands.modified_at(key, fleet.items(APPS)[key].mod)], [step])
         return False
-    left = await _units(call, clone.name)
+    left = await units_of(call, clone.name)
     if fleet.unit(job) is not None:
         left = [*left, job]
     for unit in left:

@@ -1,18 +1,25 @@
-"""Gives a clone its own copies of secrets and shipped files.  They are encrypted again for their new names."""
+"""Gives a clone its own secrets, shipped files and tags.  Copies are encrypted again for their new names."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from brain import commands
+from fleet.apps.backups.manifest import Image
 from fleet.apps.clones.renaming import name_in_clone
+from fleet.apps.project import image_prefix
 from fleet.files.privacy import key_of_piece
 from fleet.files.records import ARCHIVES, SECRET_VERSIONS, ArchiveRecord, Offer, piece_key
+from fleet.images import names as image_names
+from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.records import SECRETS, key_of
 from fleet.unitfile import secrets
 from kernel.errors import Failed
 
 from ....secret_keys import Decrypt, Encrypt, readable_piece
+from ..._changes.edits import EDIT_TRIES
 from ..._state.secrets import KEYS_S, keys_actor
 from ...call import Call
 from ...verbs.app_clone import Clone
@@ -30,6 +37,31 @@ async def copy_supplies(call: Call, clone: Clone, secret_names: Iterable[str], f
     for version in sorted(files):
         if (stored := await _value(call, key_of(ARCHIVES, version))) is not None:
             await _copy_file(call, clone.name, version, ArchiveRecord.load(stored))
+
+
+async def copy_tags(call: Call, clone: Clone, images: Iterable[Image]) -> None:
+    """Give a clone its own tags for the images of its release that are still the newest of its source.
+
+    A client that builds one of them again then need not export it from its engine to learn its digest.
+    """
+    for image in images:
+        if image_names.application_of(image.tag) == clone.record.source:
+            await _copy_tag(call, clone, image)
+
+
+async def _copy_tag(call: Call, clone: Clone, image: Image) -> None:
+    """It only saves time, so it gives up if the image keeps changing."""
+    own = image_prefix(clone.name) + image.tag.removeprefix(image_prefix(clone.record.source))
+    key = key_of(IMAGES, image.digest)
+    for _ in range(EDIT_TRIES):
+        tag, item = await call.read(lambda store: (store.live.get(key_of(TAGS, image.tag)), store.live.get(key)))
+        if tag is None or item is None or TagRecord.load(tag.value).digest != image.digest:
+            return
+        record = ImageRecord.load(item.value)
+        shared = replace(record, applications=tuple(sorted({*record.applications, clone.name})))
+        steps = [commands.put(key, shared.dump()), commands.put(key_of(TAGS, own), tag.value)]
+        if await call.transaction([commands.modified_at(key, item.mod)], steps):
+            return
 
 
 async def put_secret(call: Call, clone: Clone, original: str, value: bytes) -> None:

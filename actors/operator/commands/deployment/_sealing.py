@@ -10,7 +10,8 @@ from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord, Preview
 from fleet.apps.clones.renaming import Renaming
-from fleet.apps.records import Contents
+from fleet.apps.records import APPS, AppRecord, Contents
+from fleet.deploy.health import SETTLE_S
 from fleet.unitfile import limits, names
 from fleet.unitfile.dialect import marked
 from kernel.errors import BadRequest, Failed
@@ -18,6 +19,7 @@ from kernel.errors import BadRequest, Failed
 from ....pace import Pace
 from ..._changes.edits import MESSAGES_MAX, CheckedFiles
 from ..._state import path_volumes
+from ..._state.app_records import contents
 from ...arguments import UnitFile
 from ...call import Call
 from ...verbs.app import DeployArguments
@@ -59,7 +61,9 @@ async def sealed(
             await pace.spend(len(text))
     if refusals:
         raise Failed("\n".join(limits.shortened(list(refusals), MESSAGES_MAX)))
-    renaming = Renaming(source, args.name, origin, texts)
+    app = call.fleet.find(AppRecord, APPS, args.name)
+    live = contents(call.fleet, args.name, app.current if app is not None else 0)
+    renaming = Renaming(source, args.name, origin, texts, live.texts())
     routes = _routes_by_unit(preview, origin, texts) if preview is not None else {}
     files = []
     for name, text in texts.items():
@@ -83,6 +87,21 @@ def _routes_by_unit(preview: Preview, origin: str, units: Iterable[str]) -> dict
         owner = service if service in present else preview.service
         by_service.setdefault(owner, []).extend(map(preview_routes.value_of, texts))
     return {unit: by_service[service] for unit, service in services.items() if service in by_service}
+
+
+def for_clone(files: CheckedFiles, new: Contents, clone: CloneRecord) -> Contents:
+    """Adjust a checked release to a clone.
+
+    A preview has no visitors to protect and nobody to promote its canaries, so it is updated as fast as it starts.
+    """
+    new = without_timers(files, new)
+    if clone.preview is None:
+        return new
+    parts = {}
+    for name, part in new.parts.items():
+        policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, SETTLE_S))
+        parts[name] = replace(part, policy=policy)
+    return Contents(parts)
 
 
 def without_timers(files: CheckedFiles, new: Contents) -> Contents:

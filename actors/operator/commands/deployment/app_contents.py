@@ -50,9 +50,11 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
     _refuse_many_files(len(args.files), args.size)
     args, notes = await _sealing.sealed(call, args, clone.source, args.name, clone.preview)
     files, new = await read_files(call, args, is_plan)
-    files.warnings.append(f"{args.name} is a sealed clone: it has its own volumes and networks, also for external ones")
+    if clone.preview is None:  # Whoever deploys a preview expects that, and CI would repeat it for every push.
+        seal = "it has its own volumes and networks, also for external ones"
+        files.warnings.append(f"{args.name} is a sealed clone: {seal}")
     files.warnings.extend(notes)
-    return files, _sealing.without_timers(files, new)
+    return files, _sealing.for_clone(files, new, clone)
 
 
 async def _refuse_outdated(call: Call, args: DeployArguments) -> None:
