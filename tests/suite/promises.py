@@ -80,6 +80,9 @@ GUARANTEES = {
     "a preview needs its password, and never sees it": (
         "real/ingress/test_previews.py::test_a_preview_gets_no_password_and_is_not_indexed[installed]"
     ),
+    "an idle server's network starts no program": (
+        "real/network/test_modes.py::test_a_machine_without_peers_starts_no_program_at_rest"
+    ),
     "Prometheus needs no open store": "deploy/test_prometheus.py::test_the_metrics_listener_serves_no_keys",
     "a slow machine keeps its services": "real/faults/test_kill.py::test_a_paused_host_keeps_its_service",
     "no unit runs twice in a partition": (
