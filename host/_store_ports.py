@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from functools import cached_property
 from pathlib import Path
+from typing import TYPE_CHECKING, cast
 
 from actors.ports import Ports
 from runners.machine.clock import RealClock, RealRng
@@ -14,20 +17,43 @@ from transport.tcp import TcpNet
 from .config import HostConfig
 from .membership import HostError
 
+if TYPE_CHECKING:
+    from runners.processes.port import Processes
+
+
+class _OnDemand:
+    """Stands for an object that is built when one of its attributes is first needed."""
+
+    def __init__(self, target: Callable[[], object]) -> None:
+        self._target = target
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._target(), name)
+
 
 class StorePorts:
-    """The constructor raises :class:`HostError` if the machine lacks what is configured."""
+    """The disk of the log, and the runner of processes, which a member of the store needs only for rare commands."""
 
     def __init__(self, config: HostConfig, folder: Path) -> None:
-        loop = asyncio.get_running_loop()
-        self._disk = RealDisk(loop, folder / "raft")
+        self._loop = asyncio.get_running_loop()
+        self._choice = config.supervisor
+        self._base = folder
+        self._disk = RealDisk(self._loop, folder / "raft")
+
+    @cached_property
+    def _processes(self) -> Processes:
+        """The runner of processes. Raise :class:`HostError` if the machine lacks the one that is configured."""
         try:
-            self._processes = make_processes(config.supervisor, loop, folder)
+            return make_processes(self._choice, self._loop, self._base)
         except ValueError as error:
-            raise HostError(f"--supervisor {config.supervisor}: {error}") from None
-        #: what runs the processes of units
-        self.supervisor = self._processes.supervisor
+            raise HostError(f"--supervisor {self._choice}: {error}") from None
+
+    @property
+    def supervisor(self) -> str:
+        """The name of what runs the processes of units."""
+        return self._processes.supervisor
 
     def for_store(self, rng: RealRng, net: TcpNet) -> Ports:
         """Where only the store runs, peers must not reach the machine's engine, volumes or network."""
-        return Ports(clock=RealClock(), rng=rng, disk=self._disk, net=net, processes=self._processes)
+        processes = cast("Processes", _OnDemand(lambda: self._processes))
+        return Ports(clock=RealClock(), rng=rng, disk=self._disk, net=net, processes=processes)

@@ -89,6 +89,8 @@ async def publish_addresses(
                 if is_promotion:
                     membership.wants_vote = False
                     membership.save(folder)
+                if status.leader == machine:  # It has applied the change already.
+                    continue
         await asyncio.sleep(RETRY_S)
 
 

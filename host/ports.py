@@ -59,6 +59,7 @@ class HostPorts(StorePorts):
     def __init__(self, config: HostConfig, folder: Path, membership: Membership, reboot: Callable[[], None]) -> None:
         """``reboot`` is called to boot the slot that the boot record names."""
         super().__init__(config, folder)
+        boot_id = self._processes.boot_id  # A missing supervisor is refused before anything else is opened.
         loop = asyncio.get_running_loop()
         machine = membership.machine
         prefix = f"argosy-{machine[:8]}-"
@@ -72,7 +73,7 @@ class HostPorts(StorePorts):
         self._replicated = LazyVolumes(folder / "mounts")
         self._pauses = UnitPauses(folder)
         self._storage_servers = HostStorageServers(folder)
-        self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
+        self._files = ShippedFiles(root_of(folder), boot_id)
         self._events = SqliteArchive(folder / "events" / "events.db", machine)
         self._meter = HostMeter(folder, config.engine)
         self._etcd = _etcd_client(config) if config.store else None

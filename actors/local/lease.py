@@ -10,6 +10,7 @@ import errno
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
@@ -19,8 +20,10 @@ from kernel.mutex import mutex
 from kernel.turns import Turns
 
 from ..ports import Ports
-from .identity import Identity
 from .store import StoreAccess, put
+
+if TYPE_CHECKING:  # The program ``etcd`` imports this module, and needs no unit files.
+    from .identity import Identity
 
 logger = logging.getLogger("argosy.machine")
 

@@ -42,8 +42,20 @@ def test_the_name_of_a_command_is_completed_without_importing_it(shell):
     assert not commands_among(modules)
 
 
-def test_etcd_starts_without_the_fleet():
-    _, modules = run("import cli.etcd")
-    heavy = {"actors.machine", "actors.operator.table", "fleet.unitfile.parser", "cryptography", "prometheus_client"}
+_OPENS_PORTS = """
+import asyncio, pathlib, cli.etcd
+from host._store_ports import StorePorts
+from host.config import HostConfig
+
+async def open_ports():
+    StorePorts(HostConfig(), pathlib.Path({folder!r})).for_store(None, None)
+
+asyncio.run(open_ports())
+"""
+
+
+def test_etcd_starts_without_the_fleet(tmp_path):
+    _, modules = run(_OPENS_PORTS.format(folder=str(tmp_path)))
+    heavy = {"actors.machine", "actors.operator.table", "fleet.unitfile.spec", "cryptography", "prometheus_client"}
     assert not heavy & modules
     assert len(modules) < 800
