@@ -267,7 +267,8 @@ class RaftPeer(Actor):
         if not self.snapshots.installing:
             self.replica.raft.tick()
             self.membership.tick(now)
-        self.expiry.tick(elapsed_s)
+        rested_s = self.replica.tick_s - self.replica.settings.tick_s  # Renewals were served meanwhile.
+        self.expiry.tick(elapsed_s - rested_s)
         self.compaction.tick(now)
         self.packing.tick(now)
         self._check_disk(now)

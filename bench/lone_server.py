@@ -45,7 +45,7 @@ class _Rest:
     unchanged_s: list[float]
 
 
-class _ArgosyWithDefaults(Argosy):
+class _DefaultArgosy(Argosy):
     """Names the application after the project's folder, which saves a run of Compose."""
 
     def deploy(self) -> None:
@@ -69,7 +69,10 @@ def _at_rest(lab: Lab, system: System, containers: int, extras: dict[str, object
     """Deploy the project, measure, and remove it. ``extras`` are further keys of its first service."""
     machine = system.site[1]
     deploy = {"replicas": containers // _SERVICES, "endpoint_mode": "dnsrr"}
-    service = {"image": images.MUSL, "command": "probe serve 80", "deploy": deploy}
+    image = images.MUSL
+    if isinstance(system, Swarm):  # It would try to pull an image that is given by its name.
+        image = machine.ok("docker", "image", "inspect", "--format={{.Id}}", image).strip()
+    service = {"image": image, "command": "probe serve 80", "deploy": deploy}
     services = {f"s{number}": service for number in range(_SERVICES)} | {"s0": service | extras}
     system.file.write_text(json.dumps({"version": "3.8", "services": services}))
     system.deploy()
@@ -78,10 +81,12 @@ def _at_rest(lab: Lab, system: System, containers: int, extras: dict[str, object
         time.sleep(_SETTLE_S)
         cpu_percent = sum(cpu_percents(lab, machine).values())
         memory_mib = _mib(machine, ARGOSY, "Pss") + _mib(machine, ENGINE, "Anonymous")
+        lab.say(f"{containers} containers under {type(system).__name__}: {cpu_percent:.2f} %, {memory_mib:.0f} MiB")
         return _Rest(cpu_percent, memory_mib, [_client_s(system.deploy) for _ in range(lab.effort.few)])
     finally:
-        system.remove()
-        until("no container", lambda: not containers_on(machine), DEPLOY_S_MAX, look_s=1.0)
+        if not isinstance(system, Swarm):  # It comes last, and ends with its machine.
+            system.remove()
+            until("no container", lambda: not containers_on(machine), DEPLOY_S_MAX, look_s=1.0)
 
 
 @contextmanager
@@ -100,7 +105,7 @@ def _measure(lab: Lab, containers: int) -> tuple[_Rest, _Rest, _Rest]:
     with _server(lab) as site:
         file = site.folder / APP / "compose.yaml"
         file.parent.mkdir()
-        ours = _at_rest(lab, _ArgosyWithDefaults(site, file), containers, {"x-argosy": {"route": "shop.test,port=80"}})
+        ours = _at_rest(lab, _DefaultArgosy(site, file), containers, {"x-argosy": {"route": "shop.test,port=80"}})
         reboot = partial(_boot_without_argosy, site)
         reboot()
         plain = _at_rest(lab, Compose(site, file, docker_compose.program()), containers, {})

@@ -40,7 +40,7 @@ def test_an_idle_server_wakes_up_rarely_however_many_units_it_has(monkeypatch):
         world.run(90)
         counted = wake_ups(world, monkeypatch)
         assert len(stage.running()) == 20
-        assert counted["raft"] < 6
+        assert counted["raft"] < 4
         assert counted["units"] < 1
         assert counted.total() < 18, counted
 
