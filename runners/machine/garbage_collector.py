@@ -18,7 +18,7 @@ SLOW_S = 0.015
 #: collection of the middle one visits 9,000 objects, and a full one 54,000 more than the previous one has left.
 THRESHOLDS = (3_000, 1, 5)
 #: New objects until the first collection, while a program starts: its modules are not garbage.
-STARTING_THRESHOLD = 500_000
+STARTING_THRESHOLD = 100_000
 
 
 class Freezer:

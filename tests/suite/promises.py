@@ -14,12 +14,12 @@ _DEMO = "real/install/test_demo.py::test_the_demo_runs"
 
 #: The README's words, and their proof.
 CLAIMS = {
-    "runs a fleet of Linux machines as one": _DEMO,
-    "You deploy a Compose file": _COMPOSE,
-    "systemd unit files": "real/systemd/test_systemd_units.py::test_the_tests_of_this_file_pass_where_systemd_runs_units",
+    "on one Linux server or many": _DEMO,
+    "runs your Docker Compose projects": _COMPOSE,
+    "or systemd unit": "real/systemd/test_systemd_units.py::test_the_tests_of_this_file_pass_where_systemd_runs_units",
     "Argosy decides which machine runs each service": _COMPOSE,
     "keeps it running": "real/faults/test_kill.py::test_units_outlive_their_host_process",
-    "moves it when a machine fails": "real/faults/test_power.py::test_power_cut[leader]",
+    "moves them when a server fails": "real/faults/test_power.py::test_power_cut[leader]",
     "a database moves too and keeps every commit": (
         f"{_PROJECTS}a_database_keeps_its_commits_when_its_machine_loses_power"
     ),

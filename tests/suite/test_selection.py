@@ -34,7 +34,7 @@ def test_seeds(seed): ...
 
 def test_every_clause_of_the_introduction_has_a_real_test() -> None:
     readme = (ROOT / "README.md").read_text()
-    introduction = " ".join(readme.partition("\n## ")[0].split())
+    introduction = " ".join(re.sub(r"!\[.*", "", readme.partition("\n## ")[0]).split())  # without its picture
     clauses = re.split(r"[.;] |, and ", introduction)
     assert [clause for clause in clauses if not any(claim in clause for claim in CLAIMS)] == []
     assert [claim for claim in CLAIMS if claim not in " ".join(readme.split())] == []
@@ -62,7 +62,7 @@ def test_the_merge_check_runs_the_proof_of_every_promise() -> None:
         ("tests/real/faults/test_kill.py::test_new", None, Target.THOROUGH),
         ("tests/real/apps/test_a.py::test_short", Target.SLOW, Target.SLOW),
         (f"tests/{CLAIMS['keeps it running']}", Target.THOROUGH, Target.QUICK),
-        (f"tests/{CLAIMS['You deploy a Compose file']}", Target.THOROUGH, Target.SLOW),
+        (f"tests/{CLAIMS['runs your Docker Compose projects']}", Target.THOROUGH, Target.SLOW),
     ],
 )
 def test_promises_marks_and_folders_choose_the_target(test, marked, expected) -> None:
