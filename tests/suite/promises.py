@@ -29,7 +29,7 @@ CLAIMS = {
     "across clouds and your own servers": (
         "real/sites/test_home_server.py::test_the_home_server_opens_an_idle_tunnel_by_itself"
     ),
-    "the world reaches them by HTTPS": _COMPOSE,
+    "HTTPS ingress included": _COMPOSE,
     "a replicated key-value store": "real/faults/test_kill.py::test_leader_is_killed_while_a_client_writes",
     "etcd's v2": "conformance/test_recorded_requests.py::test_recorded_requests_are_answered_alike",
     "v3 APIs": "conformance/test_etcdctl3.py::test_etcdctl3_cannot_tell_us_from_etcd[put and get]",

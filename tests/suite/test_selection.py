@@ -96,7 +96,7 @@ def test_no_mark_assigns_a_file_to_the_merge_check_that_is_skipped_there() -> No
 
 def test_make_test_proves_the_store_a_failover_and_an_application() -> None:
     store = CLAIMS["a replicated key-value store"]
-    failover = CLAIMS["moves it when a machine fails"]
+    failover = CLAIMS["moves them when a server fails"]
     application = GUARANTEES["a release keeps its route and its volume"]
     assert {target_of(f"tests/{proof}") for proof in (store, failover, application)} == {Target.QUICK}
 
