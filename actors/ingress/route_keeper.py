@@ -72,7 +72,7 @@ class RouteKeeper(LeaderActor):
         #: by each of them: routes without a unit, which stay because the release or its rollback may create one
         self._unclaimed: dict[str, set[str]] = {}
         self._unread: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched for claims yet
-        self._units: set[str] = set()  # that have changed
+        self._units: dict[str, None] = {}  # that have changed; in order, so that a template's instances are neighbours
         self._routes: set[str] = set()  # whose records may be wrong
         self._is_stale = True  # everything must be compared
 
@@ -94,7 +94,7 @@ class RouteKeeper(LeaderActor):
             self._routes.update(claim.route for unit in idle for claim in self._by_unit[unit])
             self.wake()
         elif key.startswith(UNITS) and any(one is not None and MARK.encode() in one.value for one in (item, before)):
-            self._units.add(name_in(UNITS, key))
+            self._units[name_in(UNITS, key)] = None
             self.wake()
 
     def _note_routes_of(self, app: str) -> None:
@@ -118,7 +118,7 @@ class RouteKeeper(LeaderActor):
         elif self._units:
             pace = Pace(self)
             while self._units and self.may_decide:
-                await pace.spend(self._read(self._units.pop()))
+                await pace.spend(self._read(self._units.popitem()[0]))
         elif self._routes:
             self._batch = sorted(self._routes.pop() for _ in range(min(len(self._routes), TXN_OPERATIONS_MAX)))
             if steps := [step for route in self._batch if (step := self._step(route)) is not None]:
@@ -133,7 +133,7 @@ class RouteKeeper(LeaderActor):
 
     def _note_all(self) -> None:
         self._is_stale, self._unread = False, scan_items(self.items(UNITS))
-        self._units = set(self._by_unit)
+        self._units = dict.fromkeys(self._by_unit)
         self._deploying = {name_in(APPS, key) for key, item in self.items(APPS).items() if _is_deploying(item)}
         self._routes |= {*self._by_route, *(name_in(ROUTES, key) for key in self.items(ROUTES))}
 
@@ -141,7 +141,7 @@ class RouteKeeper(LeaderActor):
         """Look for claims in the next units."""
         some = list(islice(unread, TURN_KEYS))
         mark = MARK.encode()
-        self._units.update(name_in(UNITS, key) for key, item in some if mark in item.value)
+        self._units.update((name_in(UNITS, key), None) for key, item in some if mark in item.value)
         if len(some) < TURN_KEYS:
             self._unread = None
 

@@ -66,7 +66,8 @@ def forecast(view: View, machine: str, planned: Mapping[str, PlannedMove] | None
     needs = []
     with state.images.choosing_spares(machine not in view.draining):
         has_purpose = any(purpose is not Purpose.NONE for purpose in purposes.values())
-        targets = _destinations(view, machine, leaving) if has_purpose else {}
+        has_others = len(view.alive) > 1
+        targets = _destinations(view, machine, leaving) if has_purpose and has_others else {}
         for spec in specs:
             unit = spec.name.full
             target = targets.get(unit, "")

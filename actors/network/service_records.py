@@ -62,7 +62,7 @@ class ServiceRecords(LeaderActor):
         super().__init__(ports, raft_ref)
         self._claims = Claims()
         self._all: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched in this term
-        self._unread: set[bytes] = set()  # keys of units
+        self._unread: dict[bytes, None] = {}  # keys of units; in order, so that a template's instances are neighbours
         self._names: SortedSet[str] = SortedSet()  # whose records may be out of date
         self._aliases: SortedSet[Alias] = SortedSet()
         self._homeless: set[str] = set()  # names for which the range has no address
@@ -78,7 +78,7 @@ class ServiceRecords(LeaderActor):
         self._claims = Claims()
         self._homeless = set()
         self._all = scan_items(self.items(UNITS))
-        self._unread = set()
+        self._unread = {}
         self._names = SortedSet(name_in(SERVICES, key) for key in self.items(SERVICES))
         self._aliases = SortedSet(Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES))
         self.wake()
@@ -88,7 +88,7 @@ class ServiceRecords(LeaderActor):
         if key == CONFIG:
             self.on_mirror_ready()
         elif key.startswith(UNITS):
-            self._unread.add(key)
+            self._unread[key] = None
             self.wake()
 
     @property
@@ -115,14 +115,14 @@ class ServiceRecords(LeaderActor):
         """Read the files of one turn; returns whether none is left."""
         if self._all is not None and len(self._unread) < BATCH_MAX:
             some = list(islice(self._all, TURN_KEYS))
-            self._unread.update(key for key, item in some if may_serve(item.value))
+            self._unread.update((key, None) for key, item in some if may_serve(item.value))
             if len(some) < TURN_KEYS:
                 self._all = None
         files: set[tuple[str, str]] = set()
         for _ in range(min(len(self._unread), _UNITS_MAX)):
             if len(files) >= BATCH_MAX:
                 break
-            key = self._unread.pop()
+            key, _ = self._unread.popitem()
             unit = name_in(UNITS, key)
             item = self.items(UNITS).get(key)
             claim = None

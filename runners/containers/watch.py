@@ -19,6 +19,8 @@ from .record import REMOVED, RunningContainer
 #: The seconds between two polls of a container whose output is followed. The end of the output reveals an exit sooner.
 #: Such a poll asks the kernel, and the engine only if that may have news or has not answered the last request.
 POLL_S = 10.0
+#: The seconds by which a timer may be early for that poll.
+_EARLY_S = 0.01
 #: The maximum seconds between two polls of a container whose health may change, or whose output cannot be followed.
 HEALTH_POLL_S = 1.0
 #: The minimum seconds between two polls while a new container's first health check is running.
@@ -59,6 +61,11 @@ def poll_pause(seen: ContainerState, now: float) -> float:
         return health_pause(seen.check_due, now)
     result_due = seen.checked_at + seen.check_interval_s + _USUAL_CHECK_S
     return min(POLL_S, max(HEALTH_POLL_S, result_due - now))
+
+
+def until_shared_poll(now: float) -> float:
+    """Return the seconds until the next multiple of ``POLL_S``, so that idle containers share one wake-up."""
+    return POLL_S - (now + _EARLY_S) % POLL_S + _EARLY_S
 
 
 async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[bool] | None = None) -> None:
@@ -132,7 +139,7 @@ class ContainerWatch:
                 following = self._calls.stream(lambda: self._tail.read(follow=True))
             now = time.time()
             pause_s = poll_pause(seen, now) if self._tail.readable else health_pause(seen.check_due, now)
-            was_woken = await self._wait(following, pause_s)
+            was_woken = await self._wait(following, until_shared_poll(now) if pause_s == POLL_S else pause_s)
             is_current = seen.is_from_engine and not silent_since and not was_woken
             if is_current and following is not None and not following.done() and self._is_unchanged(seen):
                 continue

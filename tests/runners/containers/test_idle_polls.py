@@ -65,6 +65,11 @@ def test_the_engine_is_asked_again_if_it_has_not_answered_after_an_event(monkeyp
     assert inspections(monkeypatch, start_time(os.getpid()), unanswered=2) == POLLS + 2
 
 
+def test_idle_containers_are_polled_together_and_no_later_than_alone():
+    starts = [1000 - 0.001, 1000, 1003.3, 1009.9]
+    assert [now + watch.until_shared_poll(now) for now in starts] == pytest.approx([1000 + watch.POLL_S] * 4)
+
+
 def test_a_sweep_inspects_only_the_containers_that_no_unit_owns():
     engine = Mock(_query=lambda query: [{"Id": "owned"}, {"Id": "stray"}], inspect=str.upper)
     assert Engine.labelled(engine, {}, without={"owned"}) == ["STRAY"]
