@@ -306,6 +306,8 @@ class Raft:
         left_out = not config.may_lead(self.id) and not self.config.may_lead(self.id)
         if self.role is Role.LEADER and left_out:  # unless the entry is old and it was added again since
             self._become_follower(self.term, "")  # a removed leader steps down (4.2.2)
+        if self._reads_in_round:  # The round may be waiting for a voter that is gone now.
+            self._finish_read_round()
         return config
 
     def restored(self, index: int, term: int, config: Config, leader: str) -> None:

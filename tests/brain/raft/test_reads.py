@@ -178,3 +178,17 @@ def test_6_4_learners_do_not_confirm_reads_and_a_single_voter_needs_nobody() -> 
     alone = established(voters="1")
     alone.read(7)
     assert drive(alone).reads == [(7, 1)]
+
+
+def test_a_round_ends_when_the_only_peer_that_it_waits_for_is_removed() -> None:
+    """No heartbeat is answered afterwards, and all later reads wait behind that round."""
+    core = established(voters="12")
+    core.propose_config(Config(frozenset("1")))
+    drive(core)
+    core.read(7)
+    assert drive(core).reads == []
+    ack(core, "2")
+    done = drive(core)
+    assert core.config == Config(frozenset("1"))
+    core.read(8)
+    assert [read for read, _ in done.reads + drive(core).reads] == [7, 8]

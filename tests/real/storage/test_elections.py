@@ -172,7 +172,10 @@ def test_the_other_monitors_keep_a_quorum_and_the_third_returns(
 def test_both_ends_of_a_broken_link_write_three_copies(
     machines: Machines, tmp_path: Path, suite: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The detour begins late, when Ceph has already marked one end down."""
+    """The detour begins late, when Ceph has already marked one end down.
+
+    If the monitors elect before their pings have missed the link, one end stays out of the quorum until the repair.
+    """
     if suite != "installed":
         ceph_of(suite)
     link = {MEMBERS[0]: MEMBERS[1], MEMBERS[1]: MEMBERS[0]}
@@ -208,10 +211,11 @@ def test_both_ends_of_a_broken_link_write_three_copies(
         lab.until("the detour", lambda: follow(link))
         write_from_both_ends()
         lab.until("a steady quorum", lambda: lab.read("quorum_status")["quorum_age"] >= 6)
-        assert lab.read("quorum_status")["quorum"] == [0, 1, 2]
+        assert lab.read("quorum_status")["quorum"] in ([0, 1, 2], [0, 2], [1, 2])
 
         with machines.on(0):
             run_program(["nft", "delete table ip fault"])
         lab.until("the end of the detour", lambda: follow({}))
+        lab.until("all monitors", lambda: lab.read("quorum_status")["quorum"] == [0, 1, 2])
         write_from_both_ends()
         assert all(osd["primary_affinity"] == 1 for osd in lab.read("osd dump")["osds"])

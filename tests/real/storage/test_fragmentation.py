@@ -77,7 +77,7 @@ def fragment(store: Store) -> list[str]:
     """Fill the store, delete every second object, and return the others."""
     names: list[str] = []
     with store.opened("--bluestore-prefer-deferred-size-ssd=0") as objects:
-        while shutil.disk_usage(objects).free > 2 * MIB:
+        while shutil.disk_usage(objects).free > 6 * MIB:  # BlueFS needs 4 MiB whenever it compacts its log.
             names.append(f"#-1:{len(names) * 2654435761 % 2**32:08x}:::o{len(names)}:0#")
             (objects / names[-1]).mkdir()
             write(objects / names[-1], 32 * KIB)

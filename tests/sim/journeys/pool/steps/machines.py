@@ -6,6 +6,7 @@ import re
 
 from brain.store import prefix_end
 from fleet.ingress.records import SERVING
+from fleet.notify.damping import END_S, GROUP_S, PAUSE_S
 from fleet.troubles.survival import ObstacleKind
 
 from ...rules import Rule, require
@@ -157,6 +158,7 @@ class Reboot(MachineStep, frozen=True):
 
     def _give_up(self, user: Admin, machine: str) -> None:
         user.note(f"{machine} does not come back")
+        user.site.world.run(END_S + GROUP_S + PAUSE_S)  # An earlier round's alarm ends, which a skip would leave out.
         user.skip(minutes=61)
         user.await_alarm(machine)
         user.insist("machine", "reboot", "--cancel")
