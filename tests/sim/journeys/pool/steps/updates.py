@@ -108,6 +108,10 @@ class Update(FleetStep, frozen=True):
         if self.breaks == "containers":
             require(len(harmed) == 1, Rule.PLACEMENT, f"the update has reached {sorted(harmed)}")
         user.await_alarm("has halted")
+        if len(user.model.servers) == 1 and self.breaks == "health checks":
+            for outage in user.pager.outages:
+                if outage.began >= user.step_began:  # It is a part of the reboot until the checks have a verdict.
+                    outage.began += user.checks_s
         spared = [
             application
             for application in user.pool.applications
