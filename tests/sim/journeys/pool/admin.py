@@ -272,6 +272,16 @@ class Admin(Person):
 
     def run(self, *words: str, stdin: str = "") -> Outcome:
         """Type a command. If a fault gets in its way, repeat it when that is over."""
+        outcome = self._enter_past_strike(words, stdin)
+        if outcome.status and self.model.faults:
+            self.counts["interrupted"] += 1
+            self.settle()
+            self._recover_from(*self.model.faults)
+            outcome = self._enter_past_strike(words, stdin)
+        self.counts["refused"] += bool(outcome.status)
+        return outcome
+
+    def _enter_past_strike(self, words: Sequence[str], stdin: str) -> Outcome:
         outcome = self.enter(*words, stdin=stdin)
         if outcome.was_struck:
             self.wait(lambda: ", ".join(machine.name for machine in self.site.fleet.machines if not machine.alive))
@@ -279,12 +289,6 @@ class Admin(Person):
         if outcome.was_struck and outcome.status:
             self.counts["interrupted"] += 1
             outcome = self.enter(*words, stdin=stdin)
-        if outcome.status and self.model.faults:
-            self.counts["interrupted"] += 1
-            self.settle()
-            self._recover_from(*self.model.faults)
-            outcome = self.enter(*words, stdin=stdin)
-        self.counts["refused"] += bool(outcome.status)
         return outcome
 
     def insist(self, *words: str, stdin: str = "") -> Outcome:

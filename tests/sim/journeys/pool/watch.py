@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
+from fleet.records import PLACES, key_of
+
+from ..containers import Container
 from ..rules import Rule, require
 from .judge import Judge
 from .model import PoolModel
@@ -14,6 +17,15 @@ from .site import PoolSite
 _DOWN_S = 100
 #: The same for one that must stop before its replacement starts, which may fail three checks and be taken back.
 _DOWN_ALONE_S = 200
+
+
+def _is_replaced(site: PoolSite, container: Container) -> bool:
+    """Return whether it is an old copy on a machine that was cut off, and has yet to learn of its replacement."""
+    leader = site.fleet.leader()
+    copies = [found for found in site.containers.running() if found.unit == container.unit]
+    if leader is None or len(copies) < 2:
+        return False
+    return key_of(PLACES, container.machine, container.unit) not in leader.host.raft.view.store.live
 
 
 class Watch:
@@ -27,7 +39,8 @@ class Watch:
         self.concerned = concerned | site.impaired
         #: whether a machine has lost power, so that a failover may leave data behind
         self.has_loss = False
-        self._containers = [found for found in site.containers.running() if found.service not in (JOB, "migrate")]
+        lasting = (found for found in site.containers.running() if found.service not in (JOB, "migrate"))
+        self._containers = [found for found in lasting if not _is_replaced(site, found)]
         services = ((name, service) for name in model.pool.applications for service in judge.services(name))
         self._working = [service for service in services if not judge.failure(*service)]
         self._down_s: Counter[tuple[str, str]] = Counter()
