@@ -123,9 +123,9 @@ class ImageCleaner(StoreClient):
     async def _expire(self, shortage: int) -> bool:
         """Delete the records of unused images that this machine holds; returns whether there were any."""
         known = await self._read(StoredImages.read)
-        own = {digest for digest, image in known.images.items() if self._machine in image.holders}
-        if not own:
-            return False
+        own = {digest: image for digest, image in known.images.items() if self._machine in image.holders}
+        if not copies.expired(own, known.tags, self._clock.wall(), shortage):
+            return False  # None would go even if it were unused, so no file has to be read.
         unused = known.unused(await stored.usage_of(self, self._read))
         unused = {digest: image for digest, image in unused.items() if digest in own}
         expired = copies.expired(unused, known.tags, self._clock.wall(), shortage)[: stored.DELETIONS_MAX]

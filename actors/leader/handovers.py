@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Iterator
 from typing import NamedTuple
 
+from brain.store import Item
 from fleet.apps.one_off import held_databases
 from fleet.records import PLACES, STATES, UNITS, Desired, PlaceRecord, StateRecord, key_of, name_in, names_in
 from fleet.scheduling.members import Members, keep
@@ -43,19 +44,20 @@ class Handovers:
         """Apply a change of any key."""
         if key.startswith((PLACES, STATES)):
             prefix = PLACES if key.startswith(PLACES) else STATES
-            item = self._items(prefix).get(key)
-            known = self._machines[prefix]
-            has_storage = item is not None and _FIELD in item.value
-            if has_storage or known:
-                machine, unit = names_in(prefix, key)
-                if has_storage or unit in known:
-                    keep(known, unit, machine, has_storage)
-                    self._examine(machine, unit)
+            self.note_record(prefix, *names_in(prefix, key), self._items(prefix).get(key))
         elif key.startswith(UNITS):
             unit = name_in(UNITS, key)
             for known in self._machines.values():
                 for machine in sorted(known.get(unit, ())):
                     self._examine(machine, unit)
+
+    def note_record(self, prefix: bytes, machine: str, unit: str, item: Item | None) -> None:
+        """Apply a placement or a state that the caller has read."""
+        known = self._machines[prefix]
+        has_storage = item is not None and _FIELD in item.value
+        if has_storage or unit in known:
+            keep(known, unit, machine, has_storage)
+            self._examine(machine, unit)
 
     def predecessor(
         self, unit: str, machine: str, gained: Collection[str], local: Container[str], alive: Container[str]

@@ -32,9 +32,10 @@ def record_host_names(turn: Pass) -> None:
     view = turn.view
     for unit in turn.units:
         machines = view.placed.get(unit, ())
-        if len(machines) != 1:
+        record = view.units.get(unit)
+        if len(machines) != 1 or record is None or not (record.host_name or unit in view.foreign_host_names):
             continue
         name = unrecorded_name(view, unit, view.kept(STATES, f"{min(machines)}/{unit}"))
         if name:
-            record = replace(view.units[unit], host_name=name)
+            record = replace(record, host_name=name)
             turn.steps.add([view.stored.guard(unit)], [commands.put(key_of(UNITS, unit), record.dump())])

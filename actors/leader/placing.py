@@ -30,9 +30,10 @@ _DISPLACED_S: Final = 600.0
 def keep_data(turn: Pass) -> None:
     """Bind volumes to the machines on which their units were started."""
     view = turn.view
-    for machine, unit, item in view.places_of(turn.units):
-        spec = view.specs.get(unit)
-        if spec is not None and spec.volumes and machine in view.alive and not turn.awaited_volume(unit):
+    specs = view.specs.shared
+    with_volumes = [unit for unit in turn.units if unit in specs and specs[unit].volumes]
+    for machine, unit, item in view.places_of(with_volumes):
+        if machine in view.alive and not turn.awaited_volume(unit):
             if PlaceRecord.load(item.value).hash == view.units[unit].hash:  # it runs with this version of the file
                 view.keep_data(unit, machine)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
@@ -12,6 +13,7 @@ from brain.store import Item
 from fleet.apps.records import APPS
 from fleet.cluster.geography import DISTANCES, GEOGRAPHY
 from fleet.cluster.stalls import STALLS
+from fleet.container.host_names import generate
 from fleet.figures.estimates import Feed
 from fleet.images.holders import HOLDERS
 from fleet.reach.records import REACH
@@ -37,6 +39,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.records._sides import name_on_side
 from fleet.scheduling._ties import bound_addresses
 from fleet.scheduling.availability import Availability
 from fleet.scheduling.departures import Departures
@@ -66,6 +69,7 @@ CHECKS_MAX = 500
 CHECKS_KEPT_S = 600.0
 #: What a large view reads gradually, in this order.
 _GRADUAL = (UNITS, PLACES, STATES, MOVES)
+_HOST_NAME = re.compile(rb'"host_name":"([^"]+)')
 
 
 def _mark(units: set[str], unit: str, belongs: bool) -> None:
@@ -73,6 +77,13 @@ def _mark(units: set[str], unit: str, belongs: bool) -> None:
         units.add(unit)
     else:
         units.discard(unit)
+
+
+def _has_foreign_host_name(unit: str, state: Item | None) -> bool:
+    reported = _HOST_NAME.findall(state.value) if state is not None else []
+    return any(
+        name != generate(unit).encode() and name != generate(name_on_side(unit, 1)).encode() for name in reported
+    )
 
 
 def _is_impaired(machine: Candidate) -> bool:
@@ -136,6 +147,8 @@ class ViewIndex:
         self.outdated: set[str] = set()
         self._states: dict[str, dict[str, StateRecord]] = {}  # by unit and machine, decoded when asked for
         self.handovers = Handovers(self._items)
+        #: The machines on which a unit reports a host name that was not generated for it.
+        self.foreign_host_names: Members = {}
         #: the units that this pass has found waiting for the storage of another
         self.successors: set[str] = set()
         self._index_places(items)
@@ -218,9 +231,10 @@ class ViewIndex:
             self.handovers.update(key)
             keep(self.placed, unit, machine, True)
             keep(self.by_machine, machine, unit, True)
-        for key in items(STATES):
+        for key, item in items(STATES).items():
             machine, unit = names_in(STATES, key)
-            self.handovers.update(key)
+            self.handovers.note_record(STATES, machine, unit, item)
+            keep(self.foreign_host_names, unit, machine, _has_foreign_host_name(unit, item))
             keep(self.by_machine, machine, unit, True)
             if (machine, unit) not in self.places:
                 keep(self.holders, unit, machine, True)
@@ -257,17 +271,19 @@ class ViewIndex:
 
     def update(self, key: bytes) -> set[str]:
         """Apply a change of a key.  Returns the units to examine again."""
-        self.handovers.update(key)
         if key.startswith(STATES):
             pair = names_in(STATES, key)
             state = self._items(STATES).get(key)
+            self.handovers.note_record(STATES, pair[0], pair[1], state)
             self.placements.ties.note_state(pair[0], pair[1], state.value if state is not None else None)
+            keep(self.foreign_host_names, pair[1], pair[0], _has_foreign_host_name(pair[1], state))
             if pair in self.places:  # no other index depends on the state of a unit where it is placed
                 self._states.pop(pair[1], None)
                 self._check_again(pair[1])
             else:
                 self._stale[pair] = None
             return {pair[1]}
+        self.handovers.update(key)
         if key.startswith(PLACES):
             pair = names_in(PLACES, key)
             self._stale[pair] = None

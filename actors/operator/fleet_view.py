@@ -223,11 +223,15 @@ class FleetView:
         state.machines = self._machines.copy()
 
     async def _read_all_units(self) -> None:
+        """Read the states in their own order: those of a machine are deflated together."""
         fleet = self._fleet
         state = self.state
         state.prepare(state.machines)  # from now on each unit updates what the rules would compute from all
         for key, item in scan_items(fleet.items(UNITS)):
             await self._read_unit(name_in(UNITS, key), item)
+        for key, item in scan_items(fleet.items(STATES)):
+            self._note_state(key, item)
+            await self._pace.count()
         for machine in state.machines:
             if len(state.on.get(machine, ())) != fleet.count_placed(machine):  # it has units that were destroyed
                 self.changed.update(fleet.units_on(machine) - state.on.get(machine, set()))
@@ -244,6 +248,16 @@ class FleetView:
             for machine in self._leaving.pop(unit, ()):
                 keep(state.leaving, machine, unit, False)
             await self._read_unit(unit, self._fleet.items(UNITS).get(key_of(UNITS, unit)))
+            state.ties.loose_data.pop(unit, None)
+            for machine in sorted(set(self._fleet.homes_of(unit))):
+                key = key_of(STATES, machine, unit)
+                self._note_state(key, self._fleet.items(STATES).get(key))
+
+    def _note_state(self, key: bytes, item: Item | None) -> None:
+        machine, unit = names_in(STATES, key)
+        spec = self.state.rules(unit)
+        if item is not None and spec is not None and (spec.application or spec.files):
+            self.state.ties.note_state(machine, unit, item.value)
 
     async def _read_unit(self, unit: str, item: Item | None) -> None:
         fleet = self._fleet
@@ -257,10 +271,6 @@ class FleetView:
         (self.with_volumes.add if has_volumes else self.with_volumes.discard)(unit)
         placed = fleet.machines_of(unit)
         homes = fleet.homes_of(unit)
-        state.ties.loose_data.pop(unit, None)
-        for machine in homes if spec is not None and (spec.application or spec.files) else ():
-            report = fleet.items(STATES).get(key_of(STATES, machine, unit))
-            state.ties.note_state(machine, unit, report.value if report is not None else None)
         for machine in placed:
             if machine in state.machines:
                 state.place(unit, machine)

@@ -34,7 +34,7 @@ _HEADER = re.compile(r"^[ \t]*\[([^\]\n]*)\][ \t\r]*$", re.MULTILINE)
 def file_of(section: str) -> str:
     """The name of the file that a section was taken from; empty if it is the container's own."""
     name = section.partition(" ")[2]
-    return name if is_file(name) else ""
+    return name if name and is_file(name) else ""
 
 
 def is_file(name: str) -> bool:

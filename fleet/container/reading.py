@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import replace
 
 from ..unitfile import legacy, names, syntax
 from ..unitfile import variables as command_variables
@@ -85,7 +84,7 @@ class _Reader:
             if not self._is_pod:
                 self._take(word)
             elif word.key == "PodName":
-                self._take(replace(word, key="ContainerName"))
+                self._take(Word("ContainerName", word.text, word.setting))
             elif word.key not in (*_KNOWN_OF_POD, "ContainerName"):
                 self.findings.refuse(word.setting, f"a pod has no such option; set {word.key}= in its containers")
             elif word.key != "Volume":  # its containers mount them
@@ -122,7 +121,7 @@ class _Reader:
                 self._take_service_name(word)
             else:
                 text = companions.resolved(word, lambda name: self._of_file(name, word), self._of_path)
-                self._take_option(replace(word, text=self._draft.expand(text)))
+                self._take_option(Word(word.key, self._draft.expand(text), word.setting))
         except ValueError as error:
             self.findings.refuse(word.setting, str(error))
 

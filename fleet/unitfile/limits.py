@@ -51,6 +51,8 @@ def of_command(files: int, size: int) -> str:
 
 def of_file(file: str, settings: list[Setting], uncounted: str = "") -> Problem | None:
     """The first assignment that exceeds a limit, if any; ``uncounted``: a key with any number of entries."""
+    if sum([len(setting.value) + 1 for setting in settings]) <= min(ENTRIES_MAX, WORDS_MAX, SPECIFIERS_MAX):
+        return None  # Whatever is counted takes at least a character.
     entries = Counter[tuple[str, str]]()
     words = specifiers = 0
     for setting in settings:

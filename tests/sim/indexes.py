@@ -196,7 +196,9 @@ def _of_scheduler(scheduler: Scheduler, kept: View) -> Iterator[Comparison]:
 
     if not scheduler._writing and not scheduler._is_reading:
         kept.begin(kept.now)  # Each pass begins like this, by applying the changes since the last one.
-        yield "view", contents(kept), contents(View(scheduler.items, spec_of, kept.now))
+        anew = View(scheduler.items, spec_of, kept.now)
+        yield "view", contents(kept), contents(anew)
+        yield "host names", kept.foreign_host_names, anew.foreign_host_names
         yield from _of_spreads(kept.placements)
 
 

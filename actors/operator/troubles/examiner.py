@@ -44,6 +44,7 @@ from fleet.unitfile import names, needed_secrets, parser
 from fleet.unitfile.timer import TimerSpec
 from fleet.volumes import backups, old_copies
 
+from ...stored_units import template_of
 from .._state.app_records import rehearsals_of
 from .._state.units import is_timer
 from ..completion import Completion
@@ -126,18 +127,18 @@ class Examiner:
     def _of_copy(self, machine: str, unit: str, now: float) -> Verdict:
         fleet = self._fleet
         self.starting.pop((machine, unit), None)
+        item = fleet.items(STATES).get(key_of(STATES, machine, unit))
+        state = StateRecord.load(item.value) if item is not None else None
+        if state is not None and _is_untroubled(state):
+            return _FINE
         record = fleet.unit(unit)
         place = fleet.items(PLACES).get(key_of(PLACES, machine, unit))
         if record is None or place is None or record.desired is not Desired.LAUNCHED or self._is_attended(unit):
             return _FINE
         record = record.on(machine)
-        item = fleet.items(STATES).get(key_of(STATES, machine, unit))
-        state = StateRecord.load(item.value) if item is not None else None
         if b'"blocked":true' in place.value and (state is None or not state.is_busy):
             return Verdict([units.cannot_start(self.copy(unit, machine), PlaceRecord.load(place.value).hold or "")])
         if state is None:
-            return _FINE
-        if state.active == "active" and state.health != "failing" and not (state.restarts or state.missed_host_name):
             return _FINE
         copy = self.copy(unit, machine)
         if copy.app and state.active == "activating":
@@ -171,7 +172,7 @@ class Examiner:
             return []
         mentioned = needed_secrets.mentioned(unit, record.on(machine).content, specifiers_of(fleet, machine))
         for name in mentioned:
-            self.secret_users.setdefault(name, set()).add(family(unit))
+            self.secret_users.setdefault(name, set()).add(template_of(unit) or unit)
         if all(key_of(SECRETS, name) in fleet.items(SECRETS) for name in mentioned):
             return []
         missing = missing_secrets(fleet, unit, machine)
@@ -297,6 +298,10 @@ def app_of(fleet: FleetMirror, unit: str) -> str:
     """The application that has deployed a unit or its template; empty if none has."""
     records = (fleet.unit(name) for name in (unit, family(unit)))
     return next((owner for record in records if record is not None and (owner := owner_of(record))), "")
+
+
+def _is_untroubled(state: StateRecord) -> bool:
+    return state.active == "active" and state.health != "failing" and not (state.restarts or state.missed_host_name)
 
 
 def _timer_spec(timer: str, record: UnitRecord | None) -> TimerSpec | None:
