@@ -45,6 +45,7 @@ def etcd() -> None:
     from runners.machine import garbage_collector
 
     garbage_collector.relax()
-    from cli.etcd import main
+    with garbage_collector.importing():
+        from cli.etcd import main
 
     main()

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from host.config import KEYS, ConfigError, HostConfig, load, parse_metadata
+from runners.machine import garbage_collector
 
 from ..session import FAILED, USAGE, die, warn
 
@@ -33,10 +34,11 @@ def start(path: str | None, **flags: Any) -> None:
     You can also set every option in the configuration file, or as an environment variable: --data-dir is
     ARGOSY_DATA_DIR.
     """
-    from host.membership import HostError
-    from host.process import run
+    with garbage_collector.importing():
+        from host.membership import HostError
+        from host.process import run
 
-    from ..output.host_log import log_to_stderr
+        from ..output.host_log import log_to_stderr
 
     problems: list[str] = []
     flags["metadata"] = parse_metadata(flags["metadata"], problems)

@@ -10,14 +10,15 @@ from __future__ import annotations
 import atexit
 import gc
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 
 #: Seconds of CPU time at which a collection counts as slow.
 SLOW_S = 0.015
 #: New objects until the youngest generation is collected, and its collections until each older one is.  So a
 #: collection of the middle one visits 9,000 objects, and a full one 54,000 more than the previous one has left.
 THRESHOLDS = (3_000, 1, 5)
-#: New objects until the first collection, while a program starts: its modules are not garbage.
+#: New objects until the first collection, in a command or a starting host. Few commands make that many.
 STARTING_THRESHOLD = 100_000
 
 
@@ -34,6 +35,17 @@ class Freezer:
             self._began = self._clock()
         elif self._clock() - self._began >= SLOW_S:
             gc.freeze()
+
+
+@contextmanager
+def importing() -> Iterator[None]:
+    """Collect nothing while a program imports its modules, and freeze them afterwards. They last as long as it does."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def relax() -> None:
