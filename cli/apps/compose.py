@@ -11,8 +11,9 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
@@ -41,6 +42,8 @@ from .invocations import OVERRIDES, invocation_of
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 #: The oldest version of Compose that Argosy is tested with, which is that of Debian 13.
 VERSION_MIN = (2, 26)
+#: An option of ``config`` that has no effect, and that versions before :data:`VERSION_MIN` refuse.
+_VERSION_PROBE = "--variables=false"
 #: The seconds after which one run of Compose is given up.
 RUN_S_MAX = 120
 _HOW_TO_GET = (
@@ -86,6 +89,19 @@ class _Document(msgspec.Struct):
     volumes: dict[str, _Volume] = {}
     secrets: dict[str, _Content] = {}
     configs: dict[str, _Content] = {}
+
+
+class _Reading(msgspec.Struct):
+    """What the first runs of Compose tell about a project."""
+
+    #: The project in JSON, with absolute paths and without the extensions of services.
+    config: bytes
+    #: The project in YAML, with its paths and extensions as they are written.
+    written: bytes
+    warnings: list[str]
+    profiles: list[str]
+    #: The name that the project would have if the user had not chosen one.
+    default_name: str
 
 
 def compose_file(path: Path) -> Path | None:
@@ -172,29 +188,31 @@ def read_translator(
     named_files = [*files] if path.is_dir() else [path, *files]
     file = _main_file(path, named_files)
     directory = file.parent.resolve()
-    compose = find_program()
-    command = [*compose, *(f"--env-file={given_file.resolve()}" for given_file in env_files)]
-    program = _Program(command, directory, str(file))
+    env_options = [f"--env-file={given_file.resolve()}" for given_file in env_files]
     options = [f"--file={given_file.parent.resolve() / given_file.name}" for given_file in named_files]
-    file_options = [*options]
+    unnamed_options = [*options] if name else None
     if name:
         options += ["--project-name", check_name(name)]
     options += [f"--profile={profile}" for profile in profiles]
     inputs = [*named_files] or [directory / default for default in (*FILE_NAMES, *OVERRIDES)]
     needs_listing = _may_have_profiles([*inputs, *env_files, directory / ".env"])
-    with ThreadPoolExecutor() as pool:  # Each run of Compose is slow, so they run in parallel.
-        default_name = pool.submit(lambda: _default_project_name(program, file_options) if name else "")
-        listed = pool.submit(lambda: program.config(options, ["--profiles"])[0] if needs_listing else b"")
-        runs = (["--format", "json"], ["--no-path-resolution"])
-        (config, warnings), (written, _) = pool.map(lambda run: program.config(options, run), runs)
-    known_profiles = listed.result().decode().split()
-    _check_profiles(file, profiles, known_profiles)
-    document, variables = _read_missing_from_json(program, config, written)
+
+    def program_of(compose: list[str]) -> _Program:
+        return _Program([*compose, *env_options], directory, str(file))
+
+    compose, reading = _with_recent_compose(
+        lambda compose, probe: _read(program_of(compose), options, probe, unnamed_options, needs_listing)
+    )
+    program = program_of(compose)
+    config = reading.config
+    _check_profiles(file, profiles, reading.profiles)
+    document, variables = _read_missing_from_json(program, config, reading.written)
     services = document.services
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
     own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]
     unset_variables = _unset_variables(document, variables)
-    inactive_profiles = sorted({*known_profiles} - _active_profiles(config))
+    inactive_profiles = sorted({*reading.profiles} - _active_profiles(config))
+    unread = _unread_overrides(file) if len(named_files) == 1 else []
     source = Source(
         file=str(file),
         directory=_path_text(directory),
@@ -204,7 +222,7 @@ def read_translator(
         relative_mounts=_relative_binds(mounts),
         variables=variables,
         inactive_profiles=inactive_profiles,
-        warnings=[*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ()), *proxy_warnings(config)],
+        warnings=[*reading.warnings, *unread, *proxy_warnings(config)],
         is_upgraded=True,
         volume_extensions={
             key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None
@@ -212,11 +230,10 @@ def read_translator(
         mount_extensions={(key, mount.target): mount.extension for key, mount in mounts if mount.extension is not None},
         adopts_routes=bool(adopt_routes),
         author=(os.getuid(), os.getgid()),
-        written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,
+        written=msgspec.json.decode(to_json(reading.written)) if b"x-argosy" in reading.written.lower() else None,
         included_values=_values_from_includes(compose, named_files or [file], own_env_files, unset_variables),
         inactive_services=_inactive_services(program, options, document) if inactive_profiles else {},
     )
-    other_name = default_name.result()
     own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if read_file.is_file()])
     invocation = invocation_of(
         file, named_files, env_files, config, profiles=profiles, adopts_routes=bool(adopt_routes), is_named=bool(name)
@@ -237,13 +254,39 @@ def read_translator(
         project = translate(given, name, _path_text(origin.resolve()) if origin else "")
         return replace(
             project,
-            search=replace(project.search, other_projects=(other_name,)),
+            search=replace(project.search, other_projects=(reading.default_name,)),
             digest=own_digest,
             invocation=invocation,
             has_own_name=slug(project.search.project).replace("-", "") != slug(directory.name).replace("-", ""),
         )
 
     return translated
+
+
+def _with_recent_compose(read: Callable[[list[str], list[str]], _Reading]) -> tuple[list[str], _Reading]:
+    """Call ``read`` with the command of Compose and further options of ``config``. Return the command and the result.
+
+    Asking for the version costs half as much as reading a project, so the first attempt relies on a probe instead. If
+    it fails for any reason, the second one checks the version, may choose another program, and reports the error.
+    """
+    if installed := _installed_programs():
+        with suppress(ProjectError):
+            return installed[0], read(installed[0], [_VERSION_PROBE])
+    compose = find_program()
+    return compose, read(compose, [])
+
+
+def _read(
+    program: _Program, options: list[str], probe: list[str], unnamed_options: list[str] | None, needs_listing: bool
+) -> _Reading:
+    """Run Compose on a project. ``unnamed_options`` are the options without the user's name for it, if there is one."""
+    with ThreadPoolExecutor() as pool:  # Each run of Compose is slow, so they run in parallel.
+        name = pool.submit(lambda: "" if unnamed_options is None else _default_project_name(program, unnamed_options))
+        listed = pool.submit(lambda: program.config(options, ["--profiles"])[0] if needs_listing else b"")
+        runs = (["--format", "json", *probe], ["--no-path-resolution"])
+        (config, warnings), (written, _) = pool.map(lambda run: program.config(options, run), runs)
+    program.decode(config)  # A program that is not Compose may succeed too.
+    return _Reading(config, written, warnings, listed.result().decode().split(), name.result())
 
 
 def _may_have_profiles(inputs: Sequence[Path]) -> bool:
@@ -388,16 +431,21 @@ def find_program() -> list[str]:
     """
     chosen = os.environ.get("ARGOSY_COMPOSE", "")
     problem = f"ARGOSY_COMPOSE={chosen} is not Docker Compose" if chosen else "Docker Compose is not installed"
-    candidates = [[chosen]] if chosen else [["docker", "compose"], ["docker-compose"]]
-    for name, *words in candidates:
-        command = [os.path.abspath(shutil.which(name) or name), *words]
-        version = _version(command) if shutil.which(name) else ()
+    for command in _installed_programs():
+        version = _version(command)
         if version >= VERSION_MIN:
             return command
         if version:
             problem = f"{' '.join(command)} has version {version[0]}.{version[1]}"
     needed = ".".join(map(str, VERSION_MIN))
     raise ProjectError(f"{problem}; reading a Compose file needs version {needed} or later: {_HOW_TO_GET}")
+
+
+def _installed_programs() -> list[list[str]]:
+    """Return the commands that may run Docker Compose and whose programs exist, in the order of preference."""
+    chosen = os.environ.get("ARGOSY_COMPOSE", "")
+    candidates = [[chosen]] if chosen else [["docker", "compose"], ["docker-compose"]]
+    return [[os.path.abspath(path), *words] for name, *words in candidates if (path := shutil.which(name))]
 
 
 def _version(command: list[str]) -> tuple[int, ...]:

@@ -143,6 +143,52 @@ def test_errors_name_the_cause(shop: Path, monkeypatch: pytest.MonkeyPatch) -> N
         read_compose(shop)
 
 
+def script(path: Path, text: str) -> str:
+    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return str(path)
+
+
+@pytest.fixture
+def plain(tmp_path: Path) -> Path:
+    (tmp_path / "compose.yaml").write_text("{name: plain, services: {web: {image: web:1}}}")
+    return tmp_path
+
+
+def test_a_plain_project_takes_two_runs_of_compose(plain: Path, program: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ARGOSY_COMPOSE", script(plain / "counted", f'echo "$1" >> {plain}/runs; exec {program} "$@"'))
+    assert read_compose(plain).name == "plain"
+    assert (plain / "runs").read_text().split() == ["config", "config"]
+
+
+def without_the_probe(program: Path, version: str) -> str:
+    """Return a script that reports this version, and reads projects unless it gets the option ``--variables``."""
+    return f'case "$*" in *"version --short") echo {version};; *--variables*) exit 16;; *) exec {program} "$@";; esac'
+
+
+def test_the_version_decides_if_the_probe_is_refused(
+    plain: Path, program: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ARGOSY_COMPOSE", script(plain / "old", without_the_probe(program, "2.25.0")))
+    with pytest.raises(ProjectError, match=r"old has version 2\.25; .* needs version 2\.26"):
+        read_compose(plain)
+    monkeypatch.setenv("ARGOSY_COMPOSE", script(plain / "future", without_the_probe(program, "9.0.0")))
+    assert read_compose(plain).name == "plain"
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_a_program_that_is_not_compose_is_passed_over(
+    plain: Path, program: Path, monkeypatch: pytest.MonkeyPatch, status: int
+) -> None:
+    monkeypatch.setenv("ARGOSY_COMPOSE", script(plain / "docker", f"echo Usage; exit {status}"))
+    with pytest.raises(ProjectError, match="docker is not Docker Compose"):
+        read_compose(plain)
+    (plain / "docker-compose").symlink_to(program)
+    monkeypatch.delenv("ARGOSY_COMPOSE")
+    monkeypatch.setenv("PATH", str(plain))
+    assert read_compose(plain).name == "plain"
+
+
 def test_every_key_of_the_specification_is_known(program: Path) -> None:
     """The program contains the specification's schema."""
     data = program.read_bytes()
