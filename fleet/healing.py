@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kernel._aliases import keep_old_names
+
 from .records import Run
 from .service_types import UNHEALTHY
 
-#: The value of ``HealthOnFailure=``.
-HEAL = "heal"
 #: The seconds for which a container stays unhealthy before a second replacement. Each further one doubles them.
 _FIRST_DELAY_S = 15.0
 #: The seconds after which a replacement no longer delays the next.
@@ -22,3 +22,6 @@ def delay(runs: Sequence[Run], now: float) -> float:
     """
     healed = sum(run.result == UNHEALTHY and now - run.ended < _FORGOTTEN_S for run in runs)
     return _FIRST_DELAY_S * 2.0 ** (healed - 1) if healed else 0.0
+
+
+keep_old_names(globals())

@@ -554,6 +554,7 @@ NAMES = {
     "actors.operator.commands.volumes:send_here": "actors.operator.commands.volume.volume_copies:send_here",
     "actors.operator.commands.volumes:write_here": "actors.operator.commands.volume.volume_copies:write_here",
     "actors.operator.control:CHECK_WAITS_S": "actors.operator.fleet_mirror:CHECK_WAITS_S",
+    "fleet.healing:HEAL": "fleet.container.section:HEAL",
     "host.client_tls:expiry_metrics": "host.api:expiry_metrics",
     "fleet.network.attachments:MemberName": "fleet.network.records:MemberName",
     "fleet.network.attachments:names_in_member_key": "fleet.network.records:names_in_member_key",

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from fleet import workloads
 from fleet.causes import OF_PULLS, Cause
-from fleet.healing import HEAL
+from fleet.container.section import HEAL
 from fleet.images.names import shortened
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service

@@ -13,7 +13,7 @@ from ..unitfile import legacy, secrets, variables
 from . import devices, engine_keys, hooks, inline_secrets, mounts
 from .host_names import HostName
 from .private_keys import PrivateKey
-from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at
+from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at, port_number
 
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
 #: The paths that the engine hides, and those that it makes read-only, unless it is given other lists.
@@ -22,19 +22,6 @@ _MASKED = """
     /proc/timer_list /proc/timer_stats /sys/devices/virtual/powercap /sys/firmware
 """.split()
 _READ_ONLY = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
-
-
-def port_number(name: str, ports: dict[str, int]) -> int:
-    """The number of a Port=: by its name, as ``PORT`` (the first) or as ``PORT_NAME``."""
-    if name in ports:
-        return ports[name]
-    if name == "PORT" and ports:
-        return next(iter(ports.values()))
-    for known, number in ports.items():
-        if name == f"PORT_{known.upper()}":
-            return number
-    listed = ", ".join(ports) or "none"
-    raise ValueError(f"PublishPort: unknown Port= {name!r}; [X-Argosy] has: {listed}")
 
 
 def create_arguments(

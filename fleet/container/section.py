@@ -16,6 +16,8 @@ PIDS_DEFAULT = 2048
 #: How much of a container's output the engine keeps; the unit's log is copied from it.
 LOG_DRIVER_DEFAULT = "json-file"
 LOG_OPTIONS_DEFAULT = {"max-size": "10m", "max-file": "3"}
+#: The value of ``HealthOnFailure=`` that replaces an unhealthy container.
+HEAL = "heal"
 #: Variables of the machine that a container does not inherit, because its image sets them.
 IMAGES_OWN = frozenset({"PATH", "LANG", "HOME", "USER", "LOGNAME", "SHELL"})
 
@@ -28,6 +30,19 @@ class Publish:
     protocol: str = "tcp"
     host: str = ""
     address: str = ""
+
+
+def port_number(name: str, ports: dict[str, int]) -> int:
+    """The number of a Port=: by its name, as ``PORT`` (the first) or as ``PORT_NAME``."""
+    if name in ports:
+        return ports[name]
+    if name == "PORT" and ports:
+        return next(iter(ports.values()))
+    for known, number in ports.items():
+        if name == f"PORT_{known.upper()}":
+            return number
+    listed = ", ".join(ports) or "none"
+    raise ValueError(f"PublishPort: unknown Port= {name!r}; [X-Argosy] has: {listed}")
 
 
 @dataclass(slots=True)

@@ -1,4 +1,4 @@
-"""The help, the shell's completion and the program ``etcd`` import little, which decides how soon they answer."""
+"""Commands and servers import little, and without collecting garbage. That decides how soon they answer."""
 
 from __future__ import annotations
 
@@ -40,6 +40,34 @@ def test_the_name_of_a_command_is_completed_without_importing_it(shell):
     assert "deploy" in printed
     assert "status" not in printed
     assert not commands_among(modules)
+
+
+def test_a_deployment_imports_nothing_that_runs_units():
+    _, modules = run("import cli.main, cli.commands.app, cli.commands._app_output, cli.apps.preparation")
+    heavy = {"fleet.service_types", "fleet.container.arguments", "kernel.actor", "asyncio", "cryptography", "rich"}
+    assert not heavy & modules
+    assert len(modules) < 600
+
+
+_COUNTS_COLLECTIONS = """
+import gc
+from cli.main import main
+
+phases = []
+gc.collect()
+gc.callbacks.append(lambda phase, _: phases.append(phase))
+try:
+    main()
+except SystemExit:
+    print(f"collections: {phases.count('start')}, enabled: {gc.isenabled()}, frozen: {gc.get_freeze_count() > 0}")
+"""
+
+
+def test_a_host_collects_no_garbage_among_its_modules(tmp_path):
+    printed, modules = run(_COUNTS_COLLECTIONS, "start", "--config", str(tmp_path / "missing.toml"))
+    assert printed == "collections: 0, enabled: True, frozen: True\n"
+    assert "actors.host_actors" in modules
+    assert len(modules) < 2300
 
 
 _OPENS_PORTS = """
