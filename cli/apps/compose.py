@@ -194,8 +194,7 @@ def read_translator(
     if name:
         options += ["--project-name", check_name(name)]
     options += [f"--profile={profile}" for profile in profiles]
-    inputs = [*named_files] or [directory / default for default in (*FILE_NAMES, *OVERRIDES)]
-    needs_listing = _may_have_profiles([*inputs, *env_files, directory / ".env"])
+    needs_listing = _may_have_profiles(directory, named_files, env_files)
 
     def program_of(compose: list[str]) -> _Program:
         return _Program([*compose, *env_options], directory, str(file))
@@ -289,12 +288,13 @@ def _read(
     return _Reading(config, written, warnings, listed.result().decode().split(), name.result())
 
 
-def _may_have_profiles(inputs: Sequence[Path]) -> bool:
+def _may_have_profiles(directory: Path, named_files: Sequence[Path], env_files: Sequence[Path]) -> bool:
     """Return False only if a project with these files certainly has no profile, which saves a run of Compose."""
     if os.environ.get("COMPOSE_FILE") or os.environ.get("COMPOSE_ENV_FILES"):
         return True
+    files = named_files or [directory / default for default in (*FILE_NAMES, *OVERRIDES)]
     try:
-        present = (path for path in inputs if path.exists())
+        present = (path for path in (*files, *env_files, directory / ".env") if path.exists())
         return any(not path.is_file() or _SIGNS_OF_PROFILES.search(path.read_bytes()) for path in present)
     except OSError:
         return True
