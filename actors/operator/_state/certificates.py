@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from functools import partial
-from typing import Any
 
 from brain.store import Store, prefix_end
 from fleet.cluster.keyring import SecretError
@@ -27,7 +26,7 @@ from fleet.records import SECRETS, EncryptedSecret, key_of, name_in
 
 from ...secret_keys import Decrypt
 from ..call import Call
-from .secrets import KEYS_S
+from .secrets import KEYS_S, keys_actor
 
 
 async def certificates_of(call: Call, hosts: Collection[str]) -> dict[str, CertificateRow]:
@@ -71,7 +70,7 @@ async def unreadable_secrets(call: Call) -> dict[str, str]:
     problems: dict[str, str] = {}
     for secrets in (await call.read(read)).values():
         try:
-            await call.ask(find_keys(call), Decrypt(dict([next(iter(secrets.items()))])), KEYS_S)
+            await call.ask(keys_actor(call), Decrypt(dict([next(iter(secrets.items()))])), KEYS_S)
         except SecretError:
             problems |= {name: _remedy(name) for name in secrets}
     return problems
@@ -82,8 +81,3 @@ def _remedy(secret: str) -> str:
     if secret == AUTHORITY_KEY:
         return f"the key of the authority {recover} replace it: argosy certificate authority --replace"
     return f"its key {recover} remove it: argosy certificate remove {secret.removeprefix(BUNDLES)}"
-
-
-def find_keys(call: Call) -> Any:
-    """Return the actor that has the keys of the secrets, or None on a host that runs only the store."""
-    return call.actor.system.find("secret-keys")

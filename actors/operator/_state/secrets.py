@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
 
 from brain.store import Item
 from fleet.ingress.certificates import SECRETS_PREFIX
@@ -13,6 +12,7 @@ from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
 from kernel.errors import BadRequest, code_of
+from kernel.ref import Ref
 
 from ...secret_keys import Decrypt
 from ..call import Call
@@ -83,7 +83,7 @@ async def census_of(call: Call) -> SecretCensus:
     return call.fleet.index(SecretCensus)
 
 
-def keys_actor(call: Call) -> Any:
+def keys_actor(call: Call) -> Ref:
     """The actor that encrypts on this host."""
     found = call.actor.system.find("secret-keys")
     if found is None:

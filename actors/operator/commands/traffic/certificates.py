@@ -33,8 +33,8 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ....ingress.certificate_writes import delete_certificate, delete_secret, put_certificate
 from ....secret_keys import Encrypt
-from ..._state.certificates import find_keys, unreadable_secrets
-from ..._state.secrets import KEYS_S
+from ..._state.certificates import unreadable_secrets
+from ..._state.secrets import KEYS_S, keys_actor
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs.certificate import AddArguments, AuthorityArguments, CertificateArguments
@@ -91,7 +91,7 @@ async def add(call: Call, args: AddArguments) -> Added:
         raise BadRequest(f"--name {args.name[:80]!r}: use up to 253 lower-case letters, digits and . _ -")
     issued = await _checked(call, args.pem)
     record = replace(issued.record, name=args.name or issued.record.name, stored_at=call.wall())
-    encrypted = await call.ask(find_keys(call), Encrypt(record.secret, issued.pem), KEYS_S)
+    encrypted = await call.ask(keys_actor(call), Encrypt(record.secret, issued.pem), KEYS_S)
     stored = await call.read(_Stored)
     known = stored.inventory.certificates
     old = known.get(record.id)
@@ -111,7 +111,7 @@ async def add(call: Call, args: AddArguments) -> Added:
 async def _checked(call: Call, pem: bytes) -> Issued:
     issuer = call.host.ports.issuer
     now = call.wall()
-    if issuer is None or find_keys(call) is None:
+    if issuer is None:
         raise BadRequest("this host runs only the store, and has no certificates")
     if len(pem) > BUNDLE_BYTES_MAX:
         raise BadRequest(f"bundle_bytes_max: chain and key have {len(pem)} bytes, more than {BUNDLE_BYTES_MAX}")
