@@ -159,23 +159,37 @@ def floor_of(module: str, package: str, floors: list[str]) -> int:
     return found[0]
 
 
-@pytest.mark.parametrize(
-    ("package", "floors"), [("actors", FLOORS), ("actors.operator", OPERATOR_FLOORS)], ids=["actors", "operator"]
-)
-def test_the_folders_of_actors_import_only_from_lower_floors(package: str, floors: list[str]) -> None:
-    """If an import runs upwards, move what it takes to a lower floor."""
-    everything = {".".join(file[0].relative_to(ROOT).with_suffix("").parts): file for file in modules("actors")}
-    del everything["actors.__init__"]
+def upward_imports(package: str, floors: list[str], sources: list[tuple[Path, ast.Module]]) -> list[str]:
+    """Describe each import by which a module of a package takes something from a higher floor."""
+    everything = {
+        ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): (path, tree)
+        for path, tree in sources
+    }
     # A file that has only a docstring, like most ``__init__.py``, needs no floor.
     files = {name: file for name, file in everything.items() if name.startswith(f"{package}.") and file[1].body[1:]}
     floor = {name: floor_of(name, package, floors) for name in files}
-    upward = [
+    return [
         f"{name} imports {used}"
         for name, file in files.items()
         for used in imported_modules(*file)
         if floor.get(used, 0) > floor[name]
     ]
+
+
+@pytest.mark.parametrize(
+    ("package", "floors"), [("actors", FLOORS), ("actors.operator", OPERATOR_FLOORS)], ids=["actors", "operator"]
+)
+def test_the_folders_of_actors_import_only_from_lower_floors(package: str, floors: list[str]) -> None:
+    """If an import runs upwards, move what it takes to a lower floor."""
+    upward = upward_imports(package, floors, modules("actors"))
     assert not upward, "\n".join(upward)
+
+
+@pytest.mark.parametrize("statement", ["from .high import fact", "def late():\n    from .high.part import fact"])
+def test_an_upward_import_is_noticed_in_a_function_and_through_a_package(statement: str) -> None:
+    texts = {"low.py": statement, "high/__init__.py": "from .part import fact", "high/part.py": "fact = 1"}
+    sources = [(ROOT / "actors" / name, ast.parse(f"'A docstring.'\n{text}")) for name, text in texts.items()]
+    assert upward_imports("actors", ["low", "high"], sources)
 
 
 def test_no_more_folders_of_fleet_import_each_other() -> None:
