@@ -24,13 +24,16 @@ def about_tailscale(config: NetworkConfig) -> str:
 
 
 def of_tailscale(config: NetworkConfig, names: list[str], has_failures: bool) -> list[Problem]:
-    """Return the problem of a cluster whose ranges collide with the Tailscale of these machines."""
+    """Return the problem of a cluster whose ranges collide with the Tailscale of these machines.
+
+    While nothing fails it is only advice, because Tailscale's firewall may be switched off.
+    """
     reason = about_tailscale(config)
     if not names or not reason:
         return []
     problem = Problem(
         check=Check.NETWORK,
-        id="private-network/tailscale",
+        id="tailscale",
         severity=Severity.CRITICAL if has_failures else Severity.WARNING,
         summary=f"the private network collides with Tailscale on {some(names)}",
         reason=reason,

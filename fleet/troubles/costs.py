@@ -65,6 +65,9 @@ ADVICE = {
     "not-replicated": Advice(Cost.OUTAGE, "An application's volume is neither replicated nor explicitly local."),
     "obstacle": Advice(Cost.OUTAGE, "An application has [an obstacle](faults.md#what-still-depends-on-one-machine)."),
     "site-labels": Advice(Cost.OUTAGE, "Machines that are far apart do not have different site labels."),
+    "tailscale": Advice(
+        Cost.OUTAGE, "The private network's addresses collide with Tailscale's. If a problem is critical, so is this."
+    ),
     "updates-uncoordinated": Advice(Cost.OUTAGE, "Several machines may install updates at the same time."),
     "no-notifications": Advice(Cost.UNNOTICED_OUTAGE, "Nobody gets alerts."),
     "no-heartbeat": Advice(Cost.UNNOTICED_OUTAGE, "No monitor gets the cluster's heartbeat."),

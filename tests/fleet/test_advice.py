@@ -14,12 +14,11 @@ from fleet.troubles.trouble import Kind, Severity
 from kernel.errors import BadRequest
 
 ROOT = Path(__file__).resolve().parents[2]
-#: By the expression that a ``Problem`` is given as its id, the rows that it stands for.
+#: By the expression that a ``Problem`` is given as its id, the row that it stands for.
 INDIRECT = {
-    "UNREACHABLE": {"unreachable"},
-    "network_finding_id(machine, peer, row['step'])": {"private-network"},
-    "stem if counts[stem] == 1 else f'{stem}/{counts[stem]}'": {OBSTACLE},
-    "ident": {"versions", "systems", "reboot-required", "updates-uncoordinated", "distributions"},
+    "UNREACHABLE": "unreachable",
+    "network_finding_id(machine, peer, row['step'])": "private-network",
+    "stem if counts[stem] == 1 else f'{stem}/{counts[stem]}'": OBSTACLE,
 }
 
 
@@ -27,26 +26,54 @@ def finding(finding_id, **fields):
     return Problem(check=Check.UNITS, id=finding_id, summary="", reason="", remedy="", fix=finding_id, **fields)
 
 
-def _ids_in_the_source():
-    """Yield the expression of each id that a ``Problem`` is given."""
-    for path in (path for package in ("fleet", "actors", "cli") for path in (ROOT / package).rglob("*.py")):
-        text = path.read_text()
-        if "Problem(" not in text:
+def _ids_in(source):
+    """Yield the expression of each id that a ``Problem`` is given, also through a function's first parameter."""
+    nodes = list(ast.walk(ast.parse(source)))
+    calls = [node for node in nodes if isinstance(node, ast.Call)]
+    for call in calls:
+        if ast.unparse(call.func).rpartition(".")[2] != "Problem":
             continue
-        for call in ast.walk(ast.parse(text)):
-            if isinstance(call, ast.Call) and ast.unparse(call.func) == "Problem":
-                yield from (ast.unparse(keyword.value) for keyword in call.keywords if keyword.arg == "id")
+        for expression in (ast.unparse(keyword.value) for keyword in call.keywords if keyword.arg == "id"):
+            builders = {
+                node.name
+                for node in nodes
+                if isinstance(node, ast.FunctionDef) and node.lineno < call.lineno <= node.end_lineno
+                if node.args.args and node.args.args[0].arg == expression
+            }
+            passed = [ast.unparse(other.args[0]) for other in calls if ast.unparse(other.func) in builders]
+            yield from passed or [expression]
+
+
+def _rows_needed_by(source):
+    """Yield the name of the row that each finding of a module needs."""
+    for expression in _ids_in(source):
+        if literal := re.match(r"f?['\"]([a-z][a-z0-9-]*(/[a-z0-9-]+)?)", expression):
+            # Advice must not take its rank from a failure or a trouble whose id merely begins alike.
+            row = row_of(literal[1])
+            yield row if row in ADVICE else literal[1]
+        elif not expression.startswith("id_of(Kind."):
+            assert expression in INDIRECT, "begin the id with the name of its row, or add it to INDIRECT"
+            yield INDIRECT[expression]
 
 
 def test_every_finding_has_a_row_and_every_row_a_finding():
-    used = set()
-    for expression in _ids_in_the_source():
-        if literal := re.match(r"f?['\"]([a-z][a-z0-9/-]*)", expression):
-            used.add(row_of(literal[1]))
-        elif not expression.startswith("id_of(Kind."):
-            assert expression in INDIRECT, "begin the id with the name of its row, or add it to INDIRECT"
-            used |= INDIRECT[expression]
-    assert used - set(Kind) == {*ADVICE, *FAILURES}
+    sources = (path.read_text() for package in ("fleet", "actors", "cli") for path in (ROOT / package).rglob("*.py"))
+    needed = {row for source in sources if "Problem(" in source for row in _rows_needed_by(source)}
+    assert needed == {*ADVICE, *FAILURES}
+
+
+@pytest.mark.parametrize(
+    ("source", "row"),
+    [
+        ("Problem(id='storage/tip')", "storage/tip"),
+        ("Problem(id='limit/tip')", "limit/tip"),
+        ("report.Problem(id=f'tip/{unit}')", "tip"),
+        ("def build(ident):\n    return Problem(id=ident)\nbuild('tip')", "tip"),
+    ],
+    ids=["below a trouble", "below a failure", "by its module", "through a function"],
+)
+def test_a_forgotten_row_is_noticed(source, row):
+    assert list(_rows_needed_by(source)) == [row]
 
 
 def test_no_name_is_in_two_tables():

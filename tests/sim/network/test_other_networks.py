@@ -8,6 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from fleet.network.ranges import DEFAULT_RANGES
+from fleet.network.records import Mode, NetworkConfig
+from fleet.troubles._other_networks import of_tailscale
+from fleet.troubles.report import Findings
 from runners.sim.network import SimOverlay
 
 from ..scheduling.test_unequal_machines import pool_of
@@ -34,6 +37,19 @@ def test_the_doctor_names_a_collision_with_tailscale(pool_of, monkeypatch: pytes
     pool.world.run(35)
     summaries = [problem["summary"] for problem in pool.ask("doctor", {})["problems"]]
     assert "the private network collides with Tailscale on m1, m2, m3" in summaries
+    # Nothing fails, as when Tailscale's firewall is switched off, which the cluster cannot see.
+    (collision,) = (problem for problem in pool.ask("doctor", {})["problems"] if "Tailscale" in problem["summary"])
+    assert not collision["is_failure"]
+    pool.run("doctor", "--accept", collision["id"])
+    assert "Tailscale" not in str(pool.ask("doctor", {})["problems"])
+
+
+def test_an_accepted_collision_with_tailscale_returns_when_something_fails() -> None:
+    config = NetworkConfig(Mode.WIREGUARD, "100.96.0.0/11", "100.95.0.0/16")
+    findings = Findings()
+    findings.add(of_tailscale(config, ["m1"], has_failures=True))
+    findings.accept({"tailscale"})
+    assert [problem.id for problem in findings.report("cluster").problems] == ["tailscale"]
 
 
 def test_a_plan_says_that_containers_cannot_reach_out_over_ipv6(pool_of, monkeypatch: pytest.MonkeyPatch) -> None:
