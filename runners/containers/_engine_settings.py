@@ -32,11 +32,13 @@ def engine_run(socket_path: str) -> list[tuple[int, int]]:
 
 
 def read_settings(socket_path: str, info: Mapping[str, object]) -> dict[str, object]:
-    """Return the engine's ``daemon.json``, completed by its ``--log-opt`` arguments and its answer to ``/info``."""
+    """Return the engine's ``daemon.json``, completed by its arguments and its answer to ``/info``."""
     settings: dict[str, object] = {"log-opts": None}
     if arguments := _arguments(socket_path):
         with suppress(OSError, ValueError, msgspec.DecodeError):
             settings = _read_file(arguments)
+    if isinstance(containerd := info.get("Containerd"), dict):  # The API has it from version 1.46 on.
+        settings["containerd"] = containerd.get("Address")
     settings["log-driver"] = info.get("LoggingDriver")
     settings["userns-remap"] = "name=userns" in str(info.get("SecurityOptions"))
     settings["selinux-enabled"] = "name=selinux" in str(info.get("SecurityOptions"))
@@ -50,6 +52,8 @@ def _read_file(arguments: list[str]) -> dict[str, object]:
     settings = msgspec.json.decode(text.strip() or "{}", type=dict[str, object])
     if given := _values(arguments, "--log-opt"):  # The engine refuses to have them in both places.
         settings["log-opts"] = dict(option.partition("=")[::2] for option in given)
+    if given := _values(arguments, "--containerd"):
+        settings["containerd"] = given[-1]
     return settings
 
 

@@ -25,6 +25,7 @@ from fleet.sessions import Execute
 from fleet.workloads import ENGINE_HUNG_S
 from kernel.unix_http import UnixConnection
 
+from ._engine_pulse import EnginePulse
 from ._engine_settings import engine_run, read_settings
 
 T = TypeVar("T")
@@ -221,6 +222,7 @@ class Engine:
         self.pulled_at = -math.inf
         self._was_reached = False
         self._settings: tuple[object, Settings] = (None, {})  # with the run of the engine that has them
+        self._pulse = EnginePulse(base_url.removeprefix("unix://"))
         self._idle: list[Any] = []
         self._lock = threading.Lock()
 
@@ -302,10 +304,14 @@ class Engine:
             raise
 
     def version(self) -> str:
-        """The version of the engine."""
+        """Return the version of the engine, if both it and its containerd answer now."""
         if not self.base_url.startswith("unix://"):
             return self._query(lambda client: str(client.version()["Version"]))
-        return str(self._get_locally("/version", "Version")["Version"])
+        containerd = str(self._settings[1].get("containerd") or "")
+        return self._pulse.version(containerd, self._ask_version)
+
+    def _ask_version(self, seconds: float) -> str:
+        return str(self._get_locally("/version", "Version", seconds)["Version"])
 
     def info(self) -> dict[str, Any]:
         """What ``docker info`` shows of a local engine."""
@@ -321,9 +327,9 @@ class Engine:
             self._settings = (run, read_settings(path, self.info()))
         return self._settings[1]
 
-    def _get_locally(self, path: str, required_key: str) -> dict[str, Any]:
+    def _get_locally(self, path: str, required_key: str, seconds: float = ENGINE_HUNG_S) -> dict[str, Any]:
         """Ask a local engine without the library, which takes long to load."""
-        connection = UnixConnection(self.base_url.removeprefix("unix://"), ENGINE_HUNG_S)
+        connection = UnixConnection(self.base_url.removeprefix("unix://"), seconds)
         try:
             connection.request("GET", path)
             answer: dict[str, Any] = json.loads(connection.getresponse().read())

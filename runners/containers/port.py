@@ -274,7 +274,7 @@ class Containers(workloads.Containers):
             except (EngineUnavailable, Refused, OSError):
                 pass  # the next sweep tries again
 
-        has_any = bool(self.existing() or self._open_handles())
+        has_any = bool(self._open_handles() or self.existing())
         if has_any or self._had_any or self._unknown or self._stand_ins.unused:  # else there is nothing to remove
             self._tasks["sweep"] = self._loop.create_task(run())
         self._had_any = has_any

@@ -6,13 +6,18 @@ import platform
 import signal
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from actors.machine import ENGINE_DOWN
 from fleet.scheduling.placement import NO_ENGINE_ANYWHERE
+from runners.containers import _engine_pulse
+from runners.containers.engine import Engine, EngineUnavailable
+from runners.machine.processes import is_stopped
 
 from ...waiting import wait_until
 from ..cluster import running
@@ -53,6 +58,31 @@ def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> No
         engine.signal(signal.SIGSTOP)
         stack.callback(engine.signal, signal.SIGCONT)
         wait_until("the hang", lambda: cluster.ask("machine.show", machine="m1")["problems"] == [ENGINE_DOWN])
+
+
+def test_an_engine_is_not_asked_for_its_version_until_it_or_its_containerd_hangs(monkeypatch) -> None:
+    engine = EngineHere()
+    with ExitStack() as stack:
+        stack.callback(engine.end)
+        engine.start()
+        client = stack.enter_context(closing(Engine(engine.url)))
+        client.settings()
+        asked = Mock(wraps=client._ask_version)
+        monkeypatch.setattr(client, "_ask_version", asked)
+        monkeypatch.setattr(_engine_pulse, "VERSION_VALID_S", 3600)
+        for process in (engine.runtime, engine.process):
+            asked.reset_mock()
+            with monkeypatch.context() as patch:
+                patch.setattr(_engine_pulse, "_PATIENCE_S", 60)
+                assert client.version() == client.version() == client.version() != ""
+            assert asked.call_count == 1
+            process.send_signal(signal.SIGSTOP)
+            stack.callback(process.send_signal, signal.SIGCONT)
+            wait_until("the hang", partial(is_stopped, process.pid))
+            with monkeypatch.context() as patch, pytest.raises(EngineUnavailable):
+                patch.setattr(_engine_pulse, "ENGINE_HUNG_S", 1)
+                client.version()
+            process.send_signal(signal.SIGCONT)
 
 
 def test_the_engine_of_the_tests_keeps_the_bridge_of_another_engine() -> None:
