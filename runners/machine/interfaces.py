@@ -28,6 +28,8 @@ _ROUTING_TABLES = Path("/proc/net")
 _REJECTS = 0x0200
 #: Flags of addresses that do not last: temporary, duplicate, deprecated (linux/if_addr.h).
 _TRANSIENT = 0x01 | 0x08 | 0x20
+#: The scope of link-local addresses, of which each container's interface has one (IPV6_ADDR_LINKLOCAL in net/ipv6.h).
+_LINK_SCOPE = 0x20
 #: Free ports that may all turn out to be reserved, before the search for one is given up.
 _RESERVATION_ATTEMPTS = 1_000
 
@@ -89,8 +91,8 @@ def _ipv6_addresses() -> list[tuple[str, IPv6Address]]:
         rows = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]
     except OSError:
         return []  # the kernel has no IPv6
-    stable = [(row[5], IPv6Address(int(row[0], 16))) for row in rows if not int(row[4], 16) & _TRANSIENT]
-    return [(name, address) for name, address in stable if not address.is_link_local]
+    wanted = (row for row in rows if int(row[3], 16) != _LINK_SCOPE and not int(row[4], 16) & _TRANSIENT)
+    return [(row[5], IPv6Address(int(row[0], 16))) for row in wanted]
 
 
 def unused_port() -> int:

@@ -12,6 +12,7 @@ import struct
 from http import HTTPStatus
 from http.client import HTTPException
 from typing import Any
+from urllib.parse import urlencode
 
 from fleet.network.plan import VXLAN_INTERFACE, Plan
 from fleet.network.port import NetworkError
@@ -24,6 +25,7 @@ from ..containers.engine import QUERY_S_MAX, EngineUnavailable
 #: Marks the network as Argosy's; its value is the subnet.
 LABEL = "argosy.network"
 _PATH = f"/networks/{ENGINE_NETWORK}"
+_LISTING = "/networks?" + urlencode({"filters": json.dumps({"name": [ENGINE_NETWORK], "label": [LABEL]})})
 #: Since Docker 28, packets for containers are dropped unless they arrive on one of the interfaces in this option.
 _TRUSTED = "com.docker.network.bridge.trusted_host_interfaces"
 _UCRED = struct.Struct("3i")
@@ -44,8 +46,10 @@ class EngineNetwork:
 
     def ensure(self, plan: Plan, underlay: str, mtu: int) -> bool:
         """Create the network, or replace one with another subnet; returns whether anything had to change."""
-        found = self._inspect()
         trusted = f"{self._tunnels}:{underlay}"
+        if self._is_listed(plan.subnet, trusted):
+            return False
+        found = self._inspect()
         if found is not None:
             is_current = found["Options"].get(_TRUSTED) == trusted
             if found["Labels"][LABEL] == plan.subnet and (is_current or found.get("Containers")):
@@ -76,16 +80,21 @@ class EngineNetwork:
         if self._inspect() is not None:
             self._request("DELETE", _PATH)
 
+    def _is_listed(self, subnet: str, trusted: str) -> bool:
+        """Return whether the network is in order. Unlike an inspection, a listing does not read all its containers."""
+        listed = (one for one in self._request("GET", _LISTING) if one["Name"] == ENGINE_NETWORK)
+        return [(one["Labels"][LABEL], one["Options"].get(_TRUSTED)) for one in listed] == [(subnet, trusted)]
+
     def _inspect(self) -> dict[str, Any] | None:
-        found = self._request("GET", _PATH)
+        found: dict[str, Any] | None = self._request("GET", _PATH)
         if found is not None and LABEL not in (found.get("Labels") or {}):
             raise NetworkError(
                 f"the engine's network {ENGINE_NETWORK} is not Argosy's; run: docker network rm {ENGINE_NETWORK}"
             )
         return found
 
-    def _request(self, method: str, path: str, body: object = None) -> dict[str, Any] | None:
-        """The answer; None if the network does not exist."""
+    def _request(self, method: str, path: str, body: object = None) -> Any:
+        """The decoded answer; None if the network does not exist."""
         if not self._url.startswith("unix://"):
             raise NetworkError(f"the private network needs an engine at a unix:// address, not {self._url}")
         connection = UnixConnection(self._url.removeprefix("unix://"), QUERY_S_MAX)
@@ -96,7 +105,7 @@ class EngineNetwork:
             data = json.dumps(body) if body is not None else None
             connection.request(method, path, data, {"Content-Type": "application/json"})
             response = connection.getresponse()
-            answer: dict[str, Any] = json.loads(response.read() or b"{}")
+            answer = json.loads(response.read() or b"{}")
         except (OSError, HTTPException, ValueError):
             raise EngineUnavailable(f"the engine at {self._url} does not answer") from None
         finally:

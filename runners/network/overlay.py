@@ -85,6 +85,7 @@ class HostOverlay(Overlay):
         self._table = firewall.Table()
         self._probe = Probe()
         self._kernel = KernelView(lambda: (read_links(), read_routes()))
+        self._surroundings = KernelView(lambda: (has_only_ipv6(), has_tailscale()))
         self._lock: int | None = None
         self._saved: Plan | None = None
         self._last: tuple[Plan, Applied] | None = None  # of the last pass
@@ -108,7 +109,8 @@ class HostOverlay(Overlay):
     def identity(self) -> PeerRecord:
         self._plan_file.parent.mkdir(mode=0o700, exist_ok=True)
         key = self._wireguard.keys()[1]
-        return PeerRecord(self._public_address, key, has_only_ipv6=has_only_ipv6(), has_tailscale=has_tailscale())
+        is_ipv6_only, uses_tailscale = self._surroundings.current()
+        return PeerRecord(self._public_address, key, has_only_ipv6=is_ipv6_only, has_tailscale=uses_tailscale)
 
     def survey(self, config: NetworkConfig) -> Survey:
         is_encrypted = config.mode is Mode.WIREGUARD
@@ -291,6 +293,7 @@ class HostOverlay(Overlay):
         self._worker.close()
         self._checker.close()
         self._kernel.close()
+        self._surroundings.close()
 
 
 def _start_other_programs(driver: str) -> None:

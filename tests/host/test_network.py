@@ -6,6 +6,7 @@ import os
 import socket
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -48,9 +49,11 @@ def test_missing_programs_are_named_with_their_packages(tmp_path: Path, monkeypa
         programs.run_program(["nft", "list", "tables"])
 
 
-def test_a_key_lasts_and_damaged_files_are_replaced(tmp_path: Path) -> None:
+def test_a_key_lasts_and_damaged_files_are_replaced(tmp_path: Path, request: pytest.FixtureRequest) -> None:
     def overlay() -> HostOverlay:
-        return HostOverlay(tmp_path, "0" * 32, "192.0.2.1", f"unix://{tmp_path}/engine", set())
+        made = HostOverlay(tmp_path, "0" * 32, "192.0.2.1", f"unix://{tmp_path}/engine", set())
+        request.addfinalizer(made.close)
+        return made
 
     first = overlay().identity()
     assert overlay().identity() == first
@@ -80,7 +83,8 @@ def test_behind_nat_a_host_listens_on_one_address_and_advertises_the_other(tmp_p
     config = load(str(path), {"name": "alpha"})
     assert (config.transport, config.member[1]) == ("10.0.0.1:7001", "203.0.113.1:7001")
     overlay = HostOverlay(tmp_path, "0" * 32, "10.0.0.1", f"unix://{tmp_path}/engine", set(), config.public_address)
-    assert overlay.identity().address == "203.0.113.1"
+    with closing(overlay):
+        assert overlay.identity().address == "203.0.113.1"
     for wrong in ("203.0.113.1:7001", "example.com", "0.0.0.0"):
         with pytest.raises(ConfigError, match="--public-address"):
             load(str(path), {"name": "alpha", "public_address": wrong})
