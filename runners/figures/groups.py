@@ -29,24 +29,27 @@ class Group(NamedTuple):
 
     def memory_bytes(self) -> int | None:
         """The memory in use without the cache that the kernel frees first, as ``docker stats`` shows it."""
-        if self.memory_v1:
-            folder = self.memory_v1
-            usage = "memory.usage_in_bytes"
-            inactive = b"total_inactive_file"
-        else:
-            folder = self.unified
-            usage = "memory.current"
-            inactive = b"inactive_file"
-        if not folder or (used := number(read(f"{folder}/{usage}"))) is None:
-            return None
-        return max(0, used - (field(read(f"{folder}/memory.stat"), inactive) or 0))
+        return self.memory_and_cache_bytes()[0]
 
     def active_cache_bytes(self) -> int:
         """Return the cache that :meth:`memory_bytes` includes. Shared memory and tmpfs do not count as cache."""
-        folder = self.memory_v1 or self.unified
-        if not folder:
-            return 0
-        return field(read(f"{folder}/memory.stat"), b"total_active_file" if self.memory_v1 else b"active_file") or 0
+        return self.memory_and_cache_bytes()[1]
+
+    def memory_and_cache_bytes(self) -> tuple[int | None, int]:
+        """Return both figures from one reading."""
+        if self.memory_v1:
+            folder = self.memory_v1
+            usage = "memory.usage_in_bytes"
+            prefix = b"total_"
+        else:
+            folder = self.unified
+            usage = "memory.current"
+            prefix = b""
+        if not folder or (used := number(read(f"{folder}/{usage}"))) is None:
+            return None, 0
+        statistics = read(f"{folder}/memory.stat")
+        inactive = field(statistics, prefix + b"inactive_file") or 0
+        return max(0, used - inactive), field(statistics, prefix + b"active_file") or 0
 
     def memory_limit_bytes(self) -> int | None:
         """The limit above which the kernel kills a process of the group."""

@@ -68,7 +68,7 @@ class UnitReader:
 
     def _read(self, source: Source, has_network: bool) -> Reading | None:
         cpu = source.group.cpu_s()
-        memory = source.group.memory_bytes()
+        memory, cache = source.group.memory_and_cache_bytes()
         if cpu is None or memory is None:
             pids = self._processes(source)
             cpu = trees.cpu_s(pids, source.shim) if cpu is None else cpu
@@ -76,9 +76,7 @@ class UnitReader:
         if memory is None:
             return None
         traffic = network_bytes(read(f"/proc/{source.first}/net/dev")) if has_network else None
-        return Reading(
-            source, cpu, memory, source.group.memory_limit_bytes(), traffic, source.group.active_cache_bytes()
-        )
+        return Reading(source, cpu, memory, source.group.memory_limit_bytes(), traffic, cache)
 
     def _processes(self, source: Source) -> list[int]:
         if source.service:
