@@ -34,6 +34,8 @@ logger = logging.getLogger("argosy.images")
 #: Seconds between two steps of the sweep over all machines, and between rounds while a unit is about to move.
 ROUND_S = 5.0
 _URGENT_ROUND_S = 1.0
+#: Seconds between two sweeps in a cluster of one machine, which has nowhere to put a spare.
+_LONE_SWEEP_S = 60.0
 #: The longest time until a pull that has failed is repeated.
 RETRY_S = RETRY_S_MAX
 #: The units that one step of the sweep examines, and the least number that a machine counts for.
@@ -123,7 +125,8 @@ class StandbyImages(LeaderActor):
         now = self._ports.clock.monotonic()
         if now < self._sweep_at:
             return forecasts
-        self._sweep_at = now + ROUND_S - self.gather_s
+        pause_s = _LONE_SWEEP_S if len(self.items(MACHINES)) == 1 else ROUND_S
+        self._sweep_at = now + pause_s - self.gather_s
         if not self._unswept:
             self._begin_sweep(now)
         units = 0

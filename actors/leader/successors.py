@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple
 
 from fleet.images.standby import RETRY_S, Need, Purpose
@@ -61,7 +61,8 @@ def forecast(view: View, machine: str, planned: Mapping[str, PlannedMove] | None
         return Forecast([])
     specs = [view.specs[unit] for unit in _containers(view, machine)]
     specs = [spec for spec in specs if image_to_fetch(view, spec)]
-    purposes = {spec.name.full: _purpose(view, spec, machine) for spec in specs}
+    is_spread = cache(partial(_is_spread, view))
+    purposes = {spec.name.full: _purpose(view, spec, machine, is_spread) for spec in specs}
     leaving = [spec for spec in specs if purposes[spec.name.full] in (Purpose.DRAIN, Purpose.RESCUE)]
     needs = []
     with state.images.choosing_spares(machine not in view.draining):
@@ -99,7 +100,7 @@ def _containers(view: View, machine: str) -> list[str]:
     )
 
 
-def _purpose(view: View, spec: UnitSpec, machine: str) -> Purpose:
+def _purpose(view: View, spec: UnitSpec, machine: str, is_spread: Callable[[str], bool]) -> Purpose:
     unit = spec.name.full
     state = view.states(unit).get(machine)
     if _pull_failure(view, unit, machine):
@@ -108,9 +109,12 @@ def _purpose(view: View, spec: UnitSpec, machine: str) -> Purpose:
         return Purpose.NONE
     if machine in view.draining:
         return Purpose.DRAIN
-    replicas = view.stored.first_instances(spec.name.template, 2 * _SPREAD_MACHINES) if spec.name.template else []
-    machines = {home for replica in replicas for home in view.placed.get(replica, ())}
-    return Purpose.SPARE if len(machines) < _SPREAD_MACHINES else Purpose.NONE
+    return Purpose.NONE if spec.name.template and is_spread(spec.name.template) else Purpose.SPARE
+
+
+def _is_spread(view: View, template: str) -> bool:
+    replicas = view.stored.first_instances(template, 2 * _SPREAD_MACHINES)
+    return len({home for replica in replicas for home in view.placed.get(replica, ())}) >= _SPREAD_MACHINES
 
 
 def _pull_failure(view: View, unit: str, machine: str) -> str:

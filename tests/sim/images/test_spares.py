@@ -9,6 +9,7 @@ import pytest
 
 from actors.leader import standby_images
 from actors.replica.messages import Propose
+from actors.stored_units import StoredUnits
 from brain import commands
 from fleet.images import standby
 from fleet.images.holders import HOLDERS
@@ -167,6 +168,17 @@ def test_a_spare_gives_way_on_a_full_disk_and_its_record_ends_with_the_service(o
     shop.wait(lambda: shop.holders() == shop.machines.keys() - {spare})
     shop.ok("app", "remove", "shop")
     shop.wait(lambda: key_of(HOLDERS, IMAGE) not in store.live)
+
+
+def test_a_lone_machine_rarely_plans_spares_and_reads_each_service_once(open_shop, monkeypatch):
+    shop = open_shop(agents=0)
+    shop.fleet.do("unit.submit", files=[{"name": "web@.service", "content": WEB}])
+    shop.fleet.do("unit.start", units=[f"web@{number}.service" for number in range(10)])
+    shop.world.run(10)
+    reads = []
+    monkeypatch.setattr(StoredUnits, "first_instances", lambda _, template, count: reads.append(template) or [])
+    shop.world.run(62)
+    assert reads == ["web@.service"]
 
 
 def test_a_spare_that_is_larger_than_stated_is_not_fetched_and_deleted_in_a_loop(open_shop, monkeypatch):
