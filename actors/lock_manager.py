@@ -152,8 +152,9 @@ class LockManager(StoreClient):
         self._groups: Any = None
         #: The mirror of locksmith's records of the same groups.
         self._semaphores: Any = None
-        #: The timer that runs :meth:`_reconcile` while this host leads.
+        #: The timer that runs :meth:`_reconcile` while this host leads and a group may be due.
         self._reconcile_timer: Timer | None = None
+        self._is_leading = False
         self._is_reconciling = False
         #: The machine whose reboot was last held back, and when that is no longer reported.
         self._held_back = ""
@@ -180,16 +181,16 @@ class LockManager(StoreClient):
     def on_start(self) -> None:
         """Mirror the groups and locksmith's records from the store, and subscribe to changes of leadership."""
         self._end_report()
-        self._semaphores = self.mirror(locks.SEMAPHORES)
-        self._groups = self.mirror(LOCKS, self._on_groups, lambda key, *_: self._answer_waiters(name_in(LOCKS, key)))
+        self._semaphores = self.mirror(locks.SEMAPHORES, self._resume_reconciling, self._resume_reconciling)
+        self._groups = self.mirror(LOCKS, self._on_groups, self._on_group)
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
 
     @handles(LeaderChanged)
     def _on_leader(self, message: LeaderChanged) -> None:
         """Run the periodic reconciliation only while this host leads, so that one host in the cluster does it."""
-        if self._reconcile_timer is not None:
-            self._reconcile_timer.cancel()
-        self._reconcile_timer = self.every(LOOK_S, self._reconcile) if message.leading else None
+        self._is_leading = message.leading
+        self._pause_reconciling()
+        self._resume_reconciling()
 
     # -- commands --------------------------------------------------------------------------------
 
@@ -379,12 +380,18 @@ class LockManager(StoreClient):
 
         An entry is orphaned if it was queued through this host but no caller waits for it here, as after a restart.
         """
+        self._resume_reconciling()
         for key, item in items.items():
             group = name_in(LOCKS, key)
             self._answer_waiters(group)
             for waiter in locks.load(item.value, group).queue:
                 if waiter.via == self._name and (group, waiter.machine) not in self._waiting:
                     self.start_task(self._leave(group, waiter.machine, "its host was restarted"))
+
+    def _on_group(self, key: bytes, *_: Item | None) -> None:
+        """Handle a change of one group: reply to its waiting callers, and check soon whether it is due."""
+        self._resume_reconciling()
+        self._answer_waiters(name_in(LOCKS, key))
 
     def _answer_waiters(self, group: str) -> None:
         """Reply to a group's waiting callers whose machines were granted a slot, or were removed from the queue."""
@@ -413,6 +420,16 @@ class LockManager(StoreClient):
 
     # -- on the leader's host --------------------------------------------------------------------
 
+    def _resume_reconciling(self, *_: object) -> None:
+        """Start the timer of :meth:`_reconcile` if this host leads. Only a change in the store makes a group due."""
+        if self._is_leading and self._reconcile_timer is None:
+            self._reconcile_timer = self.every(LOOK_S, self._reconcile)
+
+    def _pause_reconciling(self) -> None:
+        if self._reconcile_timer is not None:
+            self._reconcile_timer.cancel()
+            self._reconcile_timer = None
+
     async def _reconcile(self) -> None:
         """Propose the changes to groups that are due although nobody has sent a request.
 
@@ -424,6 +441,7 @@ class LockManager(StoreClient):
             return
         due_groups = [group for group in self._group_names() if self._is_due(group)]
         if not due_groups:
+            self._pause_reconciling()
             return
         self._is_reconciling = True
         try:

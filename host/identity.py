@@ -51,6 +51,7 @@ class IdentityGuard:
         self._before = self._load()
         self._twin = ""
         self._twin_seen = -math.inf
+        self._has_seen_twin = asyncio.Event()
 
     def check(self) -> None:
         """Before the host listens or dials: raise :class:`HostError` if it is a copy of one that runs."""
@@ -86,11 +87,14 @@ class IdentityGuard:
         """Another host has proved that it has this one's identity."""
         self._twin = address
         self._twin_seen = time.monotonic()
+        self._has_seen_twin.set()
 
     async def watch(self, report: Callable[[str], None], incarnation: str) -> None:
         """Report a second holder until the task is cancelled.  A machine that was replaced may boot again."""
         former = self._before.address if self._before is not None and self._before != self._here else ""
         began = due = time.monotonic()
+        if not former:
+            await self._has_seen_twin.wait()
         while True:
             if former and due <= time.monotonic() < began + FORMER_S_MAX:
                 due = time.monotonic() + FORMER_S

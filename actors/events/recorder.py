@@ -73,6 +73,7 @@ class EventRecorder(StoreClient):
         self._readers = 0
         self._fill_s = FILL_S
         self._fill_at = 0.0
+        self._is_filling = False
 
     def on_start(self) -> None:
         """Continue at the head of the archive."""
@@ -85,7 +86,6 @@ class EventRecorder(StoreClient):
             self._set_problem(str(error))
         self._received = self._described.revision
         self._is_advancing = False
-        self.start_task(self._fill_gaps())
         written_at = -HEAD_S
         while True:
             self._advance_soon()
@@ -93,6 +93,9 @@ class EventRecorder(StoreClient):
             if self._backlog and (self._backlog.has_events or self.now() - written_at >= HEAD_S):
                 await self._write()
                 written_at = self.now()
+            if self.now() >= self._fill_at and not self._problem and not self._is_filling:
+                self._is_filling = True
+                self.start_task(self._fill_gaps())
 
     async def _call(self, work: Callable[[], T]) -> T:
         answer: T = await self.outcome(lambda done: self._archive.call(work, done))
@@ -279,19 +282,17 @@ class EventRecorder(StoreClient):
         return await self._call(partial(self._archive.copy, message.first, message.last))
 
     async def _fill_gaps(self) -> None:
-        while True:
-            await self.sleep(FILL_S)
-            if self.now() < self._fill_at or self._problem:
-                continue
-            self._fill_s = min(2 * self._fill_s, FILL_S_MAX)
-            self._fill_at = self.now() + self._fill_s
-            try:
-                gaps = await self._call(self._archive.gaps)
-                for gap in gaps[:GAPS_MAX]:
-                    if gap.until > self._clock.wall() - KEPT_S:
-                        await self._fill(gap)
-            except ArchiveError as error:
-                logger.info("gaps in the events are filled later: %s", error)
+        self._fill_s = min(2 * self._fill_s, FILL_S_MAX)
+        self._fill_at = self.now() + self._fill_s
+        try:
+            gaps = await self._call(self._archive.gaps)
+            for gap in gaps[:GAPS_MAX]:
+                if gap.until > self._clock.wall() - KEPT_S:
+                    await self._fill(gap)
+        except ArchiveError as error:
+            logger.info("gaps in the events are filled later: %s", error)
+        finally:
+            self._is_filling = False
 
     async def _fill(self, gap: Loss) -> None:
         """Copy what the other voters have of a gap, the newest events first."""

@@ -42,7 +42,9 @@ def test_an_idle_server_wakes_up_rarely_however_many_units_it_has(monkeypatch):
         assert len(stage.running()) == 20
         assert counted["raft"] < 4
         assert counted["units"] < 1
-        assert counted.total() < 18, counted
+        assert counted["lock-manager"] == 0
+        assert counted["events"] < 1.1
+        assert counted.total() < 13, counted
 
 
 @pytest.mark.parametrize(("voters", "agents"), [(1, 1), (3, 0)])
