@@ -230,6 +230,7 @@ def test_labels_name_and_environment(host: Host, engine: EngineHere) -> None:
         "argosy.generation": "7",
         "argosy.invocation": "a" * 32,
         "argosy.fenced": "false",
+        "argosy.side": "0",
         "argosy.step": "start.0",
         "tier": "front",
     }
