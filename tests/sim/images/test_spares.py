@@ -174,10 +174,10 @@ def test_a_lone_machine_rarely_plans_spares_and_reads_each_service_once(open_sho
     shop = open_shop(agents=0)
     shop.fleet.do("unit.submit", files=[{"name": "web@.service", "content": WEB}])
     shop.fleet.do("unit.start", units=[f"web@{number}.service" for number in range(10)])
-    shop.world.run(10)
+    shop.world.run(90)
     reads = []
     monkeypatch.setattr(StoredUnits, "first_instances", lambda _, template, count: reads.append(template) or [])
-    shop.world.run(62)
+    shop.world.run(60)
     assert reads == ["web@.service"]
 
 
