@@ -115,6 +115,8 @@ class ContainerState:
     #: When it was last started, in seconds since 1970.
     started_at: float = 0.0
     check: _HealthCheck = _HealthCheck()
+    #: The file to which the engine appends its output. It is empty unless the log driver is ``json-file``.
+    log_path: str = ""
 
     @property
     def is_from_engine(self) -> bool:
@@ -154,6 +156,7 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
     # The engine waits for one interval after the start, and after the end of each check.
     waiting_since = _timestamp(results[-1].get("End", "") if results else state["StartedAt"])
     interval_s = _check_interval_s(config)
+    log_path = str(found.get("LogPath") or "")
     return ContainerState(
         id=found["Id"],
         name=found["Name"].lstrip("/"),
@@ -175,6 +178,7 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         host_name=str(config.get("Hostname") or ""),
         started_at=_timestamp(state["StartedAt"]),
         check=_parse_check(config),
+        log_path=log_path if log_path.endswith("-json.log") else "",
     )
 
 
@@ -373,6 +377,10 @@ class Engine:
     def start(self, container: str) -> None:
         """Start a container."""
         self.call(CHANGE_S_MAX, lambda client: client.start(container))
+
+    def await_exit(self, container: str) -> None:
+        """Wait until a container does not run, for as long as the engine may take to send a signal."""
+        self.call(SIGNAL_S_MAX, lambda client: client.wait(container, timeout=SIGNAL_S_MAX))
 
     def rename(self, container: str, name: str) -> None:
         """Give a container another name."""

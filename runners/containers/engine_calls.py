@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
+from ..machine._file_writes import FileWrites
 from .engine import Engine
 from .engine_events import EngineEvents
 
@@ -46,6 +47,7 @@ class EngineCalls:
         self.engine = engine
         self.loop = loop
         self.events = EngineEvents(engine, loop)
+        self.file_writes = FileWrites(loop)
         self.pulls = asyncio.Semaphore(PULLS_AT_ONCE)
         #: Limits the programs that mark volumes when the host adopts all of its containers at once.
         self.marking = asyncio.Semaphore(CALLS_AT_ONCE)

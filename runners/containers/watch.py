@@ -11,6 +11,7 @@ from typing import Any
 from fleet.service import Exit
 
 from ..machine.processes import has_ended
+from ._quiet_output import QuietOutput
 from .engine import ContainerState, EngineUnavailable, Missing
 from .engine_calls import BackOff, EngineCalls
 from .engine_log import Tail
@@ -75,6 +76,7 @@ async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[bool] 
     """
     if following is not None:
         await asyncio.wait({following}, timeout=LOG_DRAIN_S_MAX)
+        following.cancel()
         tail.stop()
     final_read = calls.stream(lambda: tail.read(follow=False))
     await _wait_for_read(tail, final_read)
@@ -113,6 +115,8 @@ class ContainerWatch:
         self._on_health = on_health
         self._health = ("", "")
         self._woken = asyncio.Event()
+        #: The task that follows the output without keeping a stream open, if there is one.
+        self._quiet_task: asyncio.Task[bool] | None = None
 
     def wake(self) -> None:
         """Poll at once, because the container was sent a signal, or its health may have changed."""
@@ -128,7 +132,12 @@ class ContainerWatch:
         with self._calls.events.listening(self._container.id, self.wake) if may_have_check else nullcontext():
             if seen.checked_at:
                 self.wake()  # An adopted container may have changed since it was inspected.
-            return await self._follow(seen)
+            try:
+                return await self._follow(seen)
+            finally:
+                if self._quiet_task is not None:
+                    self._quiet_task.cancel()
+                    self._quiet_task = None
 
     async def _follow(self, seen: ContainerState) -> Exit:
         following: asyncio.Future[bool] | None = None
@@ -136,7 +145,7 @@ class ContainerWatch:
         silent_since = 0.0
         while True:
             if following is None and self._tail.readable:
-                following = self._calls.stream(lambda: self._tail.read(follow=True))
+                following = self._follow_output(seen)
             now = time.time()
             pause_s = poll_pause(seen, now) if self._tail.readable else health_pause(seen.check_due, now)
             was_woken = await self._wait(following, until_shared_poll(now) if pause_s == POLL_S else pause_s)
@@ -165,6 +174,14 @@ class ContainerWatch:
                     continue
                 self.wake()  # The next read may already follow the container's next process, and so not end.
             await back_off.pause()
+
+    def _follow_output(self, seen: ContainerState) -> asyncio.Future[bool]:
+        """Begin to copy the output. The future is done when that ends, or cannot be read any more."""
+        if not seen.log_path or not self._container.start:
+            return self._calls.stream(lambda: self._tail.read(follow=True))
+        output = QuietOutput(self._calls, self._container, self._tail, seen.log_path)
+        self._quiet_task = self._calls.loop.create_task(output.follow())
+        return self._quiet_task
 
     def report_health(self, seen: ContainerState) -> None:
         """Pass the container's health to the callback if it has changed."""

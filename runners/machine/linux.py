@@ -1,4 +1,4 @@
-"""System calls that the Debian package's Python lacks, because it is built for an old C library."""
+"""System calls that the Debian package's Python lacks, mostly because it is built for an old C library."""
 
 from __future__ import annotations
 
@@ -25,6 +25,21 @@ def pidfd_open(pid: int) -> int:
 def pidfd_getfd(process: int, descriptor: int) -> int:
     """Copy a descriptor of another process, which takes the right to trace it; raises ``OSError``."""
     return _checked(_libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_GETFD, process, descriptor, 0))))
+
+
+def inotify_init() -> int:
+    """The descriptor of a new instance of inotify(7), which does not block; raises ``OSError``."""
+    return _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+
+
+def inotify_add_watch(instance: int, path: str, mask: int) -> int:
+    """Watch a file, and return the number that its events have; raises ``OSError``."""
+    return _checked(_libc.inotify_add_watch(instance, os.fsencode(path), mask))
+
+
+def inotify_rm_watch(instance: int, watch: int) -> None:
+    """End a watch; raises ``OSError``."""
+    _checked(_libc.inotify_rm_watch(instance, watch))
 
 
 def _checked(descriptor: int) -> int:

@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from unittest.mock import Mock
+
+import pytest
 
 from fleet.workloads import Ended
+from runners.containers import _quiet_output, watch
+from runners.containers.engine_log import Tail
+from runners.machine import linux
 
 from ...waiting import wait_until
 from ..engine import EngineHere
@@ -44,6 +50,66 @@ def release(engine: EngineHere, count: int) -> None:
         client.exec_start(client.exec_create(container, ["/bin/touch", "/tmp/go"]), detach=True)
         wait_until("its last line", lambda: client.logs(container, tail=1) == b"%d\n" % count, look_s=0.5)
         client.exec_start(client.exec_create(container, ["/bin/touch", "/tmp/end"]), detach=True)
+
+
+@pytest.fixture
+def streams(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Record what happens to the streams of output. They are closed soon, and no poll reveals an exit."""
+    history = []
+    read = Tail.read
+
+    def recording(tail: Tail, follow: bool) -> bool:
+        history.extend(["opened"] * follow)
+        is_complete = read(tail, follow)
+        history.append("closed" if follow else "caught up")
+        return is_complete
+
+    monkeypatch.setattr(Tail, "read", recording)
+    monkeypatch.setattr(_quiet_output, "QUIET_S", 0.3)
+    monkeypatch.setattr(watch, "poll_pause", lambda *_: 3600)
+    return history
+
+
+def prints_on_demand(host: Host, engine: EngineHere) -> tuple[Unit, Callable[[str], None]]:
+    """Start a silent container. The function runs a command with its output, and the container ends with 3."""
+    unit = host.unit()
+    started = unit.start("Exec=/bin/sh -c 'until test -e /tmp/end; do sleep 0.05; done; exit 3'")
+
+    def run(command: str) -> None:
+        with engine.client() as client:
+            client.exec_start(client.exec_create(started.container, ["/bin/sh", "-c", f"{command} >/proc/1/fd/1"]))
+
+    return unit, run
+
+
+@pytest.mark.slow("Most containers are followed in this way, and must lose neither a line nor their exit.")
+def test_a_silent_container_has_no_stream(make_host: Callable[..., Host], engine: EngineHere, streams) -> None:
+    unit, run = prints_on_demand(make_host(), engine)
+    for count in (1, 2):
+        run(f"echo {count}")
+        wait_until("the stream's end", lambda count=count: streams.count("caught up") == count)
+        assert streams == ["opened", "closed", "caught up"] * count
+        assert unit.log() == ["1", "2"][:count]
+    run("touch /tmp/end")
+    assert unit.await_(Ended).code == 3
+    assert streams.count("opened") == 2
+    assert unit.log() == ["1", "2"]
+
+
+@pytest.mark.parametrize("reason", ["its log is long", "its log cannot be watched"])
+def test_a_container_keeps_its_stream_if(reason: str, make_host, engine: EngineHere, streams, monkeypatch) -> None:
+    if reason == "its log is long":
+        monkeypatch.setattr(_quiet_output, "SHORT_LOG_BYTES_MAX", 10)
+    else:
+        monkeypatch.setattr(linux, "inotify_add_watch", Mock(side_effect=PermissionError))
+    monkeypatch.setattr(_quiet_output, "QUIET_S", 0)
+    unit, run = prints_on_demand(make_host(), engine)
+    for count in (1, 2):
+        run(f"echo {count}")
+        wait_until("the line", lambda count=count: len(unit.log()) == count)
+    assert streams == ["opened"]
+    run("touch /tmp/end")
+    assert unit.await_(Ended).code == 3
 
 
 def test_lines_that_the_engine_rotated_away_while_the_host_was_down_leave_a_marker(
