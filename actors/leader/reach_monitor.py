@@ -46,6 +46,7 @@ from ..operator.verbs import network as network_verbs
 from ..operator.verbs import trouble as trouble_verbs
 from ..ports import Ports
 from ..replica.messages import ReplicaStatus, Status, TransferLeadership
+from ..replica.state import Replica
 from ..replica.window import scan
 from .inventory import orders
 from .leader_actor import LeaderActor, Round
@@ -188,10 +189,16 @@ class ReachMonitor(LeaderActor):
         term = self.term
         await self.sleep(pause_s)
         while self._leads_in(term):
-            if self.is_mirrored:
+            if self.is_mirrored and not self._is_alone():
                 await poll()
                 self.wake()
             await self.sleep(pause_s)
+
+    def _is_alone(self) -> bool:
+        """Return whether there is no path to examine, and no finding to withdraw."""
+        replica = self.raft_ref.view
+        is_only_member = isinstance(replica, Replica) and len(replica.raft.config.everyone) == 1
+        return is_only_member and len(self.items(MACHINES)) == 1 and not self.items(REACH)
 
     def _leads_in(self, term: int) -> bool:
         return self.active and self.term == term

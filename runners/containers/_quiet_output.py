@@ -33,6 +33,8 @@ class QuietOutput:
         self._container = container
         self._tail = tail
         self._path = path
+        #: While there is no stream: what is set at the next output, or when the process exits.
+        self.activity: asyncio.Event | None = None
 
     async def follow(self) -> bool:
         """Copy the output until the container ends or a stream breaks, like ``Tail.read(follow=True)``."""
@@ -69,7 +71,9 @@ class QuietOutput:
             stack.enter_context(self._calls.file_writes.listening(self._path, woken.set))
             is_copied = await self._short_size() == copied_bytes
             if is_copied and not has_ended(self._container.pid, self._container.start):
+                self.activity = woken
                 await woken.wait()
+                self.activity = None
 
     async def _await_silence(self, stream: asyncio.Future[bool]) -> int | None:
         """Return the size of the log once it has stopped growing, or None if the stream must be read to its end."""

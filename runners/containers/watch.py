@@ -117,6 +117,7 @@ class ContainerWatch:
         self._woken = asyncio.Event()
         #: The task that follows the output without keeping a stream open, if there is one.
         self._quiet_task: asyncio.Task[bool] | None = None
+        self._quiet: QuietOutput | None = None
 
     def wake(self) -> None:
         """Poll at once, because the container was sent a signal, or its health may have changed."""
@@ -151,6 +152,7 @@ class ContainerWatch:
             was_woken = await self._wait(following, until_shared_poll(now) if pause_s == POLL_S else pause_s)
             is_current = seen.is_from_engine and not silent_since and not was_woken
             if is_current and following is not None and not following.done() and self._is_unchanged(seen):
+                await self._skip_polls(seen)
                 continue
             if following is not None and following.done():
                 following.exception()  # Retrieving the error keeps asyncio from logging it.
@@ -179,9 +181,20 @@ class ContainerWatch:
         """Begin to copy the output. The future is done when that ends, or cannot be read any more."""
         if not seen.log_path or not self._container.start:
             return self._calls.stream(lambda: self._tail.read(follow=True))
-        output = QuietOutput(self._calls, self._container, self._tail, seen.log_path)
-        self._quiet_task = self._calls.loop.create_task(output.follow())
+        self._quiet = QuietOutput(self._calls, self._container, self._tail, seen.log_path)
+        self._quiet_task = self._calls.loop.create_task(self._quiet.follow())
         return self._quiet_task
+
+    async def _skip_polls(self, seen: ContainerState) -> None:
+        """Wait for as long as the kernel itself would report an exit, unless the container has health checks."""
+        if seen.health or self._quiet is None or self._quiet.activity is None:
+            return
+        waits = [asyncio.ensure_future(event.wait()) for event in (self._quiet.activity, self._woken)]
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for wait in waits:
+                wait.cancel()
 
     def report_health(self, seen: ContainerState) -> None:
         """Pass the container's health to the callback if it has changed."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Callable
 from unittest.mock import Mock
 
@@ -94,6 +95,27 @@ def test_a_silent_container_has_no_stream(make_host: Callable[..., Host], engine
     assert unit.await_(Ended).code == 3
     assert streams.count("opened") == 2
     assert unit.log() == ["1", "2"]
+
+
+@pytest.mark.parametrize("end", ["exit", "kill"])
+def test_a_silent_container_is_not_polled(end: str, make_host, engine: EngineHere, monkeypatch) -> None:
+    skips = []
+    skip_polls = watch.ContainerWatch._skip_polls
+
+    async def recording(watching: watch.ContainerWatch, seen) -> None:
+        skips.append("begun")
+        await skip_polls(watching, seen)
+        skips.pop()
+
+    monkeypatch.setattr(watch.ContainerWatch, "_skip_polls", recording)
+    monkeypatch.setattr(watch, "poll_pause", lambda *_: 0.01)
+    unit, run = prints_on_demand(make_host(), engine)
+    wait_until("the polls to end", lambda: unit.host.on_loop(skips.copy))  # The loop answers only while that waits.
+    if end == "exit":
+        run("touch /tmp/end")
+    else:
+        unit.kill(signal.SIGKILL)
+    assert (unit.await_(Ended).code, unit.await_(Ended).signal) == ((3, 0) if end == "exit" else (0, signal.SIGKILL))
 
 
 @pytest.mark.parametrize("reason", ["its log is long", "its log cannot be watched"])

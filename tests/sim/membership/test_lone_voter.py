@@ -44,7 +44,8 @@ def test_an_idle_server_wakes_up_rarely_however_many_units_it_has(monkeypatch):
         assert counted["units"] < 1
         assert counted["lock-manager"] == 0
         assert counted["events"] < 1.1
-        assert counted.total() < 13, counted
+        assert counted["reach"] < 1
+        assert counted.total() < 12, counted
 
 
 @pytest.mark.parametrize(("voters", "agents"), [(1, 1), (3, 0)])
