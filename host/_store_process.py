@@ -240,6 +240,7 @@ def serve_process(config: HostConfig, make: Callable[[], StoreProcess]) -> int:
     """Run the process that ``make`` returns on the event loop, until it is stopped; returns the exit status."""
     priority.raise_host()
     descriptors.raise_limit()
+    allocator.share_one_heap()
     sys.setswitchinterval(1e-4)  # a busy thread must not hold up the thread that syncs
 
     async def main() -> int:

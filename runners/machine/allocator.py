@@ -7,6 +7,8 @@ from functools import cache
 
 #: The largest buffer that is reused; twice as many bytes may stay with a heap when they are free.
 _BUFFER_BYTES = 6 * 1024 * 1024
+#: The parameter of mallopt(3) for the most heaps.
+_M_ARENA_MAX = -8
 
 
 @cache
@@ -16,6 +18,13 @@ def reuse_large_buffers() -> None:
     Freeing a large block raises its dynamic thresholds (mallopt(3)), and is harmless with any other allocator.
     """
     bytes(_BUFFER_BYTES)
+
+
+def share_one_heap() -> None:
+    """Keep glibc from giving each new thread a heap with free memory of its own. Python's threads take turns anyway."""
+    configure = getattr(ctypes.CDLL(None), "mallopt", None)  # Other C libraries may lack it.
+    if configure is not None:
+        configure(_M_ARENA_MAX, 1)
 
 
 def release_free_memory() -> None:

@@ -21,6 +21,22 @@ release_free_memory()
 print(before - resident_pages())
 """
 
+_ALLOCATES_ON_A_THREAD = """
+import ctypes, threading
+from runners.machine.allocator import share_one_heap
+
+share_one_heap()
+thread = threading.Thread(target=bytearray, args=[10_000])
+thread.start()
+thread.join()
+ctypes.CDLL(None).malloc_stats()
+"""
+
+
+def test_threads_get_no_heaps_of_their_own():
+    statistics = subprocess.check_output([sys.executable, "-c", _ALLOCATES_ON_A_THREAD], stderr=subprocess.STDOUT)
+    assert statistics.count(b"Arena ") == 1
+
 
 def test_the_buffers_of_a_log_that_was_read_are_released():
     pages = int(subprocess.check_output([sys.executable, "-c", _READS_TWO_SEGMENTS]))
