@@ -8,6 +8,7 @@ import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,6 +19,7 @@ from fleet.network.records import Mode, NetworkConfig
 from host.config import ConfigError, HostConfig, load
 from host.network import network_address
 from runners.network import programs
+from runners.network.engine_network import EngineNetwork
 from runners.network.overlay import HostOverlay
 
 
@@ -75,6 +77,26 @@ def test_an_engine_in_another_network_namespace_is_sent_nothing(tmp_path: Path) 
         assert "is not in this host's network" in done.stderr
         with engine.accept()[0] as connection:
             assert connection.recv(100) == b""
+
+
+def test_the_containers_of_a_network_that_is_in_order_are_not_inspected(monkeypatch: pytest.MonkeyPatch) -> None:
+    networks: list[object] = []
+    inspections = []
+
+    def request(method: str, path: str, body: object = None) -> object:
+        if method == "POST":
+            networks.append(body)
+        elif path.startswith("/networks/"):
+            inspections.append(path)
+            return None
+        return networks
+
+    network = EngineNetwork("unix:///none", "wg")
+    monkeypatch.setattr(network, "_request", request)
+    plan = Mock(subnet="10.128.0.0/24")
+    assert [network.ensure(plan, "eth0", 1420) for _ in range(3)] == [True, False, False]
+    assert len(inspections) == 1
+    assert network.ensure(Mock(subnet="10.128.1.0/24"), "eth0", 1420)
 
 
 def test_behind_nat_a_host_listens_on_one_address_and_advertises_the_other(tmp_path: Path) -> None:
