@@ -274,9 +274,11 @@ def _may_withdraw(view: View, unit: str, machine: str) -> bool:
 
 
 def _is_stopping(view: View, unit: str) -> bool:
-    """Whether a unit is up on a machine where it is to stop."""
+    """Whether a run of a unit, on either side, is up on a machine where it is to stop."""
     wanted = view.units[unit]
     for machine, state in view.states(unit).items():
+        if state.beside is not None and state.beside.active == "deactivating":
+            return True
         if not state.is_busy:
             continue
         item = view.places.get((machine, unit))

@@ -32,7 +32,8 @@ class RollbackTurn(Turn):
         stuck = [name for name in remaining if self._is_stuck(name)]
         kept = {first for name in stuck for first in waits.get(name, ()) if first not in self._facts.old.parts}
         remaining = [name for name in remaining if name not in stuck and name not in kept]
-        awaited = {first for name in remaining for first in waits.get(name, ())}
+        replacing = [name for name in waits if self._facts.seen[name].is_replacing]
+        awaited = {first for name in (*remaining, *replacing) for first in waits.get(name, ())}
         # Parts that take storage back come first, or else a giver whose rollout was halted would begin another one.
         for name in sorted(remaining, key=lambda name: name not in self._givers):
             seen = self._facts.seen[name]
@@ -43,7 +44,7 @@ class RollbackTurn(Turn):
             is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
             if is_due and self._acquire_storage(name):
                 self._undo(name, seen)
-        if remaining:
+        if remaining or self._awaits_replaced_runs():
             return self._step()
         facts = self._facts
         failure = self._release.failure

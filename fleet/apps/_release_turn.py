@@ -120,6 +120,10 @@ class Turn:
         """Return how far the deployment has got with a part, or None if it has not touched the part yet."""
         return self._progress[name].stage if name in self._progress else None
 
+    def _awaits_replaced_runs(self) -> bool:
+        """Return whether a run that the deployment has replaced may still be at work, and so may need other parts."""
+        return any(seen.is_replacing for name, seen in self._facts.seen.items() if name in self._progress)
+
     def _add_edits(self, edits: Sequence[Edit]) -> bool:
         """Add as many of the edits as fit into this step, and return whether all of them did."""
         for edit in edits:

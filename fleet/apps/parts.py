@@ -52,6 +52,11 @@ class Seen:
         """The rollout that is in progress, or None if there is none."""
         return self.rollout if self.rollout is not None and not self.rollout.phase.is_over else None
 
+    @property
+    def is_replacing(self) -> bool:
+        """Whether a unit has started first, and the run that it replaces has yet to end."""
+        return any(run.state.is_replacing for run in self.runs.values())
+
     def differs(self, part: Part) -> bool:
         """Return whether the stored unit, template or any instance has a different unit file than ``part``."""
         hashes = (self.hash, *(run.state.version for run in self.runs.values()))

@@ -283,7 +283,8 @@ class _Turn(RollbackTurn):
     def _roll(self) -> Step:
         """Check the parts that were started, and advance those whose dependencies are up.
 
-        When all parts are done and listen, the release becomes the live one, and the pruning phase begins.
+        When all parts are done and listen, and the runs that they replace have ended, the release becomes the live one,
+        and the pruning phase begins.
         """
         waits = self._deployment.waits
         for name in waits:
@@ -298,6 +299,8 @@ class _Turn(RollbackTurn):
             if is_due and self._acquire_storage(name):
                 self._advance(name)
         if self._edits or any(self._stage(name) is not Stage.DONE for name in waits) or self._awaits_ports():
+            return self._step()
+        if self._awaits_replaced_runs():
             return self._step()
         self._record = replace(self._record, current=self._release.number)
         self._deployment = replace(self._deployment, phase=Phase.PRUNING)

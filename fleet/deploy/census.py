@@ -53,6 +53,8 @@ class Target:
     signaled_at: float | None = None
     #: its previous run stays until this one has lasted
     is_on_trial: bool = False
+    #: its previous run, on the other side, is stopping or is about to
+    is_replacing: bool = False
 
     def is_slow_to_stop(self, now: float) -> bool:
         """Return whether its old instance has been stopping for long enough to tell a person."""

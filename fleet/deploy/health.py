@@ -91,6 +91,9 @@ def judge(
     is the scheduler's reason for having no machine for the unit.
     """
     run = _judge_wanted_run(unit, wanted, places, states, end, refusal)
+    for state in states.values():
+        if state.beside is not None:
+            run = replace(run, state=_with_previous(run.state, state.beside))
     if not run.state.is_pending:
         return run
     for machine, state in states.items():
@@ -104,12 +107,31 @@ def judge(
     return run
 
 
+def _with_previous(target: Target, previous: StateRecord) -> Target:
+    """Return a target that takes account of the run on its other side.
+
+    A previous run that is kept for a target that does not work is not waited for, because nothing will stop it.
+    """
+    is_stopping = previous.active == "deactivating"
+    if not is_stopping and not (previous.is_busy and target.well):
+        return target
+    target = replace(target, is_replacing=True)
+    if target.is_pending:
+        return _awaiting_stop(target, previous)
+    return _explaining_stop(target, previous) if target.well else target
+
+
 def _awaiting_stop(target: Target, old: StateRecord) -> Target:
-    """Return a target that waits for the end of its ``old`` instance."""
+    """Return a target that cannot start until its ``old`` instance has ended."""
+    return _explaining_stop(replace(target, awaits_stop=True), old)
+
+
+def _explaining_stop(target: Target, old: StateRecord) -> Target:
+    """Return a target whose reason says how long its ``old`` instance may take, once that has got its stop signal."""
     if old.sub != "stop-sigterm":
-        return replace(target, awaits_stop=True)
+        return target
     limit = f", which may take up to {old.stop_timeout:g} s" if old.stop_timeout else ""
-    return replace(target, awaits_stop=True, signaled_at=old.since, reason=f"its old instance is stopping{limit}")
+    return replace(target, signaled_at=old.since, reason=f"its old instance is stopping{limit}")
 
 
 def _judge_wanted_run(

@@ -23,7 +23,7 @@ class RestartRecord(Record, frozen=True):
     """A rolling restart.  It is deleted when it has succeeded."""
 
     waiting: dict[str, RunId]  # the units that are still to be restarted, each with the run that must end
-    restarted: tuple[str, ...]  # those that are not healthy again yet, or still on trial
+    restarted: tuple[str, ...]  # those that are not healthy again yet, or whose previous runs have not ended
     since: float  # the last progress, in seconds since 1970
     failure: str = ""  # why nothing more is restarted
     is_alone: bool = False  # the units that require them are not restarted with them
@@ -57,8 +57,8 @@ def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, d
     """
     waiting = {unit: run for unit, run in record.waiting.items() if unit in group and group[unit].run == run}
     down = {unit: member.state for unit, member in group.items() if not member.state.well}
-    on_trial = {unit for unit, member in group.items() if member.state.is_on_trial}
-    restarted = tuple(unit for unit in record.restarted if unit in down or unit in on_trial)
+    overlapping = {unit for unit, member in group.items() if member.state.is_on_trial or member.state.is_replacing}
+    restarted = tuple(unit for unit in record.restarted if unit in down or unit in overlapping)
     if not waiting and not restarted:
         return Step(None)
     if failed := [unit for unit in restarted if unit in down and _has_failed(down[unit])]:

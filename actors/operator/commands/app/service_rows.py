@@ -124,7 +124,8 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
     """What a deployment is doing with a part; empty if it is done with it."""
     stage = deployment.progress[unit].stage if unit in deployment.progress else None
     if deployment.phase is Phase.RETURNING:
-        return "" if stage is None else "undone" if stage is Stage.RETURNED else "rolling-back"
+        is_undone = stage is Stage.RETURNED and not seen.is_replacing
+        return "" if stage is None else "undone" if is_undone else "rolling-back"
     if deployment.phase is Phase.FETCHING and deployment.restores:
         return "restoring" if deployment.stopping_since else "waiting"
     if deployment.phase is Phase.FETCHING and deployment.maintenance is not None and deployment.maintenance.since:
@@ -135,6 +136,8 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
         return {RolloutPhase.PAUSED: "paused", RolloutPhase.WAITING: "canary"}.get(seen.active.phase, "updating")
     if stage in (None, Stage.PLACED):
         return "waiting"
+    if seen.is_replacing:
+        return "updating"
     is_update = change is Change.UPDATE and not part.is_job
     return "" if stage in (Stage.UP, Stage.DONE) else "updating" if is_update else "starting"
 
@@ -160,8 +163,8 @@ def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part
         return f"its present run may take {part.policy.deadline:g} s more at most; then it is stopped"
     if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
         return "the job is not interrupted; 'argosy app rollback' stops it"
-    for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
-        is_slow = run.state.is_slow_to_stop(now) or _is_slow_to_listen(unit, part, run, now)
-        if (run.is_ailing or run.is_held or is_slow) and run.is_launched:
+    for name, run in seen.runs.items() if stage in ("starting", "updating", "rolling-back") else ():
+        is_late = stage != "rolling-back" and (run.is_ailing or run.is_held or _is_slow_to_listen(unit, part, run, now))
+        if (is_late or run.state.is_slow_to_stop(now)) and run.is_launched:
             return run.state.reason if name == unit else f"{name}: {run.state.reason}"
     return seen.active.reason if seen.active is not None else ""
