@@ -123,12 +123,12 @@ class Stage:
         """How often the command of a oneshot was run."""
         return sum(f" {unit}.service runs start" in line for line in self.world.log)
 
-    def end(self, unit: str, number: int = 0) -> None:
-        """The workload ends by itself, with status 1, or by a signal."""
+    def end(self, unit: str, number: int = 0, status: int = 1) -> None:
+        """The workload ends by itself, with a status, or by a signal."""
         for machine in self.fleet.machines:
             shim = machine.place.shims.get(f"{unit}.service")
             if shim is not None and shim.main is not None:
-                shim.end(number)
+                shim.end(number, status)
 
     def desired(self, unit: str) -> dict[str, Any]:
         store = self.fleet.machines[0].host.raft.view.store

@@ -147,7 +147,7 @@ def test_a_machine_that_waits_for_work_lets_the_others_go_first(
         estate.round("waiting for the job")
     assert estate.updated() == free
     for machine in busy:
-        estate.end(f"job-{machine}")
+        estate.end(f"job-{machine}", status=0)  # A failed job would run again after the reboot, and be waited for.
     estate.wait(lambda: not any(system.available for system in estate.systems.values()), 200)
 
 
