@@ -378,9 +378,10 @@ class Engine:
         """Start a container."""
         self.call(CHANGE_S_MAX, lambda client: client.start(container))
 
-    def await_exit(self, container: str) -> None:
-        """Wait until a container does not run, for as long as the engine may take to send a signal."""
-        self.call(SIGNAL_S_MAX, lambda client: client.wait(container, timeout=SIGNAL_S_MAX))
+    def await_exit(self, container: str, pid: int) -> None:
+        """Wait until the engine has noticed that ``pid`` has exited, for as long as it may take to send a signal."""
+        if self.inspect(container).pid == pid:  # After `docker restart`, the wait would be for the next process.
+            self.call(SIGNAL_S_MAX, lambda client: client.wait(container, timeout=SIGNAL_S_MAX))
 
     def rename(self, container: str, name: str) -> None:
         """Give a container another name."""

@@ -1,4 +1,7 @@
-"""Follows the engine's events, so that a change of a container's health needs no poll to be noticed."""
+"""Follows the engine's events, so that a change of a container's health needs no poll to be noticed.
+
+The end of that stream also tells the containers without a stream of their own that the engine is gone.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ class EngineEvents:
 
     @contextmanager
     def listening(self, container: str, wake: Callable[[], None]) -> Iterator[None]:
-        """Call ``wake`` on the event loop whenever the health of a container may have changed."""
+        """Call ``wake`` on the event loop whenever a container's health may have changed, or the engine is gone."""
         self._listeners[wake] = container
         reader = self._reader = self._reader or _Reader(self._engine, self._post)
         try:

@@ -47,9 +47,11 @@ class _Behind(Exception):
 class _Copied:
     """Tracks which lines are in the log: all up to some time, and a counted number for each later timestamp."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_complete: bool) -> None:
         self.counts: OrderedDict[int, int] = OrderedDict()  # by time in microseconds
         self._forgotten = 0
+        #: Whether every line is counted. Any other is then new, even if the clock was set back before the first.
+        self._is_complete = is_complete
 
     def add(self, moment: int) -> None:
         """Count a line."""
@@ -58,12 +60,13 @@ class _Copied:
             self._forgotten = 0
         self.counts[moment] = self.counts.get(moment, 0) + 1
         if len(self.counts) > COUNTED_MAX:
+            self._is_complete = False
             self._forgotten = max(self._forgotten, self.counts.popitem(last=False)[0])
 
     @property
     def floor(self) -> int:
         """The time up to which all lines are in the log."""
-        return max(self._forgotten, min(self.counts, default=1) - 1)
+        return 0 if self._is_complete else max(self._forgotten, min(self.counts, default=1) - 1)
 
 
 class Tail:
@@ -83,7 +86,7 @@ class Tail:
         self._stream: Any = None
         self.readable = True
         self.frames = 0  # that the engine has sent; it grows while a read makes progress
-        self._copied = _Copied()
+        self._copied = _Copied(is_complete=previous is None or previous.id != container)
         self._second: tuple[bytes, int] = (b"", 0)
         if previous is not None and previous.id == container:
             for line in _lines_since(folder / "log", previous.inode, previous.offset):
@@ -100,6 +103,11 @@ class Tail:
         if not text.startswith(b"argosy: "):
             with suppress(ValueError):
                 self._copied.add(int(stamp.replace(b".", b"")))
+
+    def start_over(self) -> None:
+        """Forget which lines were copied, because the engine's log is empty.  No read may be running."""
+        with self._lock:
+            self._copied = _Copied(is_complete=True)
 
     def note(self, text: str) -> None:
         """Add a line of Argosy's own."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from contextlib import nullcontext
 from typing import Any
 
 from fleet.service import Exit
@@ -120,7 +119,7 @@ class ContainerWatch:
         self._quiet: QuietOutput | None = None
 
     def wake(self) -> None:
-        """Poll at once, because the container was sent a signal, or its health may have changed."""
+        """Poll at once, because the container was sent a signal, its health may have changed, or the engine is gone."""
         self._woken.set()
 
     async def until_end(self, seen: ContainerState) -> Exit:
@@ -129,8 +128,7 @@ class ContainerWatch:
         The result is ``REMOVED`` if the engine no longer knows the container. Raise ``EngineUnavailable`` if its
         process is gone and the engine has not answered for too long.
         """
-        may_have_check = bool(seen.health) or not seen.is_from_engine
-        with self._calls.events.listening(self._container.id, self.wake) if may_have_check else nullcontext():
+        with self._calls.events.listening(self._container.id, self.wake):
             if seen.checked_at:
                 self.wake()  # An adopted container may have changed since it was inspected.
             try:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from collections.abc import Callable
 from unittest.mock import Mock
 
 import pytest
+from docker import APIClient
 
-from fleet.workloads import Ended
+from fleet.workloads import Ended, Lost, StartAsked, Started
 from runners.containers import _quiet_output, watch
+from runners.containers.engine import Engine
+from runners.containers.engine_calls import EngineCalls
 from runners.containers.engine_log import Tail
 from runners.machine import linux
 
@@ -116,6 +120,61 @@ def test_a_silent_container_is_not_polled(end: str, make_host, engine: EngineHer
     else:
         unit.kill(signal.SIGKILL)
     assert (unit.await_(Ended).code, unit.await_(Ended).signal) == ((3, 0) if end == "exit" else (0, signal.SIGKILL))
+
+
+def fallen_silent(host: Host, engine: EngineHere, streams: list[str]) -> tuple[Unit, Callable[[str], None]]:
+    """Like :func:`prints_on_demand`, but the container has printed 1, and its stream has been closed."""
+    unit, run = prints_on_demand(host, engine)
+    run("echo 1")
+    wait_until("the stream's end", lambda: "caught up" in streams)
+    return unit, run
+
+
+@pytest.mark.parametrize("when", ["the host is busy", "a stream is about to begin"])
+def test_a_restart_is_noticed_without_a_poll_while(when: str, make_host, engine, streams, monkeypatch) -> None:
+    monkeypatch.setattr("runners.containers.engine.SIGNAL_S_MAX", 3600)
+    unit, run = fallen_silent(make_host(), engine, streams)
+    logs = APIClient.logs
+
+    def restart() -> None:
+        with engine.client() as client:
+            client.restart(unit.await_(Started).container, timeout=0)
+
+    def late_logs(*arguments, **options):
+        monkeypatch.setattr(APIClient, "logs", logs)
+        restart()
+        return logs(*arguments, **options)
+
+    if when == "the host is busy":
+        unit.host.on_loop(restart)
+    else:
+        monkeypatch.setattr(APIClient, "logs", late_logs)
+        monkeypatch.setattr(_quiet_output, "QUIET_S", 3600)
+        run("echo 2")
+    unit.await_(StartAsked)
+
+
+def test_the_patience_with_an_engine_begins_before_a_silent_container_ends(make_host, engine, streams, monkeypatch):
+    monkeypatch.setattr(EngineCalls, "patience_s", 0)
+    unit, _ = fallen_silent(make_host(), engine, streams)
+    inspect = Mock(side_effect=Engine.inspect)
+    monkeypatch.setattr(Engine, "inspect", lambda *arguments: inspect(*arguments))
+    engine.crash()
+    try:
+        wait_until("a request that gets no answer", lambda: inspect.called)
+        os.kill(unit.await_(Started).pid, signal.SIGKILL)
+        assert unit.await_(Lost).gone
+    finally:
+        engine.start()
+
+
+def test_emptying_the_log_of_a_silent_container_leaves_no_marker(make_host, engine, streams) -> None:
+    unit, run = fallen_silent(make_host(), engine, streams)
+    os.truncate(all_containers(engine)[0]["LogPath"], 0)
+    wait_until("another stream's end", lambda: streams.count("caught up") == 2)
+    run("echo 2")
+    wait_until("the line", lambda: "2" in unit.log())
+    assert unit.log() == ["1", "2"]
 
 
 @pytest.mark.parametrize("reason", ["its log is long", "its log cannot be watched"])
