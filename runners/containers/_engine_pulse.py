@@ -27,6 +27,7 @@ _PATIENCE_S = 0.5
 _GREETING = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 #: Room for the server's own first frames.
 _REPLY_BYTES = 256
+_UNKNOWN = ("", None, -math.inf)
 
 
 class EnginePulse:
@@ -35,7 +36,11 @@ class EnginePulse:
     def __init__(self, path: str) -> None:
         self._path = path
         #: The last version that was reported, the run of the engine that did so, and until when it is valid.
-        self._known: tuple[str, object, float] = ("", None, -math.inf)
+        self._known: tuple[str, object, float] = _UNKNOWN
+
+    def doubt(self) -> None:
+        """Let the next check ask for the version, because a container is about to depend on ``runc``."""
+        self._known = _UNKNOWN
 
     def version(self, containerd: str, ask: Callable[[float], str]) -> str:
         """Return the version if the engine answers now, or raise what ``ask(seconds)`` raises.
@@ -47,7 +52,7 @@ class EnginePulse:
         version, known_run, valid_until = self._known
         if containerd and run == known_run and began < valid_until and _both_answer(self._path, containerd):
             return version
-        self._known = ("", None, -math.inf)
+        self.doubt()
         version = ask(max(_PATIENCE_S, began + ENGINE_HUNG_S - time.monotonic()))
         self._known = (version, run, began + VERSION_VALID_S)
         return version

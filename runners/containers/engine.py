@@ -376,6 +376,7 @@ class Engine:
 
     def start(self, container: str) -> None:
         """Start a container."""
+        self._pulse.doubt()
         self.call(CHANGE_S_MAX, lambda client: client.start(container))
 
     def await_exit(self, container: str, pid: int) -> None:
@@ -389,6 +390,7 @@ class Engine:
 
     def kill(self, container: str, number: int | str) -> None:
         """Send a signal to a container."""
+        self._pulse.doubt()
         self.call(SIGNAL_S_MAX, lambda client: client.kill(container, number))
 
     def limit_processes(self, container: str, count: int) -> None:

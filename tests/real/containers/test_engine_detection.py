@@ -85,6 +85,21 @@ def test_an_engine_is_not_asked_for_its_version_until_it_or_its_containerd_hangs
             process.send_signal(signal.SIGCONT)
 
 
+def test_a_start_or_a_signal_is_followed_by_a_check_that_executes_runc(monkeypatch) -> None:
+    monkeypatch.setattr(_engine_pulse, "_both_answer", lambda *_: True)
+    monkeypatch.setattr(_engine_pulse, "VERSION_VALID_S", 3600)
+    with closing(Engine("unix:///missing/docker.sock")) as client:
+        client._settings = (None, {"containerd": "/missing/containerd.sock"})
+        monkeypatch.setattr(client, "call", Mock())
+        monkeypatch.setattr(client, "_ask_version", asked := Mock(return_value="28.0"))
+        client.version()
+        for request in (partial(client.start, "box"), partial(client.kill, "box", signal.SIGTERM)):
+            asked.reset_mock()
+            request()
+            assert client.version() == client.version() == "28.0"
+            assert asked.call_count == 1
+
+
 def test_the_engine_of_the_tests_keeps_the_bridge_of_another_engine() -> None:
     program = "from tests.real.engine import EngineHere; engine = EngineHere(); engine.start(); engine.end()"
     script = 'ip link add docker0 type bridge; "$@"; ip link show docker0'
