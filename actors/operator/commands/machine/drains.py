@@ -72,6 +72,8 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
         warnings += await _await_arrivals(call, machine, order, watch)
         if blocker := await await_copies(call, machine, watch.deadline):
             raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
+        # A machine that was cut off may have returned meanwhile, and reported copies that it is still stopping.
+        await _wait_until_empty(call, machine, revision, watch)
     warnings += await drain_warnings(call, machine) + stop_warnings(fleet, await call.status(), machine)
     staying = await stranded(call, machine) if args.no_block else []
     if staying:

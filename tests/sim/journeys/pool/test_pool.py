@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from ....compiled import needs_interpreter
 from ...seeds import few_of
 from ..journey import POOL_LENGTH, replay, shorten, travel_in_pool
 from ..mutants import POOL_MUTANTS, planted
 from .layouts import ordinary
 from .model import SEARCH, SHOP, Pool, Server
-from .steps import Drain, FillDisk, Reboot, RefusePulls, Release, Retire
+from .steps import BreakLink, Drain, FillDisk, Reboot, RefusePulls, Release, Retire
 
 LARGE_AGENT = (Server("m1", 8), Server("a1", 16))
 THREE_SITES = (
@@ -39,6 +40,18 @@ FOUND = {
         ordinary(1, "image volume", "nightly job"),
         [FillDisk(steps=3, voter=1), Release(application="office"), RefusePulls(), Drain(target="notes")],
     ),
+    "a drain waits for the old copies that its machine reports when it returns": (
+        Pool(
+            420036,
+            (Server("m1", 8), Server("m2", 8), Server("m3", 8)),
+            ("office", SHOP),
+            has_storage=True,
+            replicas=2,
+            has_default_checks=True,
+            traits=("nightly job",),
+        ),
+        [BreakLink(voter=2), Drain(target="last", is_slow=True)],
+    ),
 }
 
 
@@ -49,7 +62,10 @@ def test_a_random_journey_keeps_every_rule(seed):
     assert journey.counts["steps"] == POOL_LENGTH
 
 
-@pytest.mark.parametrize("name", POOL_MUTANTS)
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=needs_interpreter) if name == "ranking_counts_units" else name for name in POOL_MUTANTS],
+)
 def test_a_random_journey_catches_a_planted_defect(name):
     """The test above shows that the same journey passes without the defect."""
     mutant = POOL_MUTANTS[name]

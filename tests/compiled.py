@@ -1,0 +1,9 @@
+"""The mark of tests that cannot work with the compiled modules. The merge check runs them uncompiled."""
+
+import pytest
+
+from brain import raft
+
+needs_interpreter = pytest.mark.skipif(
+    raft.__file__.endswith(".so"), reason="compiled code ignores patched methods, and reads attributes directly"
+)
