@@ -17,11 +17,9 @@ from fleet.scheduling.placement import Candidate, Placements
 from fleet.scheduling.ranking import Ranking
 from fleet.unitfile import parser
 
+from ...compiled import needs_interpreter
+
 RULES = ["Spread=machine", "Spread=zone", "Memory=64M", "Spread=zone\nCpu=0.5", "Affinity=zone=a\nSpread=machine"]
-#: The merge check runs these tests uncompiled.
-counts_reads = pytest.mark.skipif(
-    placement.__file__.endswith(".so"), reason="compiled code reads attributes directly, so no read can be counted"
-)
 
 
 def _spec(unit, rules):
@@ -86,7 +84,7 @@ def test_the_order_is_that_of_ranking_all_machines(seed):
         assert placement.ranked(spec, state, occasion) == _all_ranked(spec, state, occasion)
 
 
-@counts_reads
+@needs_interpreter
 @pytest.mark.parametrize("rules", RULES[:4])
 def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monkeypatch):
     def ranked_among(machines):
@@ -106,7 +104,7 @@ def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monk
     assert 0 < ranked_among(600) == ranked_among(30)
 
 
-@counts_reads
+@needs_interpreter
 def test_an_empty_machine_that_refuses_does_not_make_a_placement_rank_all_others(monkeypatch):
     state = Placements()
     for number in range(30):
@@ -122,7 +120,7 @@ def test_an_empty_machine_that_refuses_does_not_make_a_placement_rank_all_others
     assert len(set(ranked)) == 2
 
 
-@counts_reads
+@needs_interpreter
 @pytest.mark.parametrize("name", ["web{}.service", "web@{}.service"])
 def test_a_large_unit_does_not_rank_all_small_machines(name, monkeypatch):
     state = Placements()

@@ -12,6 +12,7 @@ from fleet.deploy import health
 from fleet.scheduling import site_brake
 from kernel.sim import World
 
+from ...compiled import needs_interpreter
 from .. import progress
 from ..fleet import FleetFailure
 from ..seeds import few_of, first_of_soak
@@ -80,7 +81,7 @@ NARROWED = {a_unit_without_a_machine_has_failed: ("move",), long_turns_extend_le
         (a_unit_without_a_machine_has_failed, "a good release is live"),
         (a_failed_unit_is_healthy, "a bad release is rolled back"),
         (a_rollback_stands_still, "the release ends"),
-        (long_turns_extend_leases, "a dead machine has no lease"),
+        pytest.param(long_turns_extend_leases, "a dead machine has no lease", marks=needs_interpreter),
         (lost_units_are_not_moved, "every unit runs"),
     ],
 )

@@ -14,6 +14,7 @@ from actors.unit.messages import Report
 from fleet.records import STATES
 from kernel.sim import Faults, World
 
+from ...compiled import needs_interpreter
 from ..fleet import PACKED_EVERY, UNIT, Fleet, FleetFailure, play
 from ..seeds import few_of
 
@@ -78,7 +79,9 @@ def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(_view_keeper, "View", blind)
 
 
-@pytest.mark.parametrize(("plant", "seed"), [(_long_fence, 2), (_ignore_holders, 18)])
+@pytest.mark.parametrize(
+    ("plant", "seed"), [(_long_fence, 2), pytest.param(_ignore_holders, 18, marks=needs_interpreter)]
+)
 def test_a_planted_bug_is_caught(
     plant: Callable[[pytest.MonkeyPatch], None], seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
