@@ -169,7 +169,7 @@ class World:
                 break
         stop.cancel()
 
-    def run_until(self, condition: Callable[[], bool], seconds: float) -> bool:
+    def run_until(self, condition: Callable[[], object], seconds: float) -> bool:
         """Run until the condition holds, at most ``seconds``; whether it held."""
         end = self.now_ns + int(seconds * 1e9)
         self.call_later(seconds, lambda: None)
