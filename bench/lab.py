@@ -102,7 +102,7 @@ QUICK = Effort(
     compose_fleet=(10, 300, 5), cores_compose=(100, 1_000, 5), cores_plain=(100, 10_000), replicas=100,
     ingresses=30, cores_day=(12, 60, 12), releases=(2, 1, 1), edits=1, leader_losses=20, cut_s=30.0,
 )  # fmt: skip
-#: With these counts, the rows of ``--expect`` take about 25 minutes.
+#: With these counts, the rows of ``--expect`` take about 20 minutes.
 BRIEF = replace(FULL, load_s=2.0, heavy_s=3.0, few=3, releases=(3, 0, 0), idle_containers=(10,))
 
 
