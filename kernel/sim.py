@@ -175,7 +175,7 @@ class World:
         self.call_later(seconds, lambda: None)
         while not condition():
             if self.now_ns >= end or not self.step():
-                return condition()
+                return bool(condition())
         return True
 
     def __enter__(self) -> World:

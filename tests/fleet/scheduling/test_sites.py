@@ -15,7 +15,8 @@ from fleet.scheduling.placement import Candidate, Placements
 from fleet.scheduling.ranking import Ranking
 from fleet.unitfile import parser
 
-from .test_ranking import _all_ranked, counts_reads
+from ...compiled import needs_interpreter
+from .test_ranking import _all_ranked
 
 DATA = "[Container]\nVolume=rows:/rows"
 
@@ -99,7 +100,7 @@ def test_the_order_is_that_of_ranking_all_machines():
         state.place(spec.name.full, machine)
 
 
-@counts_reads
+@needs_interpreter
 @pytest.mark.parametrize(
     "layout", ["ab" * 300 + "c" * 30, [f"s{number}-" for number in range(10 * SITES_MAX)]], ids=len
 )
