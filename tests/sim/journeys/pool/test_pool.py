@@ -36,6 +36,10 @@ FOUND = {
         Pool(90001, LARGE_AGENT, (SHOP, SEARCH), search_gib=10, search_states="limit"),
         [Reboot(target="index")],
     ),
+    "an application that needs a machine which does not return from its reboot is reported in time": (
+        ordinary(430002, "bound port", agents=1),
+        [Reboot(target="panel", returns=False)],
+    ),
     "ordinary services are released and drained while a disk is full and the registry refuses": (
         ordinary(1, "image volume", "nightly job"),
         [FillDisk(steps=3, voter=1), Release(application="office"), RefusePulls(), Drain(target="notes")],

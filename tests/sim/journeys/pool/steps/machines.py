@@ -18,6 +18,8 @@ from .losses import FAILOVER_S, SLOW_PULL_S, spares_quorum
 
 #: Virtual seconds within which a machine has rebooted. Units that cannot move hold it up for two minutes.
 _REBOOT_S = 300
+#: Minutes for which a reboot may keep an application down without an alarm, according to the manual.
+_EXCUSED_MINUTES = 15
 #: Virtual seconds of a run of the nightly job that a retirement meets.
 _JOB_S = 50
 #: Virtual seconds within which a machine that has returned to service runs the ingress.
@@ -151,15 +153,20 @@ class Reboot(MachineStep, frozen=True):
             return
         site.world.run(10)
         if not returns:
-            self._give_up(user, name)
+            self._give_up(user, name, needing)
         elif not needing:
             user.settle()
             require_brief_outages(user)
 
-    def _give_up(self, user: Admin, machine: str) -> None:
+    def _give_up(self, user: Admin, machine: str, needing: list[str]) -> None:
         user.note(f"{machine} does not come back")
+        user.model.resting.update(needing)
         user.site.world.run(END_S + GROUP_S + PAUSE_S)  # An earlier round's alarm ends, which a skip would leave out.
-        user.skip(minutes=61)
+        user.skip(minutes=_EXCUSED_MINUTES)
+        user.model.resting.clear()
+        for application in filter(user.judge.outage, needing):
+            user.await_alarm(application)
+        user.skip(minutes=61 - _EXCUSED_MINUTES)
         user.await_alarm(machine)
         user.insist("machine", "reboot", "--cancel")
         user.run("lock", "release", "--force", machine)
