@@ -57,8 +57,10 @@ class Hold:
     blocked: bool = False
     #: Whether it waits for a unit that has its storage, and is stopping.
     awaits_stop: bool = False
-    #: Whether an earlier run of the unit must stop meanwhile: it waits for a job, or for a unit that is stopping.
+    #: Whether an earlier run of the unit must stop meanwhile: it waits for a job.
     needs_stop: bool = False
+    #: The unit that it comes after, if that is stopping.
+    stopping: str = ""
 
 
 def phase(wanted: UnitRecord, is_released: bool, states: Iterable[StateRecord]) -> Phase:
@@ -212,8 +214,11 @@ class Graph:
             if now is Phase.UNWELL and self.specs[unit].retries and self.specs[other].serves_early:
                 continue
             if now in (Phase.WAITING, Phase.STARTING, Phase.UNWELL, Phase.STOPPING):
-                needs_stop = now is Phase.STOPPING or self.specs[other].type == "oneshot"
-                waits = waits or Hold(f"it comes after {other}, which is {now.value}", needs_stop=needs_stop)
+                waits = waits or Hold(
+                    f"it comes after {other}, which is {now.value}",
+                    needs_stop=self.specs[other].type == "oneshot",
+                    stopping=other if now is Phase.STOPPING else "",
+                )
         for key in ("Requires", "Requisite", "BindsTo"):
             for other in related.get(key, ()):
                 if other not in self.specs:

@@ -51,5 +51,5 @@ def hold(key: str, instance: Instance | None, retries: bool, resumes: bool = Fal
     if retries and not is_required and (instance.is_lost or instance.phase is Phase.UNWELL):
         return None
     state = "on a lost machine" if instance.is_lost else instance.phase.value
-    needs_stop = instance.is_job or instance.phase is Phase.STOPPING
-    return Hold(f"it comes after {instance.unit}, which is {state}", needs_stop=needs_stop)
+    stopping = instance.unit if instance.phase is Phase.STOPPING else ""
+    return Hold(f"it comes after {instance.unit}, which is {state}", needs_stop=instance.is_job, stopping=stopping)

@@ -97,6 +97,15 @@ def test_a_waiting_service_does_not_hold_up_the_restart_of_its_dependency(shop: 
     assert shop.after("restart", "db") == ["db", "db healthy", "web", "web healthy"]
 
 
+def test_a_waiting_service_outlasts_a_restart_that_does_not_heal_its_dependency(shop: Composed) -> None:
+    process = spoil_database(shop, "stop-first")
+    shop.after("restart", "web")
+    shop.check_s = 1000
+    assert shop.after("restart", "db") == ["db"]
+    assert "web" in shop.running()
+    assert shims(shop)[WEB].main is process
+
+
 @pytest.mark.parametrize("mishap", ["crash", "failed-check"])
 def test_a_waiting_service_gets_over_a_mishap(shop: Composed, mishap: str) -> None:
     spoil_database(shop, "stop-first")

@@ -58,6 +58,14 @@ KNOWN = {
         "web of office",
         is_fixed=True,
     ),
+    "a release in a window stops a web server because its unhealthy dependency moves": Known(
+        "releases",
+        ordinary(430024, "image volume"),
+        [SpoilDependency(), BreakLink(steps=3), Release(application="office", maintenance=True)],
+        Rule.AVAILABILITY,
+        "web of office",
+        is_fixed=True,
+    ),
     "a drain stops a web server that then waits for an unhealthy dependency": Known(
         "moves and verdicts",
         ordinary(200001, voters=1, agents=1),
