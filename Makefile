@@ -216,12 +216,12 @@ durations: $(INSTALLED_TEST)
 # Whole machines; tests/README.md describes the parts.
 test-os: $(if $(filter update rollback fleet network,$(OS)),debian-qemu,debian-test) $(INSTALLED_TEST)
 	status=0; for part in $(OS); do \
-		ROUNDS=$(ROUNDS) $(PYTEST) -o faulthandler_timeout=0 --exitfirst --capture=no -m boots tests/os/test_$$part.py || status=1; \
+		ROUNDS=$(ROUNDS) $(PYTEST) --exitfirst --capture=no -m boots tests/os/test_$$part.py || status=1; \
 	done; exit $$status
 
 # The other images: ISO, PXE, qcow2, the container image, and a second build that must be identical.  Also Docker on the system image.
 test-images: debian-qemu $(INSTALLED_TEST)
-	$(PYTEST) -o faulthandler_timeout=0 -m boots $(patsubst %,tests/os/test_%.py,container_image disk install network)
+	$(PYTEST) -m boots $(patsubst %,tests/os/test_%.py,container_image disk install network)
 
 # Garbage for everything that reads what strangers send: so many inputs of Hypothesis and of atheris for each target.
 fuzz: $(INSTALLED_TEST)
