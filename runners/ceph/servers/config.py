@@ -86,6 +86,8 @@ osd_mon_report_interval = 1
 osd_max_markdown_count = 1000
 mon_osd_adjust_heartbeat_grace = false
 mon_lease = 1
+# Before it creates a pool or takes a CRUSH map, a monitor would test the map, and refuse if that outlasts its lease.
+mon_osd_crush_smoke_test = false
 mon_election_timeout = 1
 mon_tick_interval = 1
 paxos_propose_interval = 0.05

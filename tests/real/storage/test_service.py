@@ -68,6 +68,11 @@ def test_running_disks_free_deleted_snapshots_without_long_pauses(lab: Lab) -> N
     lab.until("the setting", lambda: float(lab.read("config get", to=0, var=name)[name]) < 0.1)
 
 
+def test_a_busy_monitor_has_no_deadline_for_a_new_pool(lab: Lab) -> None:
+    """Ceph gives its test of the CRUSH map only as long as a monitor's lease, which is one second here."""
+    assert lab.tool("ceph", "tell", "mon.*", "config", "get", "mon_osd_crush_smoke_test").count('"false"') == 3
+
+
 def test_the_probes_need_every_placement_group(lab: Lab) -> None:
     """Otherwise a machine would not notice that one OSD is out of its reach."""
     folder = Path(helper.__file__).parent
