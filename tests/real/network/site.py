@@ -124,11 +124,15 @@ class Site(Apart):
         self._switch_off(number)
         self.network.remove(self[number].name)
 
-    def power_on(self, number: int, *more: str) -> None:
-        """Start a machine again, with its engine and its host; ``more`` holds options of the host."""
+    def power_on_without_host(self, number: int) -> None:
+        """Start a machine again, with its engine."""
         self.network.add(self[number].name)
         self[number].power_on()
         self._start_engine(number)
+
+    def power_on(self, number: int, *more: str) -> None:
+        """Start a machine again, with its engine and its host; ``more`` holds options of the host."""
+        self.power_on_without_host(number)
         self.start(number, *more)
 
     # -- units -----------------------------------------------------------------------------

@@ -154,7 +154,7 @@ def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboo
         wait_until("the reboot", marker.exists)
         site.cut_power(number)
         marker.unlink()
-        site.power_on(number, *options)
+        site.power_on_without_host(number)
 
     def await_round(state: str) -> None:
         wait_until(state, lambda: f'"{state}"' in site.argosy("machine", "updates", "--json").stdout, look_s=3)
@@ -164,6 +164,7 @@ def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboo
     site.ok("release", "policy", "--trial-limit", "30s", "--commit-after", "1s")
     reboot()
     with broken(machine, "runc"):
+        site.start(number, *options)
         await_round("halted")
         wait_until("the quarantine", lambda: "quarantined" in site.ok("machine", "list"), look_s=2)
     assert "the container probe fails" in site.argosy("doctor", "--json").stdout
@@ -171,5 +172,6 @@ def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboo
     site.ok("release", "policy", "--trial-limit", "5min")
     site.ok("machine", "reboot", "--cancel")
     reboot()
+    site.start(number, *options)
     await_round("done")
     assert "quarantined" not in site.ok("machine", "list")
