@@ -39,15 +39,17 @@ def key_of_address(address: str) -> bytes:
 
 
 def about_missing(address: str, error: str) -> str:
-    """Return the error for a known address at which no repository could be opened."""
+    """Return the error for a known address at which no repository could be opened.
+
+    It begins with restic's error, because a notification quotes only such a line of a backup's log.
+    """
     if address.startswith(("/", "local:")):
         advice = "check that its share or disk is mounted"
     else:
         advice = "check that its server answers, and that the bucket or directory still exists"
     return (
-        f"the repository at {without_password(address)} could not be opened ({error}). This cluster has backed up to "
-        f"that address before, so it creates no new one: {advice}. To begin an empty repository there, run the backup "
-        "command with --new-repository"
+        f"{error.rstrip('.')}. This cluster has backed up to {without_password(address)} before, so it creates no new "
+        f"repository there: {advice}. To begin an empty one, run the backup command with --new-repository"
     )
 
 

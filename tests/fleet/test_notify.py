@@ -15,6 +15,7 @@ from fleet.notify.services import SERVICES, service_of
 from fleet.troubles.discretion import restic_error
 from fleet.troubles.kinds import KINDS
 from fleet.troubles.trouble import Kind, Severity, Subject, Trouble, Troubles
+from fleet.volumes._known_repositories import about_missing
 
 MAIL = SERVICES["mail"]
 
@@ -216,6 +217,12 @@ def test_a_quoted_url_loses_its_login() -> None:
     leader = Leader()
     leader.see(60, trouble("shop", Kind.BACKUP_FAILED, reason="cannot open rest:https://bob:p@ss@backup.test/shop"))
     assert "Reason: cannot open rest:https://***@backup.test/shop" in compose(leader.notices, MAIL, "c1")[0].body
+
+
+def test_the_error_about_a_missing_repository_is_quoted_with_its_remedy() -> None:
+    quoted = restic_error([f"error: {about_missing('/mnt/backups', 'restic: Fatal: unable to open config file')}"])
+    assert quoted.startswith("restic: Fatal: unable to open config file")
+    assert "check that its share or disk is mounted" in quoted
 
 
 def test_only_restic_is_quoted_from_the_log_of_a_backup() -> None:
