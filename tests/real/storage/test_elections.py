@@ -156,11 +156,14 @@ def test_the_other_monitors_keep_a_quorum_and_the_third_returns(
                 watch.start()
             stack.callback(watch.stop)
         await_quorum(0, 1, 2)
+        epoch = lab.read("quorum_status")["election_epoch"]
         with machines.on(2), suppress(Failed):  # The election that follows may swallow the answer.
             lab.ceph.run("mon set election_strategy", strategy="connectivity")
+        with machines.on(2):
+            lab.until("that election", lambda: lab.read("quorum_status")["election_epoch"] > epoch)
         await_quorum(0, 1, 2)
         assert lab.read("mon dump")["election_strategy"] == 3
-        assert not any(map(is_electing, MEMBERS))
+        wait_until("the end of all elections", lambda: not any(map(is_electing, MEMBERS)))
         with machines.without_large_packets(victim):
             lab.kill("mon", victim)  # Idle monitors send nothing large until their next election.
             start(victim)
