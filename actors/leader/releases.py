@@ -301,13 +301,13 @@ class Releases(IndexedActor):
         new, old = (_load_contents(item.value) if item is not None else Contents() for item in release_items)
 
         # Collect the facts, and decide.
-        is_stopping = self._is_stopping(name)
+        stopping = self._stopping_units(name)
         parts = {*new.parts, *old.parts, *newest.changes}
         if record.deployment.phase is Phase.REMOVING:  # Also remove the units that `app scale` and `app run` added.
             added = [*replicas.extra_templates(parts), *(unit for part in parts for unit in one_off.unit_names(part))]
             parts.update(unit for unit in added if unit in units.stored)
         seen = units.seen(name, sorted(parts))
-        seen = self._apply_trouble_timeout(name, seen, is_stopping)
+        seen = self._apply_trouble_timeout(name, seen, bool(stopping))
         images = self._pull_images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
         restore_items = self._restore_items(record.deployment.restores)
         restores = [VolumeOperation.load(item.value) for item in restore_items.values()]
@@ -322,7 +322,8 @@ class Releases(IndexedActor):
             seen=seen,
             now=now,
             images=images,
-            is_stopping=is_stopping,
+            is_stopping=bool(stopping),
+            stopping=stopping,
             restores=restores,
             busy=busy,
             shows_page=shows_page,
@@ -397,10 +398,10 @@ class Releases(IndexedActor):
             if any(state.is_any_run_busy for state in self._records_by_machine(StateRecord, STATES, unit).values())
         ]
 
-    def _is_stopping(self, name: str) -> bool:
-        """Return whether a unit of the application is still on a machine that it has to leave."""
+    def _stopping_units(self, name: str) -> list[str]:
+        """Return the units of the application that are still on a machine that they have to leave."""
         prefix = f"{name}-"
-        return any(unit.startswith(prefix) for unit in self._stopping)
+        return [unit for unit in self._stopping if unit.startswith(prefix)]
 
     def _check_stopping(self) -> None:
         """Update the set of stopping units for a bounded number of the units whose records have changed.

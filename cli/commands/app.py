@@ -446,6 +446,7 @@ def app_remove(
 ) -> Answer:
     """Remove an application with its units and releases.
 
+    Each service stops before those that it depends on.
     Its volumes, secrets, stored routes and omissions are kept, and a new deployment of the same name uses them.
     Scheduled backups stop, but existing backups are kept. A clone is always removed with its volumes and secrets.
     """

@@ -66,6 +66,8 @@ class Facts:
     pull_idle_s: float = math.inf
     #: The name of the application. Without it, failures name units instead of services.
     application: str = ""
+    #: The units to which ``is_stopping`` refers.
+    stopping: Collection[str] = ()
 
 
 class ReleaseFailure(Exception):

@@ -5,7 +5,7 @@ Each unit file becomes a *part* of the release: a service, a template with its i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 
@@ -139,6 +139,15 @@ def contents_of(
             synced=synced_versions(spec),
         )
     return Contents(parts)
+
+
+def dependents_first(parts: Mapping[str, Part]) -> Iterator[set[str]]:
+    """Yield the parts in the order in which they stop, as groups whose members can stop together."""
+    left = set(parts)
+    while left:
+        wave = left.difference(*(parts[part].after for part in left)) or left  # Templates may form a cycle.
+        yield wave
+        left = left - wave
 
 
 def _check(texts: Mapping[str, str], services: Mapping[str, UnitSpec], replicas: Mapping[str, int]) -> None:

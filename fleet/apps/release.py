@@ -31,7 +31,7 @@ from ..volumes.operations import STOP_WAIT_S, is_waiting
 from . import failed_images, maintenance, readiness, replicas, wording
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
-from .parts import Seen
+from .parts import Seen, dependents_first
 from .records import AppRecord, Change, MaintenancePlan, Moment, Part, Phase, Progress, Stage
 from .release_edits import Delete, Edit, Halt, Put, Roll, needs_rollout, start_edits
 from .release_history import fail, finish, with_snapshots
@@ -87,8 +87,22 @@ class _Turn(RollbackTurn):
             case Phase.RETURNING:
                 return self._roll_back()
             case Phase.REMOVING:
-                self._add_edits(self._deletions(list(self._facts.seen)))
-                return self._step() if self._edits or self._facts.is_stopping else Step(None)
+                return self._remove()
+
+    def _remove(self) -> Step:
+        """Destroy each part when those that depend on it have stopped, and finally the record of the application."""
+        facts = self._facts
+        parts = facts.new.parts | facts.old.parts
+        waves = [wave & facts.seen.keys() for wave in dependents_first(parts)] or [set()]
+        waves[0] |= facts.seen.keys() - parts.keys()  # These are one-off containers and extra replicas.
+        stopping = {unit if unit in parts else names.parse(unit).template or unit for unit in facts.stopping}
+        for number, wave in enumerate(waves):
+            if number and stopping.difference(*waves[number:]):
+                break
+            self._add_edits(self._deletions(sorted(wave)))
+            if self._edits:
+                break
+        return self._step() if self._edits or facts.is_stopping else Step(None)
 
     # -- deploying --------------------------------------------------------------------------------
 
@@ -404,8 +418,9 @@ class _Turn(RollbackTurn):
         """Check the health of a started part, and move it on to the stages ``UP`` and ``DONE``.
 
         A part is up when all its units are healthy, and done when they have stayed healthy for their settling time. A
-        service is still checked after that, until the release is live. Once a part has been up, a unit that is moving
-        or has no machine is not a failure, and is waited for only until the deadline.
+        service is still checked after that, until the release is live, but may then restart after clean exits. Once a
+        part has been up, a unit that is moving or has no machine is not a failure, and is waited for only until the
+        deadline.
         """
         part = self._facts.new.parts[name]
         seen = self._require_owned(name)
@@ -432,7 +447,7 @@ class _Turn(RollbackTurn):
             is_moving = run.state.is_pending and progress.stage is not Stage.STARTED
             if not (run.state.well or (is_moving and is_late)):
                 is_up = False
-            if is_moving or (is_excused and not run.state.well):
+            if is_moving or (is_excused and not run.state.well) or (progress.stage is Stage.DONE and run.is_recycling):
                 continue
             restarts_max = RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX
             self._check_unit(unit, run, restarts_max)

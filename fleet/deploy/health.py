@@ -61,6 +61,8 @@ class Run:
     ended_by: str = ""
     #: Another host name, under which the unit's volume has data.
     missed_host_name: str = ""
+    #: The unit is being restarted after a clean exit, as a worker that limits its own lifetime is.
+    is_recycling: bool = False
 
     @property
     def is_ailing(self) -> bool:
@@ -207,6 +209,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
     passes_check = state.health == "passing" or state.is_over or not _has_check(unit, wanted)
     is_healthy = state.is_well(wanted.run_id) and passes_check and not has_failed
     is_pending = not (is_healthy or has_failed or is_troubled or state.restarts)
+    has_exited_cleanly = bool(state.runs) and state.runs[-1].result == "success"
     target = Target(
         version=wanted.hash,
         well=is_healthy,
@@ -229,6 +232,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         restarts=state.restarts,
         ended_by=str(state.last_exit) if state.is_over and state.last_exit in _CLEAN_SIGNALS and not has_failed else "",
         missed_host_name=state.missed_host_name,
+        is_recycling=state.active == "activating" and has_exited_cleanly and not is_troubled,
     )
 
 

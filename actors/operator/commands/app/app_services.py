@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
+from fleet.apps.parts import dependents_first
 from fleet.apps.records import Part
 from fleet.conflicts import Kind, Request
 from fleet.records import MACHINES, Desired, MachineRecord
@@ -72,7 +73,8 @@ async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
             check_confined(call, unit, "choose the timeout of")
             for machine in fleet.states_of(unit):
                 fleet.require(OPENS_CHANNELS, machine)
-    for wave in [sorted(chosen)] if args.no_block else _dependents_first(parts, chosen):
+    for group in [chosen] if args.no_block else dependents_first(parts):
+        wave = sorted(group & chosen)
         seen = unit_states(fleet).seen(args.name, wave)
         units = [
             unit
@@ -94,14 +96,6 @@ async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
 async def set_grace_here(call: Call, args: GraceArguments) -> None:
     """Set the time that a unit on this machine gets for its coming stop."""
     await call.ask(call.supervisor(args.unit), SetGrace(args.grace, args.within))
-
-
-def _dependents_first(parts: Mapping[str, Part], chosen: set[str]) -> Iterator[list[str]]:
-    left = set(parts)
-    while left:
-        wave = left.difference(*(parts[part].after for part in left)) or left  # templates may form a cycle
-        yield sorted(wave & chosen)
-        left = left - wave
 
 
 async def start(call: Call, args: ServicesArguments) -> list[UnitRow]:
