@@ -131,7 +131,7 @@ def _outlasts(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hol
     """Return whether a service that stops first keeps its working run for as long as its next run is held back."""
     if hold.needs_stop or not place.launched or place.withdraws or view.units[unit].previous is not None:
         return False
-    if hold.stopping and not place.is_kept and _is_ending_run(view, hold.stopping):
+    if hold.stopping and not place.is_kept and _is_about_to_end_run(view, hold.stopping):
         return False  # Both restart, and the client stops first.
     if beyond(place.writes, written_by(unit, view.units[unit].on(machine).content)):
         return False  # The dependency may be waiting for the storage that this run has to give up.
@@ -143,12 +143,17 @@ def _outlasts(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hol
     return view.dependencies.graph_of(unit).may_stay(unit, lambda other: phase_of(view, other, machine)) is None
 
 
-def _is_ending_run(view: View, unit: str) -> bool:
-    """Return whether a unit is stopping because it was told to stop or restart, and not because it moves or crashes."""
+def _is_about_to_end_run(view: View, unit: str) -> bool:
+    """Return whether a unit was told to stop or restart, and has not begun to, so that a client can still stop first.
+
+    A move or a crash does not count.
+    """
     wanted = view.units[unit]
-    if wanted.desired is not Desired.LAUNCHED:
-        return True
-    return any(state.run_id != wanted.on(machine).run_id for machine, state in view.states(unit).items())
+    return any(
+        wanted.desired is not Desired.LAUNCHED or state.run_id != wanted.on(machine).run_id
+        for machine, state in view.states(unit).items()
+        if state.active != "deactivating"
+    )
 
 
 def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...], item: Item | None) -> Hold | None:

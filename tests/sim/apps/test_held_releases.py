@@ -106,6 +106,20 @@ def test_a_waiting_service_outlasts_a_restart_that_does_not_heal_its_dependency(
     assert shims(shop)[WEB].main is process
 
 
+def test_a_service_keeps_running_if_its_dependency_has_begun_to_stop_before_its_restart(shop: Composed) -> None:
+    process = spoil_database(shop, "stop-first")
+    database = shims(shop)["shop-db.service"]
+    database.end = lambda number: None
+    shop.check_s = 1000
+    shop.after("restart", "db")
+    shop.after("restart", "web")
+    del database.end
+    database.end(0, status=0)
+    shop.world.run(30)
+    assert "web" in shop.running()
+    assert shims(shop)[WEB].main is process
+
+
 @pytest.mark.parametrize("mishap", ["crash", "failed-check"])
 def test_a_waiting_service_gets_over_a_mishap(shop: Composed, mishap: str) -> None:
     spoil_database(shop, "stop-first")
