@@ -173,3 +173,40 @@ def test_a_drain_waits_for_the_old_container(site: Visited) -> None:
     job = Job(site, old)
     site.yard.ok("machine", "drain", old.machine)
     assert job.is_done
+
+
+@alone
+def test_a_restart_that_times_out_names_the_old_container(site: Visited) -> None:
+    Job(site, begin(site), 90)
+    output = site.run(4, "restart", "web")
+    assert f"{UNIT}: {STOPPING}" in output and "--timeout" in output
+
+
+@alone
+@pytest.mark.parametrize("status", [0, 1])
+def test_a_worker_may_exit_cleanly_again_and_again_while_the_release_waits(site: Visited, status: int) -> None:
+    def deploy(version: str, *options: str) -> None:
+        keys = {"environment": {"VERSION": version}, "restart": "always"}
+        site.write(web=keys | {"expose": [80], "healthcheck": CHECK, "stop_grace_period": "10m"}, worker=keys)
+        site.run(0, "deploy", *options)
+
+    deploy("1", "--route", f"web={ROUTE}")
+    job = Job(site, site.runs[-1], 100)
+    deploy("2", "--no-block")
+    job.await_signal()
+    for _ in range(6):
+        site.world.run(15)
+        site.yard.machines["m1"].place.shims["shop-worker.service"].end(0, status=status)
+    site.yard.wait(lambda: last_release(site)["ended"], 100)
+    assert bool(last_release(site)["reason"]) == bool(status)
+
+
+@alone
+def test_a_removal_destroys_a_database_only_after_its_last_client(site: Visited) -> None:
+    job = Job(site, begin(site))
+    database = process_of(site, "db")
+    site.run(0, "remove", "--no-block")
+    job.await_signal()
+    assert process_of(site, "db") is database
+    site.yard.wait(lambda: process_of(site, "db") is None, 60)
+    assert job.is_done and not site.alive()

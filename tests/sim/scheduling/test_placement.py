@@ -52,6 +52,20 @@ def test_a_drained_machine_is_emptied_an_instance_at_a_time_and_used_again(world
     assert not stage.fleet.do("cluster.rebalance")["moves"]
 
 
+def test_a_drain_that_another_command_ends_says_so_at_once(world: World) -> None:
+    stage = Stage(world, 1)
+    stage.put(slow="TimeoutStopSec=300", agent="[X-Fleet]\nGlobal=yes")
+    stage.fleet.do("unit.start", units=["slow", "agent"])
+    victim = stage.where("slow")
+    stage.machine(victim).place.shims["slow.service"].end = lambda number: None
+    drain = Command("machine.drain", {"machine": victim, "within": 60.0})
+    future = stage.fleet.machines[0].host.control.ask(drain, block=False)
+    world.run(3)
+    stage.fleet.do("machine.undrain", machine=victim)
+    assert world.run_until(lambda: future.error is not None, 10)
+    assert str(future.error).startswith(f"another command has ended the drain of {victim}")
+
+
 def test_a_drain_that_cannot_end_says_why_at_once(world: World) -> None:
     """It names the remaining units, why other machines refuse them, and what to do; global units wait for them."""
     stage = Stage(world, 1)

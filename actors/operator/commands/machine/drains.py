@@ -95,6 +95,8 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, watch: Drai
         images = drain_images(fleet, machine)
         if is_empty():
             return
+        if fleet.revision(ORDERS) >= revision and fleet.orders(machine).drain is None:
+            raise Failed(f"another command has ended the drain of {fleet.machine_name(machine)}, which is not empty")
         if began >= watch.deadline:
             raise ReplicaError(
                 TIMED_OUT, _still_draining(fleet, machine, held_by_images(images, images.waiting) | staying)

@@ -20,6 +20,7 @@ from ..._changes.admission import admit
 from ..._changes.edits import EDIT_TRIES, refuse_many_instances
 from ..._changes.storage_guards import refuse_storage_units
 from ..._start_order import Replacement, choose
+from ..._state.app_records import unit_states
 from ..._state.units import is_timer, unit_names
 from ...arguments import PAGE_MAX, Arguments
 from ...call import Call
@@ -152,7 +153,11 @@ def _is_over(fleet: FleetMirror, groups: dict[str, list[str]]) -> bool:
 
 
 async def _why_not(call: Call, record: RestartRecord) -> str:
-    now = "".join(await in_short(call, record.restarted[:1])) or "waiting for other instances to be healthy"
+    first = record.restarted[:1]
+    now = "".join(await in_short(call, first)) or "waiting for other instances to be healthy"
+    for unit, seen in unit_states(call.fleet).seen("", first).items():
+        if unit in seen.runs and seen.runs[unit].state.signaled_at is not None:
+            now = f"{unit}: {seen.runs[unit].state.reason} (a longer --timeout waits for that)"
     return f"not done in time, and the cluster goes on with it: {now}; still to be restarted: {_some(record)}"
 
 
