@@ -5,7 +5,9 @@ The probes that judge an update find such faults before a database meets them.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -142,7 +144,11 @@ def test_probes_find_a_closed_firewall_a_hung_proxy_and_a_broken_osd(site: Site)
     assert "argosy-storage-osd" in found["storage"]
 
 
-def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboot(site: Site) -> None:
+def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboot(
+    site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The host that finds the fault repeats its probes for 45 seconds, instead of 15 minutes."""
+    (tmp_path / "sitecustomize.py").write_text("from fleet.updates import rounds\nrounds.RETURN_S = 45.0\n")
     machine = probed_machine(site)
     number = int(machine.name.removeprefix("h"))
     marker = site.folder / "rebooting"
@@ -163,12 +169,15 @@ def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboo
     site.start(number, *options)
     site.ok("release", "policy", "--trial-limit", "30s", "--commit-after", "1s")
     reboot()
-    with broken(machine, "runc"):
+    with broken(machine, "runc"), monkeypatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
         site.start(number, *options)
         await_round("halted")
         wait_until("the quarantine", lambda: "quarantined" in site.ok("machine", "list"), look_s=2)
     assert "the container probe fails" in site.argosy("doctor", "--json").stdout
 
+    site.kill(number)
+    site.start(number, *options)
     site.ok("release", "policy", "--trial-limit", "5min")
     site.ok("machine", "reboot", "--cancel")
     reboot()
