@@ -21,6 +21,7 @@ import pytest
 
 from brain import wal
 
+from ...waiting import PATIENCE_S
 from ..cluster import wait_until
 from ..disks import small_disk
 from ..load import SOON_S, Load, Members, b64, exchange, members_up, prefix
@@ -684,11 +685,11 @@ def test_ten_thousand_leases_end_together(members: Members) -> None:
         if int(members.did(target, "kv/range", count).get("count", 0)) == LEASES:
             break
         ttl_s *= 2  # this machine grants them more slowly than the first ones expire
-        wait_until("all leases to end", lambda: members.metric(target, "argosy_store_leases") == 0)
+        wait_until("all leases to end", lambda: members.metric(target, "argosy_store_leases") == 0, ttl_s + PATIENCE_S)
     term = members.status(target)["raftTerm"]
     changes = [members.metric(n, "argosy_raft_leader_changes") for n in range(3)]
     elections = [members.metric(n, "argosy_raft_elections") for n in range(3)]
-    wait_until("the leases to be near their end", lambda: time.monotonic() >= armed + ttl_s - 2)
+    wait_until("the leases to be near their end", lambda: time.monotonic() >= armed + ttl_s - 2, ttl_s)
     with Load(members, clients=3) as load:
 
         def left() -> int:
