@@ -10,7 +10,7 @@ from ..journey import POOL_LENGTH, replay, shorten, travel_in_pool
 from ..mutants import POOL_MUTANTS, planted
 from .layouts import ordinary
 from .model import SEARCH, SHOP, Pool, Server
-from .steps import BreakLink, Drain, FillDisk, Reboot, RefusePulls, Release, Retire
+from .steps import BreakLink, Drain, FillDisk, Rebalance, Reboot, RefusePulls, Release, Retire, SpoilDependency, Update
 
 LARGE_AGENT = (Server("m1", 8), Server("a1", 16))
 THREE_SITES = (
@@ -43,6 +43,17 @@ FOUND = {
     "ordinary services are released and drained while a disk is full and the registry refuses": (
         ordinary(1, "image volume", "nightly job"),
         [FillDisk(steps=3, voter=1), Release(application="office"), RefusePulls(), Drain(target="notes")],
+    ),
+    "a service that turns unhealthy just after a rebalancing returns to its former machine": (
+        Pool(
+            440018,
+            (Server("m1", 8), Server("m2", 8), Server("m3", 8)),
+            ("office",),
+            replicas=2,
+            has_default_checks=True,
+            traits=("image volume",),
+        ),
+        [Drain(target="leader", is_slow=True), Update(breaks="health checks"), Rebalance(), SpoilDependency(steps=3)],
     ),
     "a drain waits for the old copies that its machine reports when it returns": (
         Pool(

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from fleet.records import PLACES, key_of
+from actors.leader.inventory import moves_of
+from fleet.records import MOVES, PLACES, key_of
+from fleet.records.units import Sequel
 
 from ..containers import Container
 from ..rules import Rule, require
@@ -28,6 +30,13 @@ def _is_replaced(site: PoolSite, container: Container) -> bool:
     return key_of(PLACES, container.machine, container.unit) not in leader.host.raft.view.store.live
 
 
+def _is_on_trial(site: PoolSite, container: Container) -> bool:
+    """Return whether an earlier step has just moved it, so that it returns to its former machine if it fails now."""
+    leader = site.fleet.leader()
+    moves = moves_of(leader.host.raft.view.store.live.get(key_of(MOVES, container.unit))) if leader else []
+    return bool(moves) and moves[-1].sequel is Sequel.TRIAL
+
+
 class Watch:
     """Lasts for one step. ``work`` names planned work, and is empty for any other step."""
 
@@ -40,7 +49,9 @@ class Watch:
         #: whether a machine has lost power, so that a failover may leave data behind
         self.has_loss = False
         lasting = (found for found in site.containers.running() if found.service not in (JOB, "migrate"))
-        self._containers = [found for found in lasting if not _is_replaced(site, found)]
+        self._containers = [
+            found for found in lasting if not _is_replaced(site, found) and not _is_on_trial(site, found)
+        ]
         services = ((name, service) for name in model.pool.applications for service in judge.services(name))
         self._working = [service for service in services if not judge.failure(*service)]
         self._down_s: Counter[tuple[str, str]] = Counter()
