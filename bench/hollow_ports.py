@@ -133,6 +133,9 @@ class HollowProxy:
         """Return whether the routes match."""
         return self.wanted is not None and roster.matches_routes(self.wanted.servers)
 
+    def listening_ports(self) -> list[int]:
+        return self.open_ports()
+
     def open_ports(self) -> list[int]:
         return []
 

@@ -159,6 +159,10 @@ class Proxy(Protocol):
         """The ports on which it listens at all addresses of the machine."""
         return []
 
+    def listening_ports(self) -> list[int]:
+        """Its ports for HTTP and HTTPS, even if it listens at only one address."""
+        return self.open_ports()
+
     def firewall(self) -> FirewallKind:
         """The tool with which an operator opens those ports."""
         return FirewallKind.UFW

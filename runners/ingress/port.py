@@ -47,6 +47,9 @@ class HaproxyPort(Proxy):
     def open_ports(self) -> list[int]:
         return [address.port for address in self._addresses if not address.host]
 
+    def listening_ports(self) -> list[int]:
+        return [address.port for address in self._addresses]
+
     def firewall(self) -> FirewallKind:
         return firewall_kind()
 

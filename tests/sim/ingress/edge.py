@@ -73,6 +73,9 @@ class SimProxy:
         self.announcer = SimAnnouncer()
         self.history: list[dict[str, int]] = []  # the number of servers by route, at each change
 
+    def listening_ports(self) -> list[int]:
+        return self.open_ports()
+
     def open_ports(self) -> list[int]:
         return []
 

@@ -71,7 +71,7 @@ async def public_ports(call: Call) -> tuple[int, int]:
 
 def _ports(call: Call, is_direct: bool) -> tuple[int, int]:
     proxy = call.host.ports.proxy
-    ports = proxy.open_ports() if proxy is not None and is_direct else []
+    ports = proxy.listening_ports() if proxy is not None and is_direct else []
     return (ports[0], ports[1]) if len(ports) == 2 else (80, 443)
 
 
