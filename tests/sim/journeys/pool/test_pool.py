@@ -10,7 +10,20 @@ from ..journey import POOL_LENGTH, replay, shorten, travel_in_pool
 from ..mutants import POOL_MUTANTS, planted
 from .layouts import ordinary
 from .model import SEARCH, SHOP, Pool, Server
-from .steps import BreakLink, Drain, FillDisk, Rebalance, Reboot, RefusePulls, Release, Retire, SpoilDependency, Update
+from .steps import (
+    BreakLink,
+    Drain,
+    FillDisk,
+    LoseSite,
+    Rebalance,
+    Reboot,
+    RefusePulls,
+    Release,
+    Rest,
+    Retire,
+    SpoilDependency,
+    Update,
+)
 
 LARGE_AGENT = (Server("m1", 8), Server("a1", 16))
 THREE_SITES = (
@@ -54,6 +67,22 @@ FOUND = {
             traits=("image volume",),
         ),
         [Drain(target="leader", is_slow=True), Update(breaks="health checks"), Rebalance(), SpoilDependency(steps=3)],
+    ),
+    "a web server follows its database to another site during a later step": (
+        Pool(
+            440117,
+            (
+                Server("m1", 2, site="a"),
+                Server("m2", 4, site="b"),
+                Server("m3", 8, site="c"),
+                Server("a1", 2, site="a"),
+            ),
+            (SHOP, "staging"),
+            replicas=2,
+            is_constrained=True,
+            round_trip_ms=18,
+        ),
+        [LoseSite(level="provider"), LoseSite(target="leader", registry="refuses"), Rest()],
     ),
     "a drain waits for the old copies that its machine reports when it returns": (
         Pool(

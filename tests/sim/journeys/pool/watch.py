@@ -6,7 +6,7 @@ from collections import Counter
 
 from actors.leader.inventory import moves_of
 from fleet.records import MOVES, PLACES, key_of
-from fleet.records.units import Sequel
+from fleet.records.units import Move, Sequel
 
 from ..containers import Container
 from ..rules import Rule, require
@@ -30,11 +30,22 @@ def _is_replaced(site: PoolSite, container: Container) -> bool:
     return key_of(PLACES, container.machine, container.unit) not in leader.host.raft.view.store.live
 
 
-def _is_on_trial(site: PoolSite, container: Container) -> bool:
-    """Return whether an earlier step has just moved it, so that it returns to its former machine if it fails now."""
+def _last_move(site: PoolSite, container: Container) -> Move | None:
     leader = site.fleet.leader()
     moves = moves_of(leader.host.raft.view.store.live.get(key_of(MOVES, container.unit))) if leader else []
-    return bool(moves) and moves[-1].sequel is Sequel.TRIAL
+    return moves[-1] if moves else None
+
+
+def _is_on_trial(site: PoolSite, container: Container) -> bool:
+    """Return whether an earlier step has just moved it, so that it returns to its former machine if it fails now."""
+    move = _last_move(site, container)
+    return move is not None and move.sequel is Sequel.TRIAL
+
+
+def _has_followed_its_data(site: PoolSite, container: Container) -> bool:
+    """Return whether the cluster has moved it by itself, because an earlier step has left its data in another site."""
+    move = _last_move(site, container)
+    return move is not None and (move.source, move.why) == (container.machine, "it follows its data")
 
 
 class Watch:
@@ -69,7 +80,10 @@ class Watch:
         if self._site.memory.is_exceeded:
             return  # The kernel chooses its own victims.
         running = self._site.containers.running()
-        for found in self._containers:
+        for found in list(self._containers):
+            if found not in running and _has_followed_its_data(self._site, found):
+                self._containers.remove(found)
+                continue
             is_concerned = found.machine in self.concerned or found.application in self.concerned
             require(is_concerned or found in running, Rule.BYSTANDERS, f"{found.unit} was stopped on {found.machine}")
 

@@ -62,13 +62,15 @@ class LoseSite(MachineStep, frozen=True):
 
 
 def _survivors(user: Admin, level: str) -> list[str]:
-    """Return the applications whose verdict is yes."""
+    """Return the applications whose verdict is yes, and that are not about to be killed for their own use of memory."""
+    victims = filter(None, map(user.site.memory.victim, user.model.servers))
+    doomed = {victim.application for victim in victims}
     survivors = []
     for application in user.pool.applications:
         verdict = user.verdict(application).wider[level]
         user.note(f"{application} survives the loss of a {level}: {verdict.summary}")
         user.counts.update([f"{level} verdicts", f"{level} {verdict.answer}"])
-        if verdict.answer == "yes":
+        if verdict.answer == "yes" and application not in doomed:
             survivors.append(application)
     return survivors
 
