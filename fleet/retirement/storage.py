@@ -37,12 +37,21 @@ def too_few_members(name: str, volumes: Collection[str], successors: Sequence[st
     return Blocker(reason, remedy, (*localize, argosy("storage", "disable")))
 
 
-def with_spread(blocker: Blocker, cluster: StorageCluster) -> Blocker:
-    """Add to :func:`too_few_members` where the new member must be."""
+def with_spread(blocker: Blocker, cluster: StorageCluster, shares_domain: bool = False) -> Blocker:
+    """Add to :func:`too_few_members` where the new member must be.
+
+    ``shares_domain`` says that the proposed machine is in the failure domain of a member that stays.
+    """
     if not cluster.is_spread:
         return blocker
     reason = f"{blocker.reason}; it also needs {COPIES} {cluster.spread}, unless you run '{spread.REVERT}'"
-    return replace(blocker, reason=reason)
+    if not shares_domain:
+        return replace(blocker, reason=reason)
+    remedy = (
+        "Add a member elsewhere. Or use a machine that you have, and let copies share a site, "
+        "whose loss then stops the storage"
+    )
+    return Blocker(reason, remedy, (*blocker.commands, spread.REVERT))
 
 
 def too_few_domains(cluster: StorageCluster, machine: str) -> Blocker | None:

@@ -9,7 +9,7 @@ from fleet.images.records import IMAGES, ImageRecord
 from fleet.records import name_in
 from fleet.retirement import storage
 from fleet.retirement.records import Blocker, Phase, Plan, Retirement
-from fleet.storage import judgement, membership
+from fleet.storage import judgement, membership, spread
 from fleet.storage.cluster import CLUSTER, COPIES, Member, StorageCluster
 from fleet.storage.cluster import Phase as MemberPhase
 from fleet.storage.server_port import Survey
@@ -45,16 +45,17 @@ async def add_to_plan(call: Call, plan: Plan) -> None:
 def _storage_blocker(fleet: FleetMirror, cluster: StorageCluster, machine: str) -> Blocker | None:
     remaining = storage.remaining_members(cluster, machine)
     if len(remaining) < COPIES:
-        successors = [
-            record.name
+        successors = {
+            record.name: spread.domain_of(cluster.spread, fleet.orders(other).merged(record.metadata))
             for other, record in fleet.machines().items()
             if record.role != AGENT and cluster.member(other) is None
             if fleet.is_alive(other) and fleet.orders(other).drain is None
-        ]
+        }
+        apart = [name for name, domain in successors.items() if domain and domain not in spread.domains(remaining)]
         names = (name_in(REPLICATED, key) for key in fleet.items(REPLICATED))
         volumes = [volume for volume in names if is_replicated(fleet, volume)]
-        blocker = storage.too_few_members(fleet.machine_name(machine), volumes, sorted(successors))
-        return storage.with_spread(blocker, cluster)
+        blocker = storage.too_few_members(fleet.machine_name(machine), volumes, sorted(apart or successors))
+        return storage.with_spread(blocker, cluster, shares_domain=bool(successors) and not apart)
     lost = [member.name for member in remaining if not fleet.is_alive(member.machine)]
     return storage.lost_members(lost) if lost else storage.too_few_domains(cluster, machine)
 

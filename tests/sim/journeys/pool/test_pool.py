@@ -11,6 +11,7 @@ from ..mutants import POOL_MUTANTS, planted
 from .layouts import ordinary
 from .model import SEARCH, SHOP, Pool, Server
 from .steps import (
+    Add,
     BreakLink,
     Drain,
     FillDisk,
@@ -83,6 +84,16 @@ FOUND = {
             round_trip_ms=18,
         ),
         [LoseSite(level="provider"), LoseSite(target="leader", registry="refuses"), Rest()],
+    ),
+    "the advice for a retirement suffices if the only new member is in a site that has one": (
+        Pool(
+            440144,
+            (Server("m1", 8, site="c"), Server("m2", 8, site="b"), Server("m3", 8, site="a")),
+            (SHOP, SEARCH),
+            has_storage=True,
+            round_trip_ms=5,
+        ),
+        [Add(is_agent=False, gib=64, has_docker=False), Retire(target="leader")],
     ),
     "a drain waits for the old copies that its machine reports when it returns": (
         Pool(
