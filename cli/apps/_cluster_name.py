@@ -7,6 +7,7 @@ import click
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import cluster as cluster_verbs
 from fleet.cluster._name import ANY_CLUSTER
+from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..output import show
@@ -18,7 +19,7 @@ def read_name(session: ClientSession) -> str:
     query = cluster_verbs.NAME.query()
     try:
         return session.try_fetch(query).name
-    except RemoteError as error:
+    except (RemoteError, ClientTimeout, UnreachableError) as error:
         if is_unknown_verb(error):
             return ""
     return session.fetch(query).name  # This reports the error like that of any other command.
