@@ -108,6 +108,11 @@ def suspended(texts: Iterable[str]) -> dict[Choice, tuple[int, ...]]:
     return found
 
 
+def without_suspended(text: str) -> str:
+    """Return a unit file without its suspended choices."""
+    return _SUSPENDED_CHOICE.sub("", text)
+
+
 def suspended_lines(choice: Choice, ports: Iterable[int]) -> str:
     """Return the two lines that record a suspended choice."""
     return " ".join([_SUSPENDED, *map(str, sorted(ports))]) + f"\n{choice.line}"

@@ -16,6 +16,7 @@ from ...images.usage import images_in
 from ...unitfile import instances, syntax
 from ...unitfile.dialect import unmarked
 from ...unitfile.syntax import Setting
+from ..choices import without_suspended
 from ..confinement import YIELDING
 from ..namespace import Namespace
 from ..project import scoped
@@ -82,7 +83,8 @@ class Renaming(Namespace):
 
     def rewrite(self, text: str, routes: Sequence[str] = ()) -> str:
         """A file with all its drop-ins, as the clone has it.  ``routes``: the values of ``Route=`` in a preview."""
-        text = unmarked(text)
+        # A clone publishes no ports that a suspended choice would have to keep closed.
+        text = without_suspended(unmarked(text))
         own = (instances.section(name, self._text(one, routes)) for name, one in instances.own_texts(text).items())
         return self._text(text, routes) + "".join(own)
 

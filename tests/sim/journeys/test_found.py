@@ -7,7 +7,7 @@ import pytest
 from .journey import replay
 from .project import HOST, ROWS, TEARS
 from .site import Setting
-from .steps import Apply, BackUp, Convert, Deploy, FollowAdvice, LendHost, Night, Remove, Stop, Undo, Update
+from .steps import Apply, BackUp, Convert, Deploy, FollowAdvice, LendHost, Night, Preview, Remove, Stop, Undo, Update
 
 LOCAL = Setting(2)
 REPLICATED = Setting(1, has_storage=True)
@@ -17,6 +17,10 @@ BAD = Deploy(flaw=TEARS, maintenance=True, backup=True)
 FOUND = {
     "the advised restore works after a removal": (LOCAL, [FIRST, BackUp(), BAD, Remove(), Deploy(), FollowAdvice()]),
     "an export with a suspended route applies": (LOCAL, [Deploy(route=HOST), Remove(), LendHost(), Deploy(), Apply()]),
+    "a preview of an application with a suspended route is deployed": (
+        LOCAL,
+        [Deploy(route=HOST, adopts=True), Remove(), Deploy(renames=True), Preview()],
+    ),
     "localizing a volume keeps the way back": (REPLICATED, [FIRST, BAD, Convert(target=ROWS), FollowAdvice()]),
     "converting a path keeps the way back to a snapshot": (REPLICATED, [Deploy(), BAD, Convert(), FollowAdvice()]),
     "converting a path keeps the way back to a backup": (LOCAL, [Deploy(), BackUp(), BAD, Convert(), FollowAdvice()]),
