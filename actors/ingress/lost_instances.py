@@ -19,7 +19,7 @@ class LostInstances:
     """An instance that leaves unannounced gets requests again once the store has confirmed that its machine is lost."""
 
     def __init__(self, owner: StoreClient, table: RouteTable, on_change: Callable[[list[str]], None]) -> None:
-        """``on_change`` gets the routes that have lost a kept instance, and expect another."""
+        """``on_change`` gets the routes that expect an instance, because their last one's machine is lost or back."""
         self._owner = owner
         self._table = table
         self._on_change = on_change
@@ -37,8 +37,7 @@ class LostInstances:
             self._absences.pop(machine).close()
             self._on_change(self._table.forget(machine))
         else:
-            self._table.set_lost(machine)
-            self._on_change([])
+            self._on_change(self._table.set_lost(machine))
 
     def stop(self) -> None:
         """Stop following."""

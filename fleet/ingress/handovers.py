@@ -40,7 +40,7 @@ class Handovers:
         self._routes[route] = now
 
     def expect(self, route: str, now: float) -> None:
-        """The machine of a route's last instance is back, and about to announce that instance again."""
+        """The machine of a route's last instance is lost or back.  Neither is a crash, so the wait begins anew."""
         self._routes[route] = now
         self._failing.pop(route, None)
 

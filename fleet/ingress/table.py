@@ -113,10 +113,13 @@ class RouteTable:
         self._last.update(dict.fromkeys(routes, removed))
         return bool(routes)
 
-    def set_lost(self, machine: str) -> None:
-        """The remembered instances of a machine get requests again."""
+    def set_lost(self, machine: str) -> list[str]:
+        """Send requests to a machine's remembered instances again.  Return their routes, unless the loss was known."""
+        routes = [route for route, last in self._last.items() if last.machine == machine]
+        was_known = machine in self._lost
         self._lost.add(machine)
-        self._changed.update(route for route, last in self._last.items() if last.machine == machine)
+        self._changed.update(routes)
+        return [] if was_known else routes
 
     def forget(self, machine: str) -> list[str]:
         """Drop the remembered instances of a machine; returns the routes that they have served."""

@@ -78,3 +78,23 @@ def test_an_instance_that_has_failed_is_not_kept(edge: Edge) -> None:
     edge.wait(lambda: not servers(edge), 0.1)
     edge.machine("a1").crash()
     assert not edge.world.run_until(lambda: bool(servers(edge)), 6)
+
+
+def test_failovers_in_quick_succession_are_no_crash_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    with World(1, Faults()) as world:
+        edge = Edge(world, monkeypatch, agents=2)
+        edge.ask("ingress.enable")
+        for name in ("a1", "a2"):
+            edge.ask("machine.metadata", machine=name, metadata={"tier": "web"})
+        keys = f"Port=http\nRoute={ROUTE}\n[X-Fleet]\nMachineMetadata=tier=web"
+        edge.ask("unit.submit", files=[file("web", keys)])
+        edge.do("unit.start", "web")
+        proxy = edge.proxies["m1"]
+        for _ in range(4):
+            (row,) = (row for row in edge.ask("unit.list") if row["unit"] == "web.service")
+            edge.machine(row["machine"]).crash()
+            assert world.run_until(lambda: servers(edge) == ["lost"], 10)
+            assert ROUTE in proxy.wanted.held
+            edge.wait(lambda: servers(edge) == ["ready"])
+            edge.machine(row["machine"]).start()
+            world.run(HOLD_S / 2)
