@@ -7,7 +7,21 @@ import pytest
 from .journey import replay
 from .project import HOST, ROWS, TEARS
 from .site import Setting
-from .steps import Apply, BackUp, Convert, Deploy, FollowAdvice, LendHost, Night, Preview, Remove, Stop, Undo, Update
+from .steps import (
+    Apply,
+    BackUp,
+    Convert,
+    CrashLoop,
+    Deploy,
+    FollowAdvice,
+    LendHost,
+    Night,
+    Preview,
+    Remove,
+    Stop,
+    Undo,
+    Update,
+)
 
 LOCAL = Setting(2)
 REPLICATED = Setting(1, has_storage=True)
@@ -28,6 +42,7 @@ FOUND = {
         LOCAL,
         [FIRST, BackUp(), BAD, Undo(), BAD, BackUp(), BackUp(), FollowAdvice()],
     ),
+    "a crash loop is notified when a conversion's excuse has ended": (REPLICATED, [Deploy(), Convert(), CrashLoop()]),
     "a stopped application's update raises no alarm": (LOCAL, [FIRST, BackUp(), Update(nightly=True), Stop(), Night()]),
 }
 

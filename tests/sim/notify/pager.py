@@ -51,6 +51,7 @@ class Pager:
         self._world = fleet.world
         self._began = fleet.world.now
         self._problems: list[tuple[float, float]] = []  # from when, and until when
+        self._excused_until = 0.0
         self._current: dict[str, Outage] = {}
         self.outages: list[Outage] = []
         self.target = servers[TARGET_URL]
@@ -63,10 +64,14 @@ class Pager:
         """Note that the test breaks something, so that alarms are justified from ``ago_s`` ago until in ``seconds``."""
         self._problems.append((self._world.now - ago_s, self._world.now + seconds))
 
+    def note_excuse(self, seconds: float) -> None:
+        """Note that the manual lets planned work excuse an outage for so many further seconds."""
+        self._excused_until = self._world.now + seconds
+
     def note_visit(self, site: str, is_fine: bool) -> None:
         """Note what a visitor gets.  A site that is down on purpose, as in a person's window, counts as fine."""
         now = self._world.now
-        if is_fine:
+        if is_fine or now < self._excused_until:
             self._current.pop(site, None)
         elif site in self._current:
             self._current[site].last_seen = now

@@ -5,15 +5,20 @@ from __future__ import annotations
 from random import Random
 from typing import Self
 
+from fleet.records import VOLUME_OPERATIONS, VolumeOperation
+
 from ...notify.pager import TOLD_S
 from ..model import Model
 from ..project import APP
+from ..site import Site
 from ..user import User
 from .base import Step
 
 #: Virtual seconds after which a state that counts as a problem has raised its alarm, and a solved one has cleared.
 _PAUSE_S = 75
 _LONG_OUTAGE_S = int(TOLD_S) + 5
+#: Seconds after its end for which an operation on a volume excuses an outage, as docs/reference/diagnostics.md says.
+_AFTER_OPERATION_S = 120
 
 
 class Reboot(Step, frozen=True):
@@ -48,13 +53,24 @@ class CrashLoop(Step, frozen=True):
 
     def take(self, user: User) -> None:
         site = user.site
-        user.note(f"{user.model.live.web} keeps crashing for {_LONG_OUTAGE_S} s")
-        user.note_problem(_LONG_OUTAGE_S)
+        excused_s = _rest_of_excuse(site)
+        seconds = excused_s + _LONG_OUTAGE_S
+        user.note(f"{user.model.live.web} keeps crashing for {seconds:.0f} s")
+        user.note_problem(seconds)
+        user.pager.note_excuse(excused_s)
         site.containers.break_web()
-        site.world.run(_LONG_OUTAGE_S)
+        site.world.run(seconds)
         site.containers.is_web_broken = False
         user.insist("app", "restart", APP, user.model.live.web)
         site.world.run(_PAUSE_S)
+
+
+def _rest_of_excuse(site: Site) -> float:
+    """Return for how many more seconds the last operation on a volume excuses an outage."""
+    site.wait(site.fleet.leader)
+    stored = site.fleet.leader().host.raft.view.store.live
+    operations = [VolumeOperation.load(stored[key].value) for key in stored if key.startswith(VOLUME_OPERATIONS)]
+    return max([0.0, *(operation.since + _AFTER_OPERATION_S - site.clock.time() for operation in operations)])
 
 
 class Pause(Step, frozen=True):
