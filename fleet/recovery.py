@@ -192,14 +192,26 @@ def recover(service: Service, notes: Notes, found: Found) -> list[Action]:
 
 
 def _recover_stop(service: Service, stopping: Stopping, found: Found) -> list[Action]:
+    how = _exit(stopping.exit) or _last_exit(found, service.spec.type == "oneshot")
     if not found.empty:
+        service.last_exit = how
+        if step := next(filter(_is_clean_up, found.steps), ""):
+            return service.resume_clean_up(stopping.wanted, stopping.result, step)
         return service.resume_stop(stopping.wanted, stopping.result, bool(found.main))
     if not stopping.wanted:
         return []  # it was stopped on request, and stays so
-    cleaned = stopping.cleaned or any(step.startswith("stop-post.") for step in found.ends)
-    main_end = found.ends.get("main")
-    how = _exit(stopping.exit) or (main_end.exit if main_end is not None else None)
+    cleaned = stopping.cleaned or any(map(_is_clean_up, found.ends))
     return service.resume_stopped(stopping.result, how, cleaned)
+
+
+def _last_exit(found: Found, is_oneshot: bool) -> Exit | None:
+    """Return how the main process has ended, or a job's last ``ExecStart=``.  Without it, no run counts as over."""
+    ends = [end for step, end in found.ends.items() if step == "main" or (is_oneshot and step.startswith("start."))]
+    return ends[-1].exit if ends else None
+
+
+def _is_clean_up(step: str) -> bool:
+    return step.startswith("stop-post.")
 
 
 def _exit(kept: tuple[int, int] | None) -> Exit | None:

@@ -141,6 +141,15 @@ class Service:
             return self._run_commands(Sub.STOP_POST)
         return self._terminate(Sub.STOP_SIGTERM)
 
+    def resume_clean_up(self, wanted: bool, result: str, step: str) -> list[Action]:
+        """Take over a stop at ``step``, which is a running command of ``ExecStopPost=``."""
+        self._move_to_stop()
+        self.wanted = wanted
+        self.result = result
+        self.step_running = True
+        self._step = int(step.rpartition(".")[2])
+        return self._enter(Sub.STOP_POST, self._stop_command_sec)
+
     def resume_stopped(self, result: str, last_exit: Exit | None, cleaned: bool) -> list[Action]:
         """Take over a service whose processes have all exited unasked.
 

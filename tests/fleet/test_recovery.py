@@ -85,6 +85,21 @@ def test_a_command_that_ended_meanwhile_is_followed_by_the_next() -> None:
     assert [action.step for action in actions if isinstance(action, Run)] == ["start.0"]
 
 
+@pytest.mark.parametrize("left", ["nothing", "a process", "stop-post.0"])
+@pytest.mark.parametrize(("keys", "step"), [("", "main"), ("Type=oneshot", "start.0")])
+def test_a_run_that_was_ending_keeps_its_exit_status_and_repeats_no_command(keys, step, left) -> None:
+    ending = service(keys)
+    notes = Notes.load({"invocation": "i", "stopping": {"wanted": True, "result": "success"}})
+    steps = (left,) if left == "stop-post.0" else ()
+    actions = recover(ending, notes, found(ends={step: End(Exit(0), False)}, steps=steps, empty=left == "nothing"))
+    if left == "a process":
+        actions += ending.group_empty()
+    actions += ending.ended("stop-post.0", False, Exit(0))
+    assert (ending.sub, ending.last_exit) == (Sub.DEAD, Exit(0))
+    assert [action.step for action in actions if isinstance(action, Run)] == ([] if steps else ["stop-post.0"])
+    assert any(isinstance(action, Kill) for action in actions) == (left == "a process")
+
+
 def test_unexpected_processes_are_killed() -> None:
     assert recover(service(), Notes(invocation="i"), found(empty=False)) == [Kill(9, True)]
 

@@ -161,6 +161,30 @@ def test_units_outlive_the_host_process_and_are_adopted(machine: Cluster) -> Non
 
 
 @there
+@pytest.mark.parametrize("ends_unseen", [False, True])
+def test_a_job_completes_if_the_host_restarts_during_its_last_command(machine, tmp_path, ends_unseen) -> None:
+    begun, gate = tmp_path / "begun", tmp_path / "gate"
+    last = f"/bin/sh -c 'echo $$$$ >> {begun}; until test -e {gate}; do sleep 0.1; done'"
+    machine.submit("tidy.service", f"[Service]\nType=oneshot\nExecStart=/bin/true\nExecStopPost={last}\n")
+    machine.ask("unit.start", units=["tidy"], no_block=True)
+    command = int(wait_until("its last command", lambda: begun.exists() and begun.read_text()))
+    wait_until("its state", lambda: machine.row("tidy.service")["sub"] == "stop-post")
+    if ends_unseen:
+        os.kill(machine.host_pid("m1"), signal.SIGSTOP)
+        gate.touch()
+        wait_until("the command's end", lambda: not alive(command))
+    machine.await_new_host("m1", machine.kill_host("m1"))
+    machine.await_ready()
+    machine.submit("later.service", SLEEPS)
+    machine.start("later")
+    gate.touch()
+    wait_until("its end", lambda: machine.row("tidy.service")["active"] != "deactivating")
+    assert machine.row("tidy.service")["completed"]
+    assert begun.read_text() == f"{command}\n"
+    machine.destroy("tidy", "later")
+
+
+@there
 def test_the_fence_ends_exclusive_units_of_a_frozen_host(machine: Cluster) -> None:
     """Other units keep running."""
     machine.submit("exclusive.service", f"{SLEEPS}[X-Argosy]\nOnPartition=stop\n")
