@@ -334,8 +334,9 @@ class Upgrade:
         )
 
     def _observe(self, machine: str) -> tuple[list[str], bool, dict[str, bool]]:
+        """Return what works on a machine.  A completed job is left out, because it may run again at any time."""
         row = self._fetch(machine_verbs.SHOW.query(machine=machine))
-        units = {unit.unit: unit.completed or _runs_well(unit) for unit in self._units_on(row.name)}
+        units = {unit.unit: _runs_well(unit) for unit in self._units_on(row.name) if not unit.completed}
         problems = [] if self._accepts_problems else row.problems or []
         return problems, bool(row.engine), units
 

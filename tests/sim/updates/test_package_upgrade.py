@@ -91,6 +91,29 @@ def test_a_new_problem_rolls_a_machine_back_and_an_old_one_does_not(machines: Ma
     assert machines.kept == ["m2"] and not machines.holders()
 
 
+def test_a_job_that_runs_again_during_the_trial_does_not_roll_it_back(machines: Machines) -> None:
+    shell = machines.shell
+    shell.fleet.has_engines = True
+    agent = shell.fleet.machines[-1]
+    agent.crash()
+    agent.start()
+    shell.world.run(8)
+    content = "[Container]\nImage=job:1\n[Service]\nType=oneshot\n[X-Fleet]\nMachineID=a1\n"
+    shell.ask("unit.submit", {"files": [{"name": "nightly.container", "content": content}]})
+
+    def start_job(_: str = "") -> None:
+        shell.ask("unit.start", {"units": ["nightly"], "no_block": True})
+        shell.world.run(1)
+        assert [row["active"] for row in shell.ask("unit.list", {})] == ["activating"]
+
+    start_job()
+    agent.place.shims["nightly.service"].end(0, status=0)
+    shell.world.run(1)
+    machines.on_trial = start_job
+    machines.upgrade("a1")
+    assert machines.kept == ["a1"]
+
+
 def test_no_voter_restarts_while_another_is_only_kept_ready_by_its_lease(machines: Machines) -> None:
     assert machines.shell.fleet.stop_host(machines.shell.fleet.machines[2])
     machines.shell.world.run(4)
