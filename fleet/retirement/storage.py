@@ -40,7 +40,7 @@ def too_few_members(name: str, volumes: Collection[str], successors: Sequence[st
 def with_spread(blocker: Blocker, cluster: StorageCluster, shares_domain: bool = False) -> Blocker:
     """Add to :func:`too_few_members` where the new member must be.
 
-    ``shares_domain`` says that the proposed machine is in the failure domain of a member that stays.
+    ``shares_domain`` says that the proposed machine has no failure domain, or that of a member that stays.
     """
     if not cluster.is_spread:
         return blocker
@@ -48,10 +48,10 @@ def with_spread(blocker: Blocker, cluster: StorageCluster, shares_domain: bool =
     if not shares_domain:
         return replace(blocker, reason=reason)
     remedy = (
-        "Add a member elsewhere. Or use a machine that you have, and let copies share a site, "
+        "Add a member elsewhere, and label it. Or use a machine that you have, and let copies share a site, "
         "whose loss then stops the storage"
     )
-    return Blocker(reason, remedy, (*blocker.commands, spread.REVERT))
+    return Blocker(reason, remedy, (spread.REVERT, *blocker.commands))
 
 
 def too_few_domains(cluster: StorageCluster, machine: str) -> Blocker | None:

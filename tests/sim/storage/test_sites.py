@@ -175,3 +175,17 @@ def test_a_member_does_not_retire_if_its_site_has_no_room_for_its_copies(world: 
     cluster.reach("healthy")
     with operating(cluster.fleet) as shell:
         assert "m1 would have to keep about 96G" in shell.run("machine", "retire", "m2", "--dry-run").stdout
+
+
+@pytest.mark.parametrize("labels", [{"site": "a"}, {}], ids=["in a used site", "without a site"])
+def test_the_advice_for_a_retirement_works_if_the_only_spare_adds_no_site(world: World, labels) -> None:
+    machines = {"m1": {"site": "a"}, "m2": {"site": "b"}, "m3": {"site": "c"}, "m4": labels}
+    cluster = Site(world, len(machines), **{name: {"metadata": own} for name, own in machines.items()})
+    cluster.ask("storage.enable", machines=THREE)
+    cluster.reach("healthy")
+    with operating(cluster.fleet) as shell:
+        lines = [line.split() for line in shell.run("machine", "retire", "m3").output.splitlines()]
+        for words in (words for words in lines if words[:1] == ["argosy"]):
+            shell.ok(*words[1:])
+        world.run(30)
+        retire(shell, "m3")
