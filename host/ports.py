@@ -9,6 +9,7 @@ from pathlib import Path
 
 from actors.ports import Ports
 from fleet.ingress.address import Address
+from kernel.host_port import host_of, is_loopback
 from runners.backup.port import HostBackups
 from runners.backup.unit_pauses import UnitPauses
 from runners.boot import SLOTS
@@ -79,7 +80,7 @@ class HostPorts(StorePorts):
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
         listeners = Address.parse(config.ingress_http), Address.parse(config.ingress_https)
-        self._proxy = HaproxyPort(folder, *listeners)
+        self._proxy = HaproxyPort(folder, *listeners, is_local=is_loopback(host_of(config.transport)))
         self._announcer = KeepalivedPort(folder, *listeners)
         self._addresses = HostAddresses(folder, listeners, config.public_address)
         address = network_address(config)

@@ -160,7 +160,7 @@ class Proxy(Protocol):
         return []
 
     def listening_ports(self) -> list[int]:
-        """Its ports for HTTP and HTTPS, even if it listens at only one address."""
+        """Its ports for HTTP and HTTPS, unless visitors can reach them only through another proxy on the machine."""
         return self.open_ports()
 
     def firewall(self) -> FirewallKind:

@@ -14,6 +14,7 @@ from fleet.ingress import haproxy, listeners, request_log, response_times
 from fleet.ingress.address import Address
 from fleet.ingress.coalescing import OwnProxy
 from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Server, Statistics, Traffic, Wanted
+from kernel.host_port import is_loopback
 
 from ..machine.firewall import firewall_kind
 from ..units.credentials import Credentials
@@ -27,9 +28,10 @@ _COLUMNS = ("pxname", "scur", "stot", "act", "bck", *_RESPONSES)
 
 
 class HaproxyPort(Proxy):
-    """``base`` is the machine's directory."""
+    """``base`` is the machine's directory.  ``is_local`` says that the whole cluster is on the loopback interface."""
 
-    def __init__(self, base: Path, http: Address, https: Address) -> None:
+    def __init__(self, base: Path, http: Address, https: Address, is_local: bool = False) -> None:
+        self._is_local = is_local
         self._credentials = Credentials(base)
         self._files = Files(self._credentials)
         self._addresses = http, https
@@ -48,7 +50,7 @@ class HaproxyPort(Proxy):
         return [address.port for address in self._addresses if not address.host]
 
     def listening_ports(self) -> list[int]:
-        return [address.port for address in self._addresses]
+        return [address.port for address in self._addresses if self._is_local or not is_loopback(address.host)]
 
     def firewall(self) -> FirewallKind:
         return firewall_kind()
