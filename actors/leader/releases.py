@@ -41,7 +41,7 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.unitfile import parser
+from fleet.unitfile import names, parser
 from fleet.volumes import operations
 from kernel._aliases import keep_old_names
 from transport.router import Router
@@ -76,6 +76,11 @@ _REST_S_MAX = 0.75
 
 #: Decodes the unit files of a release. Every round reads the same few releases, so the result is cached.
 _load_contents = lru_cache(64)(Contents.load)
+
+
+def _additions(parts: set[str]) -> list[str]:
+    """Return the names of the units that ``app scale`` and ``app run`` may add to these parts."""
+    return [*replicas.extra_templates(parts), *(unit for part in parts for unit in one_off.unit_names(part))]
 
 
 class Releases(IndexedActor):
@@ -301,11 +306,10 @@ class Releases(IndexedActor):
         new, old = (_load_contents(item.value) if item is not None else Contents() for item in release_items)
 
         # Collect the facts, and decide.
-        stopping = self._stopping_units(name)
         parts = {*new.parts, *old.parts, *newest.changes}
+        stopping = self._stopping_parts(name, parts)
         if record.deployment.phase is Phase.REMOVING:  # Also remove the units that `app scale` and `app run` added.
-            added = [*replicas.extra_templates(parts), *(unit for part in parts for unit in one_off.unit_names(part))]
-            parts.update(unit for unit in added if unit in units.stored)
+            parts.update(unit for unit in _additions(parts) if unit in units.stored)
         seen = units.seen(name, sorted(parts))
         seen = self._apply_trouble_timeout(name, seen, bool(stopping))
         images = self._pull_images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
@@ -398,10 +402,17 @@ class Releases(IndexedActor):
             if any(state.is_any_run_busy for state in self._records_by_machine(StateRecord, STATES, unit).values())
         ]
 
-    def _stopping_units(self, name: str) -> list[str]:
-        """Return the units of the application that are still on a machine that they have to leave."""
-        prefix = f"{name}-"
-        return [unit for unit in self._stopping if unit.startswith(prefix)]
+    def _stopping_parts(self, name: str, parts: set[str]) -> set[str]:
+        """Return the parts of the application that have a unit on a machine that it has to leave.
+
+        A destroyed unit has no record of its owner, and its prefix is not enough: ``shop-staging`` begins with it too.
+        """
+        units = [unit for unit in self._stopping if unit.startswith(f"{name}-")]
+        if not units:
+            return set()
+        own = parts.union(*(earlier.changes for earlier in self._deploying[name].releases))
+        own.update(_additions(own))
+        return own & {unit if unit in own else names.parse(unit).template for unit in units}
 
     def _check_stopping(self) -> None:
         """Update the set of stopping units for a bounded number of the units whose records have changed.

@@ -66,7 +66,7 @@ class Facts:
     pull_idle_s: float = math.inf
     #: The name of the application. Without it, failures name units instead of services.
     application: str = ""
-    #: The units to which ``is_stopping`` refers.
+    #: The parts to which ``is_stopping`` refers, including extra templates and one-off containers.
     stopping: Collection[str] = ()
 
 

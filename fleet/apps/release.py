@@ -93,13 +93,15 @@ class _Turn(RollbackTurn):
         """Destroy each part when those that depend on it have stopped, and finally the record of the application."""
         facts = self._facts
         parts = facts.new.parts | facts.old.parts
-        waves = [wave & facts.seen.keys() for wave in dependents_first(parts)] or [set()]
-        waves[0] |= facts.seen.keys() - parts.keys()  # These are one-off containers and extra replicas.
-        stopping = {unit if unit in parts else names.parse(unit).template or unit for unit in facts.stopping}
+        for name in facts.new.parts.keys() & facts.old.parts.keys():  # Either version may be running.
+            parts[name] = replace(parts[name], after=parts[name].after + facts.new.parts[name].after)
+        waves = [wave | (set(replicas.extra_templates(wave)) - parts.keys()) for wave in dependents_first(parts)]
+        waves = waves or [set()]
+        waves[0] |= set(facts.seen).difference(*waves)  # These are one-off containers.
         for number, wave in enumerate(waves):
-            if number and stopping.difference(*waves[number:]):
+            if number and set(facts.stopping).difference(*waves[number:]):
                 break
-            self._add_edits(self._deletions(sorted(wave)))
+            self._add_edits(self._deletions(sorted(wave & facts.seen.keys())))
             if self._edits:
                 break
         return self._step() if self._edits or facts.is_stopping else Step(None)
@@ -418,9 +420,8 @@ class _Turn(RollbackTurn):
         """Check the health of a started part, and move it on to the stages ``UP`` and ``DONE``.
 
         A part is up when all its units are healthy, and done when they have stayed healthy for their settling time. A
-        service is still checked after that, until the release is live, but may then restart after clean exits. Once a
-        part has been up, a unit that is moving or has no machine is not a failure, and is waited for only until the
-        deadline.
+        service is still checked after that, until the release is live. Once a part has been up, a unit that is moving
+        or has no machine is not a failure, and is waited for only until the deadline.
         """
         part = self._facts.new.parts[name]
         seen = self._require_owned(name)
@@ -447,7 +448,7 @@ class _Turn(RollbackTurn):
             is_moving = run.state.is_pending and progress.stage is not Stage.STARTED
             if not (run.state.well or (is_moving and is_late)):
                 is_up = False
-            if is_moving or (is_excused and not run.state.well) or (progress.stage is Stage.DONE and run.is_recycling):
+            if is_moving or (is_excused and not run.state.well):
                 continue
             restarts_max = RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX
             self._check_unit(unit, run, restarts_max)
@@ -479,7 +480,7 @@ class _Turn(RollbackTurn):
                 return
         if run.state.failed:
             raise ReleaseFailure(unit, run.state.reason, run.state.cause)
-        if run.restarts >= restarts_max and not run.state.well:
+        if run.restarts >= restarts_max and not (run.state.well or run.is_recycling):
             raise ReleaseFailure(unit, f"{run.state.reason} ({run.restarts} restarts)", run.state.cause)
 
     def _require_owned(self, name: str) -> Seen:

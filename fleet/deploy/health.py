@@ -28,6 +28,8 @@ _KILLED_FIRST = 1000
 _CLEAN_SIGNALS = ("SIGHUP", "SIGINT", "SIGTERM", "SIGPIPE")
 #: The number of automatic restarts after which an unhealthy unit counts as being in a crash loop.
 LOOP_RESTARTS = 5
+#: The seconds after which a clean exit is no sign of such a loop. Docker counts a start as successful after as many.
+_LIFE_S_MIN = 10.0
 #: The seconds for which a new unit without a health check must keep running before its release goes live.
 SETTLE_S = 2.0
 #: The same time for a unit whose health check passes. It is shorter because the check is better evidence.
@@ -61,7 +63,7 @@ class Run:
     ended_by: str = ""
     #: Another host name, under which the unit's volume has data.
     missed_host_name: str = ""
-    #: The unit is being restarted after a clean exit, as a worker that limits its own lifetime is.
+    #: The previous run has lasted and exited cleanly, as a worker that limits its own lifetime does.
     is_recycling: bool = False
 
     @property
@@ -209,7 +211,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
     passes_check = state.health == "passing" or state.is_over or not _has_check(unit, wanted)
     is_healthy = state.is_well(wanted.run_id) and passes_check and not has_failed
     is_pending = not (is_healthy or has_failed or is_troubled or state.restarts)
-    has_exited_cleanly = bool(state.runs) and state.runs[-1].result == "success"
+    has_lived_out = any(run.result == "success" and run.ended - run.began >= _LIFE_S_MIN for run in state.runs[-1:])
     target = Target(
         version=wanted.hash,
         well=is_healthy,
@@ -232,7 +234,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         restarts=state.restarts,
         ended_by=str(state.last_exit) if state.is_over and state.last_exit in _CLEAN_SIGNALS and not has_failed else "",
         missed_host_name=state.missed_host_name,
-        is_recycling=state.active == "activating" and has_exited_cleanly and not is_troubled,
+        is_recycling=has_lived_out and not is_troubled,
     )
 
 

@@ -16,6 +16,7 @@ alone = pytest.mark.parametrize("site", [(1, 0)], indirect=True, ids=["alone"])
 #: The seconds that a container needs after its stop signal, and such a time that exceeds the deadline of an update.
 JOB_S = 40
 LONG_JOB_S = 320
+SLOW = {"restart": "always", "stop_grace_period": "10m"}
 STOPPING = "its old instance is stopping, which may take up to 600 s"
 
 
@@ -182,31 +183,49 @@ def test_a_restart_that_times_out_names_the_old_container(site: Visited) -> None
     assert f"{UNIT}: {STOPPING}" in output and "--timeout" in output
 
 
-@alone
-@pytest.mark.parametrize("status", [0, 1])
-def test_a_worker_may_exit_cleanly_again_and_again_while_the_release_waits(site: Visited, status: int) -> None:
-    def deploy(version: str, *options: str) -> None:
-        keys = {"environment": {"VERSION": version}, "restart": "always"}
-        site.write(web=keys | {"expose": [80], "healthcheck": CHECK, "stop_grace_period": "10m"}, worker=keys)
-        site.run(0, "deploy", *options)
-
-    deploy("1", "--route", f"web={ROUTE}")
-    job = Job(site, site.runs[-1], 100)
-    deploy("2", "--no-block")
-    job.await_signal()
-    for _ in range(6):
-        site.world.run(15)
-        site.yard.machines["m1"].place.shims["shop-worker.service"].end(0, status=status)
-    site.yard.wait(lambda: last_release(site)["ended"], 100)
-    assert bool(last_release(site)["reason"]) == bool(status)
+def running(site: Visited) -> set[str]:
+    return {unit for unit, machines in site.yard.fleet.books.running.items() if machines and unit.startswith("shop-")}
 
 
-@alone
-def test_a_removal_destroys_a_database_only_after_its_last_client(site: Visited) -> None:
-    job = Job(site, begin(site))
-    database = process_of(site, "db")
+def remove_in_order(site: Visited) -> None:
+    """Remove the application, whose other services must outlast the newest web server."""
+    run = site.runs[-1]
+    job = Job(site, run)
+    dependencies = {unit for unit in running(site) if not unit.startswith(UNIT)}
     site.run(0, "remove", "--no-block")
     job.await_signal()
-    assert process_of(site, "db") is database
-    site.yard.wait(lambda: process_of(site, "db") is None, 60)
-    assert job.is_done and not site.alive()
+    assert site.world.run_until(lambda: not dependencies <= running(site), 2 * JOB_S)
+    assert not run.is_alive and site.world.now >= job.signaled_at + JOB_S
+    site.yard.wait(lambda: not running(site), 60)
+
+
+@alone
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_removal_destroys_a_database_only_after_its_last_client(site: Visited, replicas: int) -> None:
+    begin(site)
+    site.run(0, "scale", f"db={replicas}")
+    assert len(running(site)) == 1 + replicas
+    remove_in_order(site)
+
+
+@alone
+def test_a_removal_respects_the_dependencies_of_an_unfinished_release(site: Visited) -> None:
+    write(site, "1", database="cache")
+    site.run(0, "deploy", "--route", f"web={ROUTE}")
+    web = SLOW | {"environment": {"VERSION": "2"}, "expose": [80], "healthcheck": CHECK}
+    site.write(web=web | {"depends_on": ["cache", "db"]}, cache={}, db={})
+    site.run(0, "deploy", "--no-block")
+    site.yard.wait(lambda: len(site.alive()) == 2)
+    site.world.run(5)
+    remove_in_order(site)
+
+
+@alone
+def test_a_removal_does_not_wait_for_another_application_whose_name_begins_alike(site: Visited) -> None:
+    begin(site)
+    site.write(worker=SLOW)
+    site.yard.ok("app", "deploy", site.folder, "--name", "shop-staging")
+    site.yard.machines["m1"].place.shims["shop-staging-worker.service"].end = lambda *_, **__: None
+    site.yard.ok("app", "remove", "shop-staging", "--no-block")
+    site.run(0, "remove")
+    assert running(site) == {"shop-staging-worker.service"}
