@@ -7,8 +7,10 @@ from functools import partial
 
 import pytest
 
+from actors.operator.commands.machine import probes
 from fleet.storage.daemons import Daemon
 from fleet.updates import rounds
+from fleet.updates.probes import PROBE_S
 from kernel.sim import Faults, World
 from runners.sim.processes import SimContainers
 
@@ -47,6 +49,22 @@ def test_a_bad_release_is_rolled_back_on_its_canary(shop_with, tmp_path, fault: 
     assert shop.serves() and shop.down_s <= MOVE_S
     shop.fleet.do("release.resume")
     assert not shop.fleet.do("release.status")["halted"]
+
+
+@pytest.mark.parametrize("has_slots", [False, True])
+def test_a_probe_that_is_slow_before_the_update_is_not_excused(shop_with, monkeypatch, tmp_path, has_slots) -> None:
+    probe = probes._Probes._container
+    delays = [PROBE_S + 10]
+
+    async def probe_slowly_once(self):
+        await self._call.actor.sleep(delays.pop() if delays else 0)
+        return await probe(self)
+
+    monkeypatch.setattr(probes._Probes, "_container", probe_slowly_once)
+    shop = shop_with("containers", tmp_path if has_slots else None)
+    shop.update()
+    shop.alert("the container probe fails")
+    assert len(shop.ever_updated) == 1 and not delays
 
 
 @pytest.mark.parametrize("has_slots", [False, True])

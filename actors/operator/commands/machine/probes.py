@@ -41,12 +41,19 @@ from ..traffic import network_check
 _PEERS_MAX = 3
 #: The longest description of a failure, since it is stored and notified.
 _FAILURE_CHARS_MAX = 300
+#: Seconds for which a probe waits until its previous run has ended, and between two looks at that. Otherwise a probe
+#: that was slow once before an update would fail its repetition too, and would not be required afterwards.
+_EARLIER_S = PROBE_S / 2
+_LOOK_S = 1.0
 
 
 async def probe_here(call: Call, args: ProbeArguments) -> ProbeResult:
     """Run one probe.  One that hangs is not started a second time."""
-    if args.probe in call.host.running_probes:
-        raise Failed(f"an earlier {args.probe} probe is still running")
+    deadline = call.actor.now() + _EARLIER_S
+    while args.probe in call.host.running_probes:
+        if call.actor.now() >= deadline:
+            raise Failed(f"an earlier {args.probe} probe is still running")
+        await call.actor.sleep(_LOOK_S)
     call.host.running_probes.add(args.probe)
     try:
         failure = await _Probes(call, args.suspect).run(args.probe)
