@@ -180,6 +180,7 @@ class Model:
 
     # The past.
     commands: int = 0
+    last_night: float = float("-inf")  # the virtual time of its end
     newest: int = 0  # the number of the last release that began
     releases: dict[int, Release] = field(default_factory=dict)  # those that went live
     before: dict[int, Moment] = field(default_factory=dict)  # by release

@@ -6,6 +6,8 @@ import re
 from random import Random
 from typing import Self
 
+from fleet.notify.damping import END_S
+
 from ..backups import ADDRESS
 from ..model import Model
 from ..project import APP, FILES, HOST_PATH, NEIGHBOUR, ROWS, VOLUMES
@@ -83,6 +85,10 @@ class Night(Step, frozen=True):
     def take(self, user: User) -> None:
         model = user.model
         model.commands += 1
+        if "backup" in model.schedules:
+            # A backup is overdue for an instant after each jump of the clocks. Two such instants must not add up.
+            user.site.world.run(max(0.0, model.last_night + END_S - user.site.world.now))
+        model.last_night = user.site.world.now + _WAKING_S
         known = set(model.backups)
         if "update" in model.schedules:
             publish_update(user)
