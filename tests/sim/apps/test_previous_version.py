@@ -13,7 +13,16 @@ from fleet.deploy import rollout
 from fleet.deploy.census import Target
 from kernel.sim import Faults, World
 
-from ...previous import FORMAT_0_3, FORMAT_0_4, FORMAT_0_5, FORMAT_0_6, FORMAT_0_7, PREVIOUS, unpack_previous
+from ...previous import (
+    FORMAT_0_3,
+    FORMAT_0_4,
+    FORMAT_0_5,
+    FORMAT_0_6,
+    FORMAT_0_7,
+    FORMAT_0_8,
+    PREVIOUS,
+    unpack_previous,
+)
 from .test_handovers import EDITS, writers_in
 from .writers import Service
 
@@ -43,8 +52,8 @@ print(record.phase, *record.failed, *set(versions.values()))
 
 @pytest.fixture(
     scope="module",
-    params=[PREVIOUS, FORMAT_0_7, FORMAT_0_6, FORMAT_0_5, FORMAT_0_4, FORMAT_0_3],
-    ids=["previous", "0.7.0", "0.6.0", "0.5.0", "0.4.0", "0.3.0"],
+    params=[PREVIOUS, FORMAT_0_8, FORMAT_0_7, FORMAT_0_6, FORMAT_0_5, FORMAT_0_4, FORMAT_0_3],
+    ids=["previous", "0.8.0", "0.7.0", "0.6.0", "0.5.0", "0.4.0", "0.3.0"],
 )
 def previous(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Path:
     return unpack_previous(tmp_path_factory.mktemp("previous"), request.param)
