@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from .again import REPEATED_MAX, objection
-from .suite.results import COMPLETE, Result
+from .suite.results import COMPLETE, MIXED, Result
 
 LATE = {"tests/real/test_a.py::test_late": "timeout"}
 ENDED = {"tests/real/test_a.py::test_works": "passed", COMPLETE: "passed"}
@@ -15,6 +15,7 @@ ENDED = {"tests/real/test_a.py::test_works": "passed", COMPLETE: "passed"}
     ("outcomes", "expected"),
     [
         (LATE | ENDED, ""),
+        (LATE | ENDED | {COMPLETE: MIXED}, ""),
         (LATE, "did not reach all"),
         (ENDED, "0 tests"),
         (LATE | ENDED | {"tests/real/test_a.py::test_one_copy": "failed"}, "test_one_copy"),

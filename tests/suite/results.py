@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
+import os
+import stat
 import subprocess
 from collections.abc import Generator
 from contextlib import suppress
@@ -18,6 +21,8 @@ from .cpu import CpuClock
 
 #: The name in the last line of a run that has reached all of its tests.
 COMPLETE = "(complete)"
+#: The outcome in that line if some results come from other source code.
+MIXED = "mixed"
 #: The tests that have passed in the run which this one resumes.
 PASSED = pytest.StashKey[set[str]]()
 _TIMEOUTS = (Timeout, TimeoutError, ClientTimeout, subprocess.TimeoutExpired)
@@ -35,6 +40,10 @@ class Result(msgspec.Struct, omit_defaults=True):
     commit: str = ""
     #: Whether it takes turns with other tests on one worker, and so may build on them.
     is_grouped: bool = False
+    #: A digest of the source code at the start of its run.  It is empty if that code is unknown.
+    source: str = ""
+    #: In the last line of a run, the number of its results that come from other source code.
+    from_other_source: int = 0
 
 
 def read(path: Path) -> dict[str, Result]:
@@ -57,13 +66,38 @@ def is_timeout(error: BaseException) -> bool:
     return isinstance(error, _TIMEOUTS)
 
 
-def _commit() -> str:
-    """Empty outside a repository, and on a booted machine without git."""
-    command = ["git", "--no-optional-locks", "-C", str(Path(__file__).parent), "describe", "--always", "--dirty"]
+def _git(root: Path, *words: str) -> str:
+    """Return the output of git.  It is empty outside a repository, and on a booted machine without git."""
     try:
-        return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
-    except FileNotFoundError:
+        done = subprocess.run(["git", "--no-optional-locks", "-C", root, *words], capture_output=True, check=True)
+    except (FileNotFoundError, subprocess.CalledProcessError):
         return ""
+    return os.fsdecode(done.stdout)
+
+
+def _source(root: Path, record: Path) -> str:
+    """Return a digest of the files that git does not ignore, except the record, or an empty string if they are unknown.
+
+    A commit's name would not do: it is the same for all uncommitted changes, and another one once they are committed.
+    """
+    names = _git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")[:-1]
+    digest = hashlib.sha256()
+    try:
+        for name in sorted(set(names)):
+            if (path := root / name) != record and (content := _content(path)):
+                digest.update(os.fsencode(name) + b"\0" + hashlib.sha256(content).digest())
+    except OSError:
+        return ""
+    return digest.hexdigest()[:16] if names else ""
+
+
+def _content(path: Path) -> bytes:
+    """Return the kind and the content of a file or a link.  Anything else has none, such as a deleted file."""
+    if path.is_symlink():
+        return b"link " + os.fsencode(path.readlink())
+    if path.is_file():
+        return (b"program " if path.stat().st_mode & stat.S_IXUSR else b"file ") + path.read_bytes()
+    return b""
 
 
 def add_options(parser: pytest.Parser) -> None:
@@ -78,7 +112,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         config.pluginmanager.register(Meter())
     elif not config.option.collectonly and (config.option.results or hasattr(config, "cache")):
         path = config.option.results or config.cache.mkdir("results") / "last.jsonl"
-        recorder = Recorder(path.absolute(), config.option.resume)
+        recorder = Recorder(path.resolve(), config.rootpath.resolve(), config.option.resume)
         config.pluginmanager.register(recorder)
         if not config.pluginmanager.has_plugin("dsession"):
             config.stash[PASSED] = recorder.passed
@@ -109,13 +143,17 @@ class Meter:
 class Recorder:
     """Runs in the main process, and writes the file."""
 
-    def __init__(self, path: Path, resumes: bool) -> None:
+    def __init__(self, path: Path, root: Path, resumes: bool) -> None:
         kept = [one for one in read(path).values() if one.outcome == "passed" and one.test != COMPLETE] * resumes
         self.passed = {one.test for one in kept}
         self._path = path
         self._running: dict[str, Result] = {}
         self._ended = 0
-        self._commit = _commit()
+        self._resumes = resumes
+        self._commit = _git(root, "describe", "--always", "--dirty").strip()
+        self._source = _source(root, path)
+        #: For each test in the record, whether its latest result comes from other source code.
+        self._is_other = {one.test: not one.source or one.source != self._source for one in kept}
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(msgspec.json.Encoder().encode_lines(kept))
 
@@ -146,9 +184,20 @@ class Recorder:
         if self.passed and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
             session.exitstatus = pytest.ExitCode.OK
         if session.exitstatus <= pytest.ExitCode.TESTS_FAILED and self._ended >= session.testscollected:
-            self._write(Result(COMPLETE, "passed"))
+            others = sum(self._is_other.values())
+            self._write(Result(COMPLETE, MIXED if others else "passed", from_other_source=others))
+
+    def pytest_unconfigure(self, config: pytest.Config) -> None:
+        """Say where the results of a resumed run come from.  Only this hook follows the summary of pytest."""
+        if self._resumes and (terminal := config.pluginmanager.get_plugin("terminalreporter")):
+            others = sum(self._is_other.values())
+            line = f"{MIXED if others else 'resumed'} run: {others} of {len(self._is_other)} results from other source code"
+            terminal.write_line(line, yellow=bool(others))
 
     def _write(self, result: Result) -> None:
         result.commit = self._commit
+        result.source = self._source
+        if result.test != COMPLETE:
+            self._is_other[result.test] = False
         with self._path.open("ab") as file:
             file.write(msgspec.json.encode(result) + b"\n")

@@ -8,7 +8,7 @@ import msgspec
 
 from . import durations
 from .durations import Duration
-from .results import COMPLETE, Result
+from .results import COMPLETE, MIXED, Result
 from .targets import Target
 
 LONG = Result("tests/brain/test_locks.py::long", "passed", 60, 20)
@@ -41,6 +41,11 @@ def test_short_tests_count_without_rows_of_their_own(tmp_path: Path) -> None:
 def test_an_interrupted_run_changes_nothing(tmp_path: Path) -> None:
     measured = after(tmp_path, Target.QUICK, [LONG, *SHORT, END])
     assert after(tmp_path, Target.QUICK, SHORT[:3]) == measured
+
+
+def test_a_mixed_run_counts_as_a_whole_one(tmp_path: Path) -> None:
+    measured = after(tmp_path, Target.QUICK, [LONG, *SHORT, Result(COMPLETE, MIXED, from_other_source=1)])
+    assert durations.cpu_s_of(Target.QUICK, measured) == 23
 
 
 def test_a_whole_run_replaces_only_the_rows_of_its_target(tmp_path: Path) -> None:
