@@ -7,6 +7,7 @@ commands call :func:`require`, and what can wait asks :func:`lacking`.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Iterable, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING
@@ -157,6 +158,11 @@ def refusal(feature: Feature, older: Sequence[str]) -> str:
 def is_older(version: str, than: str) -> bool:
     """Compare by numbers: 0.9.0 is older than 0.10.0."""
     return [int(part) for part in version.split(".")] < [int(part) for part in than.split(".")]
+
+
+def sort_key(version: str) -> tuple[list[int], str]:
+    """Return a key that orders versions by their numbers.  It accepts any text, such as the name of a release."""
+    return [int(number) for number in re.findall(r"[0-9]+", version)], version
 
 
 def version_of(record: bytes) -> str:

@@ -18,7 +18,7 @@ from actors.operator.verbs import machine as machine_verbs
 from fleet import programs
 from fleet.cluster.firewall_commands import FirewallKind, open_ports
 from fleet.cluster.user_data import Invitation, transport_address
-from fleet.version import VERSION
+from fleet.version import VERSION, sort_key
 from host.config import name_problems
 from kernel.host_port import is_loopback
 from transport.client import ClientTimeout, UnreachableError
@@ -232,8 +232,9 @@ def joining_problems(targets: list[Target], wanted: Wanted, versions: dict[str, 
             yield f"{target.remote.destination}: the cluster has another machine named {target.facts.name}"
     gets_own = not wanted.package and not all(target.has_argosy for target in targets)
     if gets_own and versions and VERSION not in versions.values():
+        running = ", ".join(sorted(set(versions.values()), key=sort_key))
         yield (
-            f"the cluster runs {', '.join(sorted(set(versions.values())))}, and this command would install {VERSION}; "
+            f"the cluster runs {running}, and this command would install {VERSION}; "
             "run 'argosy cluster upgrade' first, or name the cluster's package with --package FILE"
         )
 

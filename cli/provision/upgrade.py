@@ -30,7 +30,7 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names as unit_names
 from fleet.unitfile import parser
 from fleet.updates.fitness import fitness, regression
-from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older
+from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -147,7 +147,8 @@ class Upgrade:
                     f"{names} would lose the compiled modules, and become slower: "
                     f"use --package with the file from 'make deb', or with {package} to do without them"
                 )
-        for old, new in sorted({(member.installed.version, member.version) for member in members}):
+        changes = {(member.installed.version, member.version) for member in members}
+        for old, new in sorted(changes, key=lambda change: [sort_key(version) for version in change]):
             if old and is_older(new, old):
                 yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
         if restarting := self._overlaps_lost_by(members).on_other_side:

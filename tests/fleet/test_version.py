@@ -18,6 +18,7 @@ from fleet.version import (
     lacking,
     older_voters,
     require,
+    sort_key,
 )
 from kernel.errors import Failed
 
@@ -28,6 +29,10 @@ def test_versions_are_compared_by_numbers() -> None:
     assert is_older("0.9.0", "0.10.0")
     assert not is_older("0.10.0", "0.9.0")
     assert not is_older("0.2.0", "0.2.0")
+
+
+def test_versions_and_names_of_releases_are_sorted_by_numbers() -> None:
+    assert sorted(["1.0", "0.10.0", "nightly", "0.9.0", ""], key=sort_key) == ["", "nightly", "0.9.0", "0.10.0", "1.0"]
 
 
 def test_older_voters_are_found() -> None:

@@ -89,6 +89,12 @@ def test_a_new_machine_gets_a_version_that_its_cluster_runs() -> None:
     assert "runs 0.3.0" in next(addition.joining_problems([target()], WANTED, {"a": "0.3.0"}))
 
 
+def test_the_versions_of_a_cluster_are_listed_by_their_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(addition, "VERSION", "0.11.0")
+    (problem,) = addition.joining_problems([target()], WANTED, {"a": "0.10.0", "b": "0.9.0"})
+    assert "runs 0.9.0, 0.10.0, and" in problem
+
+
 def test_docker_is_installed_only_where_there_is_none() -> None:
     """Debian's package would replace that of Docker's own repository."""
     for found, is_installed in ((ALL, True), (ALL | {"docker"}, False), (ALL | {"docker", "half-docker"}, True)):

@@ -81,6 +81,19 @@ def test_the_leader_is_the_last_voter_and_an_interrupted_upgrade_continues(machi
     assert machines.kept[2:] == [machines.shell.fleet.leader().name, "a1"] and not machines.holders()
 
 
+def test_downgrades_are_recognised_and_listed_by_their_numbers(machines: Machines, monkeypatch) -> None:
+    def downgrades(version: str) -> list[str]:
+        monkeypatch.setattr(upgrade, "describe", lambda _: Description(version, "amd64", "b"))
+        steps, members = machines.inspect()
+        return [risk.partition(" is a")[0] for risk in steps.risks(members) if "is a downgrade" in risk]
+
+    machines.change("m1", version="0.10.0")
+    machines.change("m2", version="0.9.0")
+    assert downgrades("0.10.0") == []
+    assert downgrades("0.9.0") == ["0.10.0 to 0.9.0"]
+    assert downgrades("0.8.0") == ["0.9.0 to 0.8.0", "0.10.0 to 0.8.0"]
+
+
 def test_a_new_problem_rolls_a_machine_back_and_an_old_one_does_not(machines: Machines) -> None:
     problems = {machine.name: machine.host.system.problems for machine in machines.shell.fleet.machines}
     problems["m2"].report("names", "names down: before")
