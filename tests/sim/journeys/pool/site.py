@@ -17,7 +17,7 @@ from fleet.notify.port import Outcome
 from kernel.sim import World
 from runners.sim.images import RATE_LIMITED, SimRegistry
 
-from ...fleet import FleetMachine
+from ...fleet import Fleet, FleetMachine
 from ...notify import senders
 from ...updates.test_reboots import SimDistribution
 from ..project import ROWS
@@ -36,6 +36,13 @@ _RAFT = Settings(heartbeat_ticks=1, election_ticks=5, lost_link_ticks=3)
 _ELECTION_S = 15
 #: With real timing, each turn of a new leader takes so many seconds, for its first two.
 _SLOW_TURN_S = 0.15
+
+
+def slow_down_raft(fleet: Fleet, patch: pytest.MonkeyPatch) -> None:
+    """Let the voters send fewer heartbeats, from their next start on."""
+    fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=_RAFT)
+    # Otherwise an idle leader would take its slow ticks for overload, and hand over.
+    patch.setattr("actors.replica.handover.LATE_S", 5 * _TICK_S)
 
 
 class PoolSite(Site):
@@ -63,9 +70,7 @@ class PoolSite(Site):
         super().prepare()
         fleet = self.fleet
         if not self._pool.has_real_timing:
-            fleet.settings = replace(fleet.settings, tick_s=_TICK_S, raft=_RAFT)
-            # Otherwise an idle leader would take its slow ticks for overload, and hand over.
-            self._patch.setattr("actors.replica.handover.LATE_S", 5 * _TICK_S)
+            slow_down_raft(fleet, self._patch)
         if "bound port" in self._pool.traits:
             self.containers.address_owner = Random(self._pool.seed).choice(self._pool.servers).name
         self._block_isolated_senders()

@@ -1,0 +1,280 @@
+"""Judges a trial as a visitor would, and compares that with what the command has said. All limits are here."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator
+from enum import Enum
+from typing import NamedTuple
+
+from cli.following import INTERRUPTED
+from fleet.ingress.proxy import HOLD_S
+
+from .cluster import REBOOT_S
+from .operations import Novelty
+from .programs import CHECK_S, RETRIES, Program
+from .project import NEW, OLD
+from .table import Combination
+from .trial import Report, Trial
+from .visitors import Request, Result
+
+#: The seconds that nobody notices.
+UNNOTICED_S = 1.0
+#: The seconds that visitors may wait for each service that stops first, beyond the time that it takes to start.
+OVERHEAD_S = 5.0
+#: The seconds by which the loss of the leader may delay them.
+ELECTION_S = 8.0
+#: The seconds after the evidence of a failure within which what worked before must be started again.
+RETURN_S = 30.0
+#: The seconds after its start at which an instance that gives no evidence has failed.
+DEADLINE_S = 300.0
+#: The exits that are evidence of a failure: if visitors wait for the instance, and otherwise.
+EXITS_WITH_VISITORS = 2
+EXITS = 6
+#: The seconds around a crash, or the loss of a machine, in which requests are still on their way to it.
+IN_FLIGHT_S = 2.0
+#: The seconds by which a command may be wrong about an outage.
+REPORT_S = 5.0
+#: The seconds for which an overlap may make a site hang.
+HANG_S = 25.0
+#: The number of lines at the end of a command's output that a person reads.
+LAST_LINES = 12
+
+
+class Outcome(Enum):
+    SUCCEEDS = "it succeeds"
+    REFUSES = "it refuses or waits, and has stopped nothing"
+    FAILS_BESIDE = "it fails, after starting first"
+    FAILS = "it fails, after stopping first"
+
+
+class Rule(Enum):
+    DATA = "no acknowledged write is lost, and a volume has one writer"
+    SITE = "the site works in the end"
+    SUCCESS = "it succeeds unless a fault prevents that"
+    LEFTOVERS = "no container is left over"
+    REQUESTS = "no request fails"
+    WAITS = "visitors wait only for what stops first"
+    RETURN = "what worked is started again soon"
+    STATUS = "the command's status is right"
+    CAUSE = "the command names the cause"
+    REMEDY = "a refusal names a remedy"
+    OUTAGE = "the command states the outage"
+
+
+class Violation(NamedTuple):
+    rule: Rule
+    detail: str
+
+    def __str__(self) -> str:
+        return f"{self.rule.name}: {self.detail}"
+
+
+class Concession(Enum):
+    """The expected result of the combinations in which no design could reach one of the outcomes, with its reason."""
+
+    STAYS_DOWN = "A restart that stops first has nothing to return to, since no further start works."
+    OUTLASTS_HOLD = "A service that must stop first cannot answer while it migrates, and no request waits that long."
+    HANGS = "Only requests that get no answer show that the old instance blocks the new one."
+    AWAITS_REBOOT = "A service that cannot leave its machine is down while that reboots."
+    LOSES_DATA_HOME = "The only copy of a local volume is on the machine that is lost."
+
+
+def concession_for(case: Combination) -> Concession | None:
+    operation = case.operation
+    condition = case.condition
+    if operation.novelty is Novelty.START and condition.is_fatal and not case.starts_first:
+        return Concession.STAYS_DOWN
+    if condition.name == "migrates" and not case.starts_first:
+        return Concession.OUTLASTS_HOLD
+    if condition.name == "awaits_lock":
+        return Concession.HANGS
+    if operation.name == "round" and case.leaves_data:
+        return Concession.AWAITS_REBOOT
+    if condition.name == "destination_lost" and not operation.has_storage:
+        return Concession.LOSES_DATA_HOME
+    return None
+
+
+def must_succeed(case: Combination) -> bool:
+    if case.leaves_data:
+        return False
+    if case.condition.name == "sick_dependency":
+        return case.operation.name == "new_database"  # The release repairs it.
+    return not case.condition.cause
+
+
+class Judge:
+    """Lists the rules that a finished trial has broken."""
+
+    def __init__(self, trial: Trial, report: Report) -> None:
+        self._trial = trial
+        self._case = trial.case
+        self._report = report
+        self._concession = concession_for(trial.case)
+        self._last_lines = "\n".join(report.output.strip().splitlines()[-LAST_LINES:])
+        self._requests = [one for one in trial.visitors.requests if one.began >= trial.began and one.ended]
+        self._started = [program for program in trial.programs.all if program.began >= trial.began]
+        self._stopped = [program for program in trial.old_programs if not (program.is_alive or program.has_exited)]
+        self.outcome = self._outcome()
+
+    def _outcome(self) -> Outcome:
+        trial = self._trial
+        if self._case.operation.is_done(trial) and trial.works():
+            return Outcome.SUCCEEDS
+        if any(program.service is trial.subject for program in self._stopped) or not trial.works():
+            return Outcome.FAILS
+        return Outcome.FAILS_BESIDE if self._stopped or trial.new_programs else Outcome.REFUSES
+
+    def violations(self) -> list[Violation]:
+        """Return the first violation of each rule."""
+        checks = [self._check_data(), self._check_command()]
+        if self._concession not in (Concession.STAYS_DOWN, Concession.LOSES_DATA_HOME):
+            checks += [self._check_end(), self._check_requests(), self._check_return(), self._check_outage()]
+        first: dict[Rule, Violation] = {}
+        for check in checks:
+            for violation in check:
+                first.setdefault(violation.rule, violation)
+        return list(first.values())
+
+    # -- what remains -------------------------------------------------------------------------------
+
+    def _check_data(self) -> Iterator[Violation]:
+        trial = self._trial
+        yield from (Violation(Rule.DATA, damage) for damage in trial.programs.damage)
+        if self.outcome is Outcome.SUCCEEDS and trial.new_programs and trial.new_programs[0].version == NEW:
+            for program in self._started:
+                is_behind = program.version == OLD and program.began > trial.new_programs[0].began
+                if is_behind and program.service is trial.subject:
+                    yield Violation(Rule.DATA, f"{program} starts behind the new version")
+
+    def _check_end(self) -> Iterator[Violation]:
+        trial = self._trial
+        last = trial.visitors.requests[-3]
+        if not trial.works() or last.result is not Result.ANSWERED:
+            yield Violation(Rule.SITE, last.why or "a service is down")
+        if must_succeed(self._case) and self.outcome is not Outcome.SUCCEEDS:
+            yield Violation(Rule.SUCCESS, self.outcome.value)
+        for service in trial.site.services:
+            replicas = trial.project.replicas(service.name) if self.outcome is Outcome.SUCCEEDS else service.replicas
+            running = trial.programs.running(service.name)
+            if len(running) > (0 if service.is_job else replicas) or not all(map(trial.is_sound, running)):
+                yield Violation(Rule.LEFTOVERS, ", ".join(map(str, running)))
+            elif not service.is_job and len(running) < replicas:
+                yield Violation(Rule.SITE, f"{service.name} has {len(running)} of {replicas} instances")
+
+    def _check_return(self) -> Iterator[Violation]:
+        trial = self._trial
+        if self.outcome is not Outcome.FAILS or not trial.new_programs:
+            return
+        first = trial.new_programs[0]
+        others = (one for one in self._started if one.service is trial.subject and one not in trial.new_programs)
+        late_s = min((one.began for one in others if one.began > first.began), default=math.inf) - self._evidence_at()
+        if late_s > RETURN_S and not self._has_kept_replica():
+            yield Violation(Rule.RETURN, f"{trial.subject.name} is started again {late_s:.0f} s after the evidence")
+
+    def _has_kept_replica(self) -> bool:
+        return any(old.is_alive and old.service is self._trial.subject for old in self._trial.old_programs)
+
+    def _evidence_at(self) -> float:
+        """Return when the failure of the first new instance was evident, or else its deadline."""
+        trial = self._trial
+        first = trial.new_programs[0]
+        if trial.losses:
+            return trial.losses[0]
+        if first.has_exited:
+            count = (EXITS_WITH_VISITORS if trial.site.has_route else EXITS) if first.service.restarts else 1
+            return [program.ended for program in trial.new_programs if program.has_exited][:count][-1]
+        if first.service.has_check:
+            return min(first.ready_at, first.began + RETRIES * CHECK_S)
+        return first.began + DEADLINE_S
+
+    # -- what visitors got --------------------------------------------------------------------------
+
+    def _check_requests(self) -> Iterator[Violation]:
+        noticed = [request for request in self._requests if self._is_noticed(request) and not self._is_excused(request)]
+        may_outlast_hold = self.outcome is Outcome.FAILS or self._concession is Concession.OUTLASTS_HOLD
+        failed = [request for request in noticed if request.result is Result.FAILED]
+        for request in failed:
+            if not may_outlast_hold or request.ended < noticed[0].began + HOLD_S - UNNOTICED_S:
+                yield Violation(Rule.REQUESTS, f"{len(failed)} fail, as at {request.began:.1f}: {request.why}")
+        for request in noticed if not may_outlast_hold else ():
+            if request.result is Result.MAINTENANCE_PAGE:
+                if self.outcome is Outcome.REFUSES:
+                    yield Violation(Rule.REQUESTS, f"visitors get the maintenance page at {request.began:.1f}")
+            elif request.waited_s > (allowed_s := self._allowed_wait(request)):
+                detail = f"at {request.began:.1f}, a request waits {request.waited_s:.1f} s instead of {allowed_s:.1f}"
+                yield Violation(Rule.WAITS, detail)
+
+    def _is_noticed(self, request: Request) -> bool:
+        return request.result is not Result.ANSWERED or request.waited_s > UNNOTICED_S
+
+    def _is_excused(self, request: Request) -> bool:
+        """Return whether a request has met the fault itself."""
+        trial = self._trial
+        crashes = [one.ended for one in trial.programs.all if one.has_exited and one.ready_at < one.ended]
+        spans = list(trial.excuses)
+        if self._concession is Concession.HANGS and trial.new_programs:
+            spans.append((trial.new_programs[0].began, trial.new_programs[0].began + HANG_S))
+        if any(began - IN_FLIGHT_S <= request.ended and request.began <= ended + IN_FLIGHT_S for began, ended in spans):
+            return True
+        is_near = any(abs(request.ended - time) <= IN_FLIGHT_S for time in (*crashes, *trial.losses))
+        return is_near and request.result is Result.FAILED
+
+    def _allowed_wait(self, request: Request) -> float:
+        """Return the seconds for which something that has no running predecessor has been starting, and the overhead."""
+        trial = self._trial
+        if any(request.began - HOLD_S < loss < request.ended for loss in trial.losses):
+            return HOLD_S if trial.site.has_route else 2 * HOLD_S
+        chain = trial.site.chain
+        starts = [one for one in self._started if one.service in chain and self._may_be_awaited(one)]
+        spans = [(one.began, min(one.ready_at, one.ended), one.service.name) for one in starts]
+        near = [
+            span for span in spans if span[0] - OVERHEAD_S <= request.ended and request.began <= span[1] + OVERHEAD_S
+        ]
+        starting_s = sum(max(0.0, min(ended, request.ended) - max(began, request.began)) for began, ended, _ in near)
+        allowed_s = max(UNNOTICED_S, starting_s + OVERHEAD_S * len({name for _, _, name in near}))
+        if near and any(request.began - ELECTION_S < time < request.ended for time in trial.elections):
+            allowed_s += ELECTION_S
+        if self._concession is Concession.AWAITS_REBOOT:
+            allowed_s += REBOOT_S + 2 * OVERHEAD_S
+        return allowed_s if trial.site.has_route else allowed_s + CHECK_S  # A worker may wait for Docker's check.
+
+    def _may_be_awaited(self, program: Program) -> bool:
+        trial = self._trial
+        if program.service.name != trial.site.main or not trial.site.starts_first or self._case.operation.stops_first:
+            return True
+        return any(old.has_exited and old.service is program.service for old in trial.old_programs)
+
+    # -- what the command has said ------------------------------------------------------------------
+
+    def _check_command(self) -> Iterator[Violation]:
+        trial = self._trial
+        status = self._report.status
+        if trial.is_client_lost:
+            if status != INTERRUPTED or "goes on" not in self._last_lines:
+                yield Violation(Rule.STATUS, "the interrupted command does not say that the cluster goes on")
+            return
+        if not self._case.operation.is_followed and not status:
+            return
+        if self._concession is Concession.LOSES_DATA_HOME:
+            return
+        if (status == 0) != (self.outcome is Outcome.SUCCEEDS):
+            yield Violation(Rule.STATUS, f"it exits with {status}, but {self.outcome.value}")
+        if status and not re.search(self._case.condition.cause or "written", self._last_lines):
+            yield Violation(Rule.CAUSE, "its last lines do not")
+        if status and self.outcome is Outcome.REFUSES and not re.search(r"argosy \w|--\w", self._last_lines):
+            yield Violation(Rule.REMEDY, "its last lines do not")
+
+    def _check_outage(self) -> Iterator[Violation]:
+        trial = self._trial
+        if self.outcome is not Outcome.FAILS or not (trial.site.has_route and self._case.operation.is_followed):
+            return
+        seen = [one for one in self._requests if one.began <= trial.reported_at and not self._is_excused(one)]
+        refused_s = sum(one.result is Result.FAILED and one.ended <= trial.reported_at for one in seen)
+        waited_s = max((min(one.sent_at or one.ended, trial.reported_at) - one.began for one in seen), default=0.0)
+        for pattern, seconds in ((r"refused for (\d+) s", refused_s), (r"wait for up to (\d+) s", waited_s)):
+            stated_s = max(map(int, re.findall(pattern, self._last_lines)), default=0)
+            if abs(stated_s - seconds) > REPORT_S:
+                yield Violation(Rule.OUTAGE, f"'{pattern}' should have {seconds:.0f} s, not {stated_s}")

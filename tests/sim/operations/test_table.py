@@ -1,0 +1,67 @@
+"""Every combination of an operation, a site and a condition ends in one of the accepted outcomes."""
+
+from __future__ import annotations
+
+import pytest
+
+from .cluster import HOME
+from .known import CASES, FAILING
+from .operations import OPERATIONS
+from .outcomes import Judge
+from .sites import APP
+from .table import TABLE, covering
+from .trial import open_trial
+
+_SELECTED = covering(CASES.values())
+_CAUSES = {name: cause for cause, names in FAILING.items() for name in names.split()}
+_FURTHER = pytest.mark.thorough("Each pair of its values occurs in a combination that runs before each merge.")
+
+
+class RuleBroken(AssertionError):
+    """Only this counts as an expected failure, so that none hides a fault of the harness."""
+
+
+def _parameter(name, is_selected):
+    expected = [pytest.mark.xfail(reason=_CAUSES[name], raises=RuleBroken, strict=True)] if name in _CAUSES else []
+    return pytest.param(name, marks=expected + ([] if is_selected else [_FURTHER]))
+
+
+@pytest.mark.parametrize("name", [_parameter(name, name in _SELECTED) for name in TABLE])
+def test_combination(name, tmp_path):
+    with open_trial(TABLE[name], tmp_path) as trial:
+        if violations := Judge(trial, trial.carry_out()).violations():
+            raise RuleBroken("\n".join([*map(str, violations), trial.describe()]))
+
+
+def _past_deadline(operation):
+    """Return a combination in which the operation cannot finish, or else the one without a fault."""
+    names = (f"{operation.name}-readme-{condition}" for condition in ("never_listens", "no_fault"))
+    name = next(name for name in names if name in TABLE)
+    return _parameter(name, operation.name in ("release", "drain"))
+
+
+@pytest.mark.parametrize("name", map(_past_deadline, OPERATIONS))
+def test_an_operation_passes_its_deadline(name, tmp_path):
+    """Nobody reacts for two hours. Only the deadline of a person's drain may stop the site, and the status says so."""
+    with open_trial(TABLE[name], tmp_path) as trial:
+        operation = trial.case.operation
+        operation.run(trial)
+        trial.world.run(30)
+        trial.cluster.skip(2 * 3600)
+        trial.world.run(90)
+        if operation.name == "drain":
+            assert not trial.works()
+            assert "nothing listens at port 80" in trial.command("app", "status", APP).output
+            trial.command("machine", "undrain", HOME).require_success()
+        else:
+            operation.give_up(trial)
+        trial.wait_until(trial.works, 60)
+        if not trial.works() or trial.programs.damage:
+            raise RuleBroken("\n".join([*trial.programs.damage, trial.describe()]))
+
+
+def test_the_merge_check_has_every_pair_of_values():
+    assert set().union(*(TABLE[name].pairs for name in _SELECTED)) == set().union(
+        *(one.pairs for one in TABLE.values())
+    )
+    assert TABLE.keys() >= _CAUSES.keys()
