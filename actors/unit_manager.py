@@ -498,7 +498,7 @@ class UnitManager(Actor):
             if self.service.wanted or not is_idle:
                 self._stop_unit()
             self._executor.report()
-        elif placement.is_done:
+        elif placement.is_done or placement.is_superseded:
             self._executor.report()
         elif is_idle and not self.service.wanted and self._may_ask_to_start():
             # A service that is idle but ``wanted`` has ended by itself, and is not started again from here.
@@ -548,7 +548,8 @@ class UnitManager(Actor):
             return
         is_withdrawing = self._withdrawal.is_active
         if not is_withdrawing:
-            is_withdrawing = self._withdrawal.begin(service.spec, only_withdraws, is_final)
+            is_blocking = self.placement is not None and self.placement.is_blocking
+            is_withdrawing = self._withdrawal.begin(service.spec, only_withdraws, is_final, is_blocking)
         if is_withdrawing:
             service.wanted = False  # Restart= no longer applies if the unit exits in the meantime.
             self._executor.report()
@@ -637,7 +638,8 @@ class UnitManager(Actor):
     def _can_start(self, service: Service) -> bool:
         """Return whether this service still awaits its start, and the placement, permission and link allow it."""
         awaits_start = self.service is service and service.is_idle and not service.wanted
-        is_wanted = self.placement is not None and self.placement.launched and not self.placement.is_done
+        placement = self.placement
+        is_wanted = placement is not None and placement.launched and not (placement.is_done or placement.is_superseded)
         return awaits_start and is_wanted and self._permission.covers(self.placement) and self.workload.link is Link.UP
 
     async def _unmet_condition(self, spec: UnitSpec) -> Condition | None:
@@ -695,6 +697,8 @@ class UnitManager(Actor):
         """
         if self.workload.link is not Link.UP or self._executor.was_fenced or self.placement is None:
             return False
+        if self.placement.is_superseded:
+            return False  # The newer version may have migrated the data.
         if not self._permission.lease_held:
             # There is no permission without the lease, so only a unit that keeps running without it may restart.
             return not self._obeys_lease and not self.workload.fenced

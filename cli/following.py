@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Generic, NoReturn, TypeVar
@@ -136,6 +138,15 @@ class Follower(ABC, Generic[T]):
             self.leave(str(error), outcome_of(error).exit)
         if time.monotonic() >= until:
             self.leave(f"the cluster does not answer ({error})", UNREACHABLE)
+
+
+@contextmanager
+def going_on(advice: Advice) -> Iterator[None]:
+    """Give this advice after Ctrl-C, for an operation that one request both begins and waits for."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        die(f"interrupted; {advice}", INTERRUPTED)
 
 
 def deadline_of(session: ClientSession) -> float:

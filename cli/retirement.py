@@ -20,6 +20,7 @@ from fleet.version import RETIRES_MACHINES
 from kernel.host_port import host_of, is_loopback
 
 from .apps import sites
+from .apps._interruptions import stated
 from .following import Advice, Follower, Pulse, deadline_of
 from .output.show import Answer, amount
 from .session import FAILED, USAGE, ClientSession, die
@@ -103,7 +104,7 @@ def begin(session: ClientSession, arguments: RetireArguments, plan: Plan, yes: b
 
 def follow(session: ClientSession, progress: Progress) -> Progress:
     """Wait until a retirement is over, or until its machine can no longer tell."""
-    with _display() as display:
+    with stated(session), _display() as display:
         follower = _RetirementFollower(session, progress, display)
         follower.follow(Lookup(progress))
     return follower.progress

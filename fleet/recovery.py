@@ -67,6 +67,10 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     host_name: str = ""  # as in its placement
     awaited: str = ""  # by the extra checks of a starting container; see ``fleet/container/_start_checks.py``
     is_on_trial: bool = False  # it was started beside a previous run, on this machine or another
+    open_ports: tuple[int, ...] | None = None  # of a container, once they have been looked at
+    #: Whether a start that may migrate is waiting to be ready, and whether one has been. Both outlast restarts.
+    is_unproven: bool = False
+    was_ready: bool = False
 
     @property
     def start(self) -> tuple[str, int, int]:
@@ -100,6 +104,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
             must_restart=False,
             was_healthy=False,
             awaited="",
+            open_ports=None,
         )
 
     def entered(self, sub: Sub) -> float:

@@ -128,6 +128,7 @@ MARKS_PARTIAL_RESTORES = Feature("0.8.0", Scope.ALL, "refusing to start a partly
 STARTS_FIRST = Feature("0.9.0", Scope.ALL, "starting a service's new container before the old one stops")
 WEIGHS_EVIDENCE = Feature("0.9.0", Scope.ALL, "'machine updates --now' or 'machine reboot --force'")
 HAS_PREVIEWS = Feature("0.9.0", Scope.ALL, "a preview, or a grant for previews")
+JUDGES_REPLACEMENTS = Feature("0.10.0", Scope.VOTERS, "'app deploy --ignore-obstacles' or 'app restart --stop-first'")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -248,6 +248,17 @@ class Session(Protocol):
 CheckDone = Callable[[bool | None], None]
 
 
+class Activity(NamedTuple):
+    """What the processes of a container are doing at one moment. Those of its health check are left out."""
+
+    #: The CPU time that each has used, by its id.
+    cpu_s: Mapping[int, float]
+    #: The names of their open connections to what may be a database.
+    connections: frozenset[str] = frozenset()
+    #: The ports, at any address, on which they have accepted every connection so far.
+    accepting: tuple[int, ...] = ()
+
+
 class Handle(Protocol):
     """The connection to the processes or the container of one unit.  It reports events and decides nothing."""
 
@@ -301,6 +312,14 @@ class Handle(Protocol):
     def check_ports(self, ports: Sequence[int], done: CheckDone) -> None:
         """Check whether one of the container's ports accepts connections.  It passes if that cannot be known."""
         done(True)
+
+    def find_ports(self, done: Callable[[tuple[int, ...] | None], None]) -> None:
+        """List the container's TCP ports that others can reach. The result is None if that cannot be known."""
+        done(None)
+
+    def measure_activity(self, done: Callable[[Activity | None], None]) -> None:
+        """Look at the container's processes. The result is None if that is impossible."""
+        done(None)
 
     def find_main(self, pid_file: str, guess: bool) -> None:
         """Search for the main process of a forking service; ``MainFound`` follows."""

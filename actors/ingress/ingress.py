@@ -15,9 +15,10 @@ from functools import partial
 from fleet.cluster.leases import FleetSize
 from fleet.figures._requests import RequestMeter
 from fleet.figures.series import Row
+from fleet.ingress._hangs import Load, is_slow
 from fleet.ingress._interruptions import Interruption
 from fleet.ingress.front import Front
-from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
+from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics, Traffic
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
 from fleet.ingress.request_log import Request
 from fleet.ingress.routes import is_stream
@@ -43,6 +44,7 @@ from .messages import (
     ReloadProxy,
     ShowAnswers,
     ShowInterruptions,
+    ShowLoads,
 )
 from .paused_routes import Order
 from .presence import Presence
@@ -310,6 +312,19 @@ class Ingress(StoreClient):
         now = self.now()
         return self._sources.gaps.of_application(message.app, now - message.began_s, now - message.ended_s, now)
 
+    @handles(ShowLoads)
+    async def _on_show_loads(self, message: ShowLoads) -> dict[str, Load]:
+        known = self._sources.table.routes if self._sources is not None else ()
+        routes = tuple(route for route in known if self._application_of(route) == message.app)
+        traffic: dict[tuple[str, str], Traffic] = await self.outcome(partial(self._proxy.traffic, routes))
+        times = self._statistics.times if self._statistics is not None else {}
+        loads: dict[str, Load] = {}
+        for (route, _), counts in traffic.items():
+            known_load = loads.get(route) or Load(0, 0)
+            requests = known_load.requests + counts.requests
+            loads[route] = Load(requests, known_load.responses + counts.responses, is_slow(times.get(route)))
+        return loads
+
     @handles(FindRequests)
     async def _on_find_requests(self, message: FindRequests) -> list[Request]:
         routes = tuple(self._sources.table.routes) if self._sources is not None else ()
@@ -328,6 +343,7 @@ class Ingress(StoreClient):
         while sources is self._sources:
             await self._read_statistics(sources)
             if self._statistics is not None:
+                sources.note_reached({route for route, counts in self._statistics.routes.items() if counts.servers_up})
                 self._history.observe(self._statistics.routes, self._in_maintenance, self.now())
             self._requests.observe(self._statistics, self._application_of, self.now())
             await self.sleep(STATISTICS_S if self._statistics is not None else STATISTICS_S / 10)

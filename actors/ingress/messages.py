@@ -35,6 +35,13 @@ class ShowAnswers:
 
 
 @dataclass(frozen=True, slots=True)
+class ShowLoads:
+    """Request the :class:`~fleet.ingress._hangs.Load` of each route of an application."""
+
+    app: str
+
+
+@dataclass(frozen=True, slots=True)
 class CountInstances:
     """Answer: for each route that HAProxy has, the number of instances that it can connect to."""
 

@@ -48,6 +48,11 @@ class PausedRoutes:
         """Return the routes whose new requests must wait."""
         return frozenset(route for order in self._in_force for route in order.pause.routes)
 
+    def failing(self) -> set[str]:
+        """Return the routes that are no longer held, although the service that they need is still away."""
+        pauses = ((order.pause, order in self._in_force) for order in self._stored.values())
+        return {route for pause, is_held in pauses for route in (*pause.failing, *(() if is_held else pause.routes))}
+
     def exempt(self) -> frozenset[tuple[str, str]]:
         """Return the pairs of a paused route and an address whose requests must not wait."""
         pauses = (order.pause for order in self._in_force)

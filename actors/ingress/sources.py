@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from brain.store import Item
 from fleet.ingress._gaps import Gaps
@@ -48,6 +48,7 @@ class Sources:
         self.table = table
         self.notice = StopNotice(owner)
         self.gaps = Gaps(table.routes)
+        self._reached: Collection[str] = ()
         self._handovers = Handovers(table)
         self._goodbye: Timer | None = None  # until the streams of the next stopping instance are closed
         self._lost = LostInstances(owner, table, self._on_lost)
@@ -113,7 +114,14 @@ class Sources:
             self._goodbye.cancel()
         self._goodbye = self._owner.after(min(signaled.values()) + _LATE_S, self._on_change) if signaled else None
         offered = self.table.servers()
-        self.gaps.observe(offered, held, now)
+        paused = self._pauses.routes()
+        self.gaps.observe(
+            {**offered, **dict.fromkeys(self._unreachable(offered), frozenset[Server]())},
+            held,
+            now,
+            paused,
+            self._pauses.failing(),
+        )
         servers = {**offered, **self._closed}
         required = self.table.protections()
         return Wanted(
@@ -125,11 +133,22 @@ class Sources:
             is_leaving=self.notice.is_given,
             required=required,
             shares_checks=shares_checks,
-            paused=self._pauses.routes(),
+            paused=paused,
             signaled=frozenset(signaled),
             exempt=self._pauses.exempt(),
             logins=self._logins.servers(),
+            guarded=handovers.guarded(servers),
         )
+
+    def note_reached(self, routes: Collection[str]) -> None:
+        """Take the routes to whose instances the proxy can connect."""
+        self._reached = routes
+        self._handovers.note_reached(routes, self._owner.now())
+
+    def _unreachable(self, servers: Mapping[str, frozenset[Server]]) -> list[str]:
+        """Return the routes that have only instances on lost machines, unless the proxy still reaches those."""
+        lost = (route for route in self.table.routes_of_lost() if route not in self._reached)
+        return [route for route in lost if route in servers and all(server.is_lost for server in servers[route])]
 
     def awaited_pauses(self) -> list[Order]:
         """Return the pauses that this ingress must confirm."""

@@ -31,7 +31,8 @@ from fleet.unitfile.draft import MachineSpecifiers
 from fleet.unitfile.spec import UnitSpec
 
 from . import pauses, sidecars
-from ._reliefs import describe_relief, recent_failure, starts_first
+from ._arrivals import starting_client
+from ._reliefs import describe_relief, drop_failed_relief, recent_failure, starts_first
 from .decisions import Pass, Reason
 from .movable import move_along
 from .relations import awaited_job
@@ -101,6 +102,7 @@ def evict(turn: Pass, request: Eviction) -> Stay | None:
         return None
     is_relieved = bool(relief) or unit in turn.relieved
     if request.urgency is Urgency.FORCED or (is_relieved and request.urgency is Urgency.RESCUE):
+        drop_failed_relief(turn, unit)
         _begin(turn, request, "")
         return None
     stay = Stay(describe_relief(turn.view, unit), is_brief=True) if is_relieved else _move(turn, request)
@@ -202,6 +204,8 @@ def _awaited_turn(turn: Pass, request: Eviction, spec: UnitSpec) -> str:
         return "its new version is on trial"
     if request.urgency is Urgency.OPTIONAL and pauses.awaits_chain(view, spec.name.full, turn.paused):
         return "another service on its chain of dependencies is moving"
+    if request.urgency is Urgency.OPTIONAL and (client := starting_client(view, spec, turn.relieved)):
+        return f"the new instance of {client} may need it, and does not work yet"
     return too_many_down(view, spec.name.full)
 
 

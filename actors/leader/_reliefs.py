@@ -11,9 +11,10 @@ from typing import cast
 from fleet.apps import _start_first
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import MACHINES, MOVES, Desired, MachineRecord, PlaceRecord
-from fleet.records.units import Relief, Trial
+from fleet.records.units import Relief
 from fleet.scheduling._relief import has_failed
 from fleet.unitfile.spec import UnitSpec
+from fleet.updates.second_test import Condition
 from fleet.version import STARTS_FIRST, lacking
 
 from ._arrivals import describe_arrival
@@ -32,7 +33,7 @@ def starts_first(view: View, spec: UnitSpec, machine: str) -> bool:
     if item is None or not _start_first.is_concerned(spec):
         return False
     state = view.states(unit).get(machine)
-    if state is None or not (view.is_well(unit) or any(not endpoint.withdrawal for endpoint in state.endpoints)):
+    if state is None or not view.is_worth_keeping(unit):
         return False  # Nobody would miss it.
     if spec.machine_of or view.dependencies.followers({unit}) - {unit}:
         return False  # Its companions can be on only one of the two machines.
@@ -59,6 +60,14 @@ def describe_relief(view: View, unit: str) -> str:
     return "it serves until its instance on the next machine works" + (f" ({why})" if why else "")
 
 
+def drop_failed_relief(turn: Pass, unit: str) -> None:
+    """Remove a relief that has ended for good, so that the unit starts afresh when its old instance has to stop."""
+    target = turn.view.machine_of_relief(unit)
+    state = turn.view.states(unit).get(target)
+    if state is not None and state.is_over:
+        turn.remove(unit, target)
+
+
 def follow_reliefs(turn: Pass) -> None:
     """End each relief whose instance works, or is no longer wanted."""
     view = turn.view
@@ -73,7 +82,6 @@ def _follow(turn: Pass, unit: str, target: str) -> None:
     place = PlaceRecord.load(view.places[target, unit].value)
     relief = place.relief
     assert relief is not None
-    state = view.states(unit).get(target)
     if target not in view.alive:
         if relief.source in view.alive:  # Otherwise, the failover replaces both.
             turn.delete_place(unit, target)
@@ -81,9 +89,9 @@ def _follow(turn: Pass, unit: str, target: str) -> None:
         turn.delete_place(unit, relief.source, *view.moved(unit, relief.source, target, LOST, "machine-lost"))
     elif not _is_wanted(view, unit, place, relief):
         turn.remove(unit, target)
-    elif state is not None and state.run_id == place.run_id and state.trial is Trial.PASSED:
+    elif (arrival := describe_arrival(view, unit)).condition is Condition.HEALTHY:
         turn.leave(unit, relief.source, relief.why, cast(Reason, relief.cause))
-    elif relief.cause != "drain" and has_failed(arrival := describe_arrival(view, unit), view.now - relief.since):
+    elif relief.cause != "drain" and has_failed(arrival, view.now - relief.since):
         why = f"{FAILED_THERE}: {arrival.reason}"
         turn.remove(unit, target, *view.moved(unit, target, relief.source, why, "failed"))
     else:

@@ -39,7 +39,7 @@ from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import parser
 from fleet.updates.order import Standing
-from fleet.updates.second_test import Arrival
+from fleet.updates.second_test import Findings, SecondTest
 from kernel.actor import Ref, handles
 
 from ..ports import Ports
@@ -109,6 +109,8 @@ class ViewKeeper(LeaderActor):
         #: Whether the view is still being loaded.
         self._is_reading = False
         self._forecasts = Forecasts()
+        #: The times of the drains about which somebody has asked.
+        self._tests: dict[Arrivals, SecondTest] = {}
 
     def on_mirror_ready(self) -> None:
         """Discard the view, because a mirror was loaded anew, and build a new one once all mirrors are complete."""
@@ -166,8 +168,11 @@ class ViewKeeper(LeaderActor):
         return standings(self._view)
 
     @handles(Arrivals)
-    def _on_arrivals(self, message: Arrivals) -> list[Arrival] | None:
-        """Reply with the services that are on trial, or with None while the view is being loaded."""
+    def _on_arrivals(self, message: Arrivals) -> Findings | None:
+        """Reply with the services that do not work yet, or with None while the view is being loaded."""
         if self._view is None or self._is_reading:
             return None
-        return arrivals_from(self._view, message.machine, message.since)
+        view = self._view
+        self._tests = {key: test for key, test in self._tests.items() if key.machine in view.draining}
+        test = self._tests.setdefault(message, SecondTest())
+        return test.follow(arrivals_from(view, message.machine, message.since), self.now())

@@ -12,9 +12,9 @@ from brain.store import Item
 from fleet.apps.host_names import instance_of
 from fleet.apps.parts import Seen
 from fleet.apps.records import owner_of, set_of
-from fleet.apps.release_edits import Delete, Edit, Halt, Put, Revert, Roll
+from fleet.apps.release_edits import Delete, Edit, Halt, Put, Revert, Roll, Supersede, Unblock
 from fleet.causes import Cause
-from fleet.deploy import health, rollout
+from fleet.deploy import _overlap, health, rollout
 from fleet.deploy.health import Run
 from fleet.records import (
     DONE,
@@ -23,6 +23,7 @@ from fleet.records import (
     STATES,
     UNITS,
     VERSIONS,
+    Desired,
     JobEnd,
     PlaceRecord,
     RolloutRecord,
@@ -32,6 +33,9 @@ from fleet.records import (
     key_of,
 )
 from fleet.records.rollouts import RolloutFailure
+from fleet.scheduling import dependencies, start_order
+from fleet.scheduling.dependencies import Phase
+from fleet.scheduling.start_order import Instance
 from fleet.unitfile import names
 from fleet.volumes.writes import may_write, written_by
 
@@ -86,6 +90,21 @@ class UnitStates:
     def seen(self, application: str, parts: Iterable[str]) -> dict[str, Seen]:
         """What is stored under the names of an application's parts."""
         return {name: self._part(application, name) for name in parts}
+
+    def awaited(self, service: str) -> Instance | None:
+        """Return the instance that a client of a service would have to wait for, as the scheduler would find it."""
+        instances = []
+        for unit in self._files(service):
+            wanted = self.stored[unit].record
+            spec = self.stored.spec(unit)
+            is_job = spec is not None and spec.type == "oneshot"
+            is_released = any(place.releases(wanted.run_id) for place in self.places_of(unit).values())
+            phase = dependencies.phase(wanted, is_released, self.states_of(unit).values())
+            run = self._run(unit)
+            if run.is_launched and run.state.well:  # It has completed, or one of two runs serves.
+                phase = Phase.DONE if is_job or run.has_ended else Phase.UP
+            instances.append(Instance(unit, phase, is_job))
+        return start_order.deciding(instances)
 
     def _part(self, application: str, name: str) -> Seen:
         stored = self.stored
@@ -183,6 +202,14 @@ def transaction(
                 guards += begun.guards
                 steps += begun.steps
                 steps += _granting_replicas(unit, known, begun.steps)
+            case Supersede():
+                steps.append(
+                    commands.put(
+                        key_of(UNITS, unit), replace(known.units[unit].record, is_superseded=edit.is_on).dump()
+                    )
+                )
+            case Unblock():
+                steps.append(commands.put(key_of(UNITS, unit), _overlap.unblocked(known.units[unit].record).dump()))
             case Halt():
                 guards.append(known.guard(ROLLOUTS, unit))
                 steps += halt(known, unit, now)
@@ -224,6 +251,7 @@ def _put(
         set=set_of(application),
         replicas=part.replicas if names.parse(unit).is_template else None,
         granted_replicas=None,
+        is_superseded=before.is_superseded and edit.desired is Desired.LOADED,
     )
     steps = [commands.put(key_of(UNITS, unit), record.dump())]
     if exists and before.hash != part.hash and not names.parse(unit).template:

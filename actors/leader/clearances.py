@@ -179,6 +179,8 @@ def _with_work(view: View, machine: str, order: Orders, work: RunningWork) -> Cl
         found = work.interrupted_by(machine, clearance.services)
         if not found and order.drain is None:
             found = work.awaited_by(machine)
+    elif order.drain is None and order.turn is not None and not (order.turn.is_forced or order.request.is_suspended):
+        found = work.obstacles_on(machine)
     return replace(clearance, request=order.request, work=some(found))
 
 

@@ -15,9 +15,11 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
+from fleet.container._start_checks import served_by
 from fleet.ingress.pauses import PAUSES
-from fleet.records import ALIVE, PLACES, STATES, Move, PlaceRecord, PlannedMove, key_of
+from fleet.records import ALIVE, PLACES, STATES, Move, PlaceRecord, PlannedMove, key_of, name_in
 from fleet.records.units import Relief, Sequel
+from fleet.unitfile.spec import UnitSpec
 
 from . import pauses
 from .inventory import LOST
@@ -121,7 +123,7 @@ class Pass:
         self.uncreated: dict[str, str] = {}
         #: drained machines whose clearances this pass changes; their units stay until the next one
         self.held_drains: set[str] = set()
-        #: the units for whose moves it has begun a pause
+        #: the units for whose stops it has begun a pause
         self.paused: list[str] = []
         self.placed = 0
         #: the machines on which units were placed
@@ -169,14 +171,24 @@ class Pass:
             sequel = Sequel.DATA
         elif former and former != machine:
             return Move(round(view.now, 3), machine, "", why, reason, run, Sequel.RETURN, former)
-        elif reason in ("drain", "rebalance") and view.is_well(unit):
-            sequel = Sequel.TRIAL
+        elif (reason in ("drain", "rebalance") or self._follows_volume(spec, machine)) and view.is_well(unit):
+            state = view.states(unit).get(machine)
+            served = served_by(state) if state is not None and spec.container is not None else None
+            return Move(round(view.now, 3), machine, "", why, reason, run, Sequel.TRIAL, machine, served)
         return Move(round(view.now, 3), machine, "", why, reason, run, sequel, machine if sequel else "")
+
+    def _follows_volume(self, spec: UnitSpec, machine: str) -> bool:
+        """Whether a person is moving a volume of a unit away from a machine."""
+        volumes = self.view.placements.volumes
+        operations = (operation for volume in spec.volumes for operation in volumes.operations(volume))
+        moves = (one for one in operations if one.kind == "move" and not (one.is_automatic or one.phase.is_over))
+        return any(move.source == machine for move in moves)
 
     def update_pauses(self) -> None:
         """Resume the routes whose services are back, and pause those that a shutdown is about to affect."""
         self.is_pending = self.is_pending or bool(self.view.items(PAUSES))
-        for conditions, changes in pauses.upkeep(self.view, self.refused):
+        self.waiting.update(name_in(PAUSES, key) for key in self.view.items(PAUSES))
+        for conditions, changes in pauses.upkeep(self.view, self.refused, self.paused):
             self.steps.add(conditions, changes, is_independent=True)
 
     def remove(self, unit: str, machine: str, *more: Operation) -> None:
@@ -219,6 +231,8 @@ class Pass:
             conditions.append(commands.modified_at(old, view.places[lost, unit].mod))
             conditions.append(commands.absent(key_of(STATES, lost, unit)))
             changes += [commands.delete(old), *view.moved(unit, lost, machine, LOST, "machine-lost")]
+        if instead_of:
+            changes += pauses.begin_after_loss(view, unit, instead_of[0])
         is_independent = unit not in view.followers and not view.dependencies.is_involved(unit)
         self.steps.add(conditions, changes, is_independent)
         view.assume(unit, machine)
@@ -233,6 +247,8 @@ class Pass:
                 self.leave(unit, machine, why, "constraint")
                 return
             key = key_of(PLACES, machine, unit)
-            self.steps.add(
-                [commands.modified_at(key, item.mod), *self.view.kind_guards(unit)], [commands.put(key, value)]
-            )
+            pause = pauses.begin_in_place(self.view, unit, machine, item.value, value)
+            if pause:
+                self.paused.append(unit)
+            conditions = [commands.modified_at(key, item.mod), *self.view.kind_guards(unit)]
+            self.steps.add(conditions, [commands.put(key, value), *pause])

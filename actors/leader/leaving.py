@@ -10,7 +10,7 @@ from brain import commands
 from brain.store import Item
 from fleet.cluster.stalls import STALLS
 from fleet.ingress.records import UNIT as INGRESS_UNIT
-from fleet.records import REBALANCE, Desired, RebalancePlan
+from fleet.records import REBALANCE, Desired, Drain, RebalancePlan
 from fleet.scheduling import impairments, placement
 from fleet.scheduling._ties import bound_addresses
 from fleet.storage import homes
@@ -21,7 +21,7 @@ from . import pauses, sidecars
 from ._eviction import Eviction, Takes, Urgency, awaits_image, evict, next_machine, too_many_down
 from .decisions import Pass
 from .inventory import FAILED_THERE
-from .relations import must_linger
+from .relations import awaited_job, must_linger
 from .view import View
 
 #: Reschedule= counts the failures within this time; the delay before a move doubles with each.
@@ -40,7 +40,7 @@ def drop_unwanted(turn: Pass) -> None:
         spec = view.specs.get(unit)
         if wanted is None or wanted.desired is Desired.INACTIVE or spec is None:
             if not must_linger(view, unit, item, machine):
-                turn.remove(unit, machine)
+                turn.remove(unit, machine, *(pauses.begin_renamed(view, unit, machine) if wanted is None else ()))
         elif machine in view.alive:
             why = placement.refusal(spec, view.placements.machines[machine], view.placements)
             why = why or placement.port_refusal(spec, view.changed_before(unit, machine), view.placements)
@@ -116,9 +116,7 @@ def drain(turn: Pass) -> None:
         why = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
         specs = [view.specs[unit] for unit in movable]
         for spec in sorted(specs, key=lambda spec: bool(homes.block_volumes(spec, here))):  # As ``Trial`` forecasts it.
-            # An updater before 0.8.0 drops ``images`` when it writes.
-            is_awaited = awaits_image(spec, order) or (bool(view.machine_of_relief(spec.name.full)) and not is_forced)
-            is_due = is_late and not (order.by is not None and is_awaited)
+            is_due = is_late and not (order.by is not None and _outlasts_limit(view, spec, machine, order, is_forced))
             # A finished job must not begin its next run on a machine from which its volumes are about to be copied.
             is_finished = order.retires is True and spec.is_job and view.job_end(spec.name.full) is not None
             urgency = Urgency.FORCED if is_due or is_finished else Urgency.OPTIONAL
@@ -130,6 +128,18 @@ def drain(turn: Pass) -> None:
             for unit in units:
                 if unit != INGRESS_UNIT or not order.admits_ingress:
                     turn.remove(unit, machine)
+
+
+def _outlasts_limit(view: View, spec: UnitSpec, machine: str, order: Drain, is_forced: bool) -> bool:
+    """Return whether an updater's drain is called off at its limit, instead of stopping a unit."""
+    if awaits_image(spec, order):  # An updater before 0.8.0 drops ``images`` when it writes.
+        return True
+    unit = spec.name.full
+    is_ordered_rollback = (
+        (request := view.order(machine).request) is not None and request.is_ordered and not request.round
+    )
+    is_stuck = not is_ordered_rollback and bool(awaited_job(view, unit, machine))
+    return not is_forced and (is_stuck or bool(view.machine_of_relief(unit)))
 
 
 def must_stay(view: View, unit: str, machine: str) -> str:

@@ -1,4 +1,7 @@
-"""Frees units with ``MovableVolumes=`` from a machine: their data moves along, or stays behind if it is lost."""
+"""Frees units with ``MovableVolumes=`` from a machine: their data moves along, or stays behind if it is lost.
+
+Any other local volume moves by itself only to undo a move after which its service does not work.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,12 @@ from fleet import claims, conflicts
 from fleet.cluster.grace import PAST_STALLS, PastStalls
 from fleet.conflicts import Conflict, Kind, Request
 from fleet.container.section import named_volumes
-from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of
+from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.criteria import FAILOVER
 from fleet.scheduling.placement import Candidate
 from fleet.unitfile.spec import UnitSpec
+from fleet.updates.second_test import Arrival
 from fleet.volumes import movable, old_copies
 
 from .decisions import Pass
@@ -44,18 +48,52 @@ def move_along(
     state = turn.view.placements
     unit = spec.name.full
     volumes = movable.by_machine(spec, state).get(source)
-    if not volumes or turn.moves_volumes or not movable.may_begin(spec, volumes, source, state):
-        return False
-    if not _is_admitted(view, volumes):
+    if not volumes or not _may_begin(turn, spec, volumes, source):
         return False
     for failed in (one for one in state.volumes.operations(volumes[0]) if one.phase is VolumePhase.FAILED):
         state.failed_on.setdefault(unit, set()).add(failed.target)
-    last = view.kept(LAST_VOLUME_OPERATION, "")
-    revision = last.mod if last is not None else 0
-    operation = movable.move(f"after{revision}", volumes, source, _target(view, spec), state)
+    operation = movable.move(_next_id(view), volumes, source, _target(view, spec), state)
     if operation is None or not is_better(state.machines[operation.target]):
         return False
-    guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision)]
+    _begin(turn, unit, operation)
+    return True
+
+
+def take_back(turn: Pass, spec: UnitSpec, home: str, arrival: Arrival) -> None:
+    """Begin to reverse the move of a unit's local volumes from its former machine, because it fails on its next one."""
+    state = turn.view.placements
+    source = arrival.machine
+    fixed = state.volumes.fixed(spec)
+    last = next(reversed(state.volumes.operations(fixed[0])), None) if fixed else None
+    if last is None or last.kind != "move" or (last.source, last.target) != (home, source) or last.pins:
+        return
+    if home not in state.machines or state.machines[home].draining or source not in state.machines:
+        return
+    volumes = list(last.volumes)
+    if last.phase is not VolumePhase.DONE or not _may_begin(turn, spec, volumes, source):
+        return
+    if (operation := movable.move(_next_id(turn.view), volumes, source, home, state)) is not None:
+        why = f"{arrival.unit} does not work on {operation.source_name}: {arrival.reason}"
+        _begin(turn, arrival.unit, replace(operation, sets_aside=False, reverses=last.id, notes=(why,)))
+
+
+def _may_begin(turn: Pass, spec: UnitSpec, volumes: list[str], source: str) -> bool:
+    view = turn.view
+    if turn.moves_volumes or not movable.may_begin(spec, volumes, source, view.placements):
+        return False
+    return _is_admitted(view, volumes)
+
+
+def _next_id(view: View) -> str:
+    last = view.kept(LAST_VOLUME_OPERATION, "")
+    return f"after{last.mod if last is not None else 0}"
+
+
+def _begin(turn: Pass, unit: str, operation: VolumeOperation) -> None:
+    view = turn.view
+    state = view.placements
+    source = operation.source
+    guards = [view.unchanged(LAST_VOLUME_OPERATION, "")]
     steps = [
         commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump()),
         commands.put(LAST_VOLUME_OPERATION, operation.id.encode()),
@@ -67,8 +105,7 @@ def move_along(
             steps.append(commands.put(key_of(VOLUMES, source, volume), held.dump()))
     turn.steps.add(guards, steps)
     turn.moves_volumes = True
-    logger.info("%s takes %s along to %s", unit, ", ".join(volumes), operation.target_name)
-    return True
+    logger.info("%s takes %s along to %s", unit, ", ".join(operation.volumes), operation.target_name)
 
 
 def _is_admitted(view: View, volumes: list[str]) -> bool:

@@ -1,4 +1,4 @@
-"""Decides which routes pause while the only instance of a service moves, and when they resume."""
+"""Decides which routes pause while the only instance of a service is replaced, and when they resume."""
 
 from __future__ import annotations
 
@@ -10,82 +10,166 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Operation
+from fleet.apps.differences import other_form
+from fleet.apps.records import APPS, AppRecord
+from fleet.deploy._overlap import in_front
 from fleet.ingress.floating import peer_host
 from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause
 from fleet.ingress.proxy import HOLD_S
-from fleet.ingress.records import ROUTES, RouteRecord
+from fleet.ingress.records import ROUTES
 from fleet.ingress.routes import is_stream
-from fleet.records import MACHINES, ORDERS, Desired, MachineRecord, StateRecord, key_of, name_in
-from fleet.scheduling.dependencies import SERVES_WITHOUT
+from fleet.records import MACHINES, ORDERS, Desired, MachineRecord, PlaceRecord, StateRecord, key_of, name_in
 from fleet.steering.dns import public_addresses
 from fleet.steering.records import HOLDER, Holder
+from fleet.unitfile import names
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import JUDGES_UPDATES, lacking
-from fleet.volumes import databases
 from fleet.withdrawal import DELAY_S
 
+from ._routes_needing import Need, clients_of, need_of, other_routes_of_application, routed_clients, service_name
 from .inventory import orders
 from .leader_actor import Transaction
 from .view import View
 
-#: Seconds that a service without a health check is given to open its port.
+#: Seconds that a service without a health check is given to open its port, if that cannot be seen.
 UNCHECKED_START_S = 10.0
 #: Seconds from the start of a drain in which the leader chooses another holder of a provider's address.
 _CHOICE_S = 2.0
 #: Seconds for which a drain waits for that address to move.
 _ADDRESS_S = 60.0
+#: Seconds for which a record goes on saying that requests fail, so that the command can state the outage.
+_FAILING_S_MAX = 3600.0
+#: Seconds after the copy of a volume in which the scheduler may have yet to give it a machine.
+_SETTLE_S = 10.0
+#: Seconds that a start must have lasted if a held request of its own is to be the cause of its failure.
+_BLOCKED_S = 1.0
 
 
 def begin(view: View, unit: str, machine: str) -> list[Operation]:
     """Return the write that pauses the routes which need a unit that is about to leave a machine, if there are any."""
     spec = view.specs.get(unit)
-    if not view.items(ROUTES) or spec is None or not spec.is_service:
-        return []
-    state = view.states(unit).get(machine)
-    if state is None or state.endpoint is None or not view.is_well(unit) or _is_paused(view, unit, state.fence):
+    if not view.items(ROUTES) or spec is None:
         return []
     if view.placements.volumes.fixed(spec) and not _is_being_copied(view, spec):
         return []  # It only stops.
     relief = view.states(unit).get(view.machine_of_relief(unit))
-    if relief is not None and relief.is_well(state.run_id):
+    if relief is not None and relief.is_well(view.units[unit].run_id):
         return []
-    if _is_served(view, (other for other in _instances(view, spec) if other != unit)):
+    return _before_stop(view, spec, machine, stays=False)
+
+
+def begin_in_place(view: View, unit: str, machine: str, before: bytes, after: bytes) -> list[Operation]:
+    """Return the same for a placement that changes from one stored value to another, if that stops its run first."""
+    spec = view.specs.get(unit)
+    if not view.items(ROUTES) or spec is None or not spec.application:
         return []
-    clients = _routed_clients(view, unit)
-    routes = {route.name for client in clients.values() for route in client.routes}
-    if spec.application and databases.written(spec) and not routes and not _is_dispensable(view, unit):
-        routes = set(_other_routes_of_application(view, spec))
-    held = sorted(route for route in routes if not is_stream(route))
+    old = PlaceRecord.load(before)
+    new = PlaceRecord.load(after)
+    if not old.launched or new.releases(old.run_id) or new.previous is not None or not _is_due_back(view, spec):
+        return []
+    return _before_stop(view, spec, machine, stays=True)
+
+
+def begin_renamed(view: View, unit: str, machine: str) -> list[Operation]:
+    """Return the same for a unit that a release destroys before it starts the service under another name."""
+    state = view.states(unit).get(machine) if view.items(ROUTES) and unit.endswith(".service") else None
+    if state is None or not state.gets_requests or state.open_ports == ():
+        return []
+    successor = other_form(names.parse(unit).template or unit).replace("@.", "@1.")
+    spec = view.specs.get(successor)
+    if spec is None or spec.routes or view.kept(PAUSES, successor) or view.is_well(successor):
+        return []
+    routes = sorted(route for route in other_routes_of_application(view, spec) if not is_stream(route))
+    is_needed = bool(view.dependencies.clients(names.parse(unit).template or unit)) or bool(need_of(view, spec).routes)
+    if not (routes and is_needed and _is_due_back(view, spec)):
+        return []
+    pause = Pause(spec.service, machine, state.fence, round(view.now, 3), tuple(routes), ports=state.open_ports or ())
+    return [commands.put(key_of(PAUSES, successor), pause.dump())]
+
+
+def begin_after_loss(view: View, unit: str, machine: str) -> list[Operation]:
+    """Return the write that keeps visitors waiting for a unit whose machine is lost together with their own service."""
+    spec = view.specs.get(unit) if view.items(ROUTES) else None
+    if spec is None or not spec.application or not spec.is_service or spec.routes or _has_stand_in(view, spec):
+        return []
+    need = need_of(view, spec)
+    routed = [client for client in need.clients.values() if client.routes]
+    if not routed or any(_is_served(view, _instances(view, client)) for client in routed):
+        return []
+    return _put(view, spec, Pause(spec.service, machine, view.places[machine, unit].create, 0.0, ()), need)
+
+
+def _before_stop(view: View, spec: UnitSpec, machine: str, stays: bool) -> list[Operation]:
+    unit = spec.name.full
+    state = view.states(unit).get(machine)
+    state = in_front(state) if state is not None else None
+    if state is None or not spec.is_service or not state.gets_requests or _is_paused(view, unit, state):
+        return []
+    if (state.open_ports == () and not spec.routes) or _has_stand_in(view, spec):
+        return []
+    run = (state.hash, state.run) if stays else None
+    pause = Pause(spec.service, machine, state.fence, 0.0, (), run=run, ports=state.open_ports or ())
+    pause = replace(pause, was_ailing=state.health == "failing")
+    return _put(view, spec, pause, need_of(view, spec))
+
+
+def _put(view: View, spec: UnitSpec, pause: Pause, need: Need) -> list[Operation]:
+    """Return the write that begins a pause now, unless no route has visitors to hold."""
     machines = (MachineRecord.load(item.value) for item in view.items(MACHINES).values())
-    if not (held or spec.routes) or lacking(JUDGES_UPDATES, machines):
+    if not (need.routes or spec.routes) or lacking(JUDGES_UPDATES, machines):
         return []
-    pause = Pause(
-        service=spec.service,
-        machine=machine,
-        fence=state.fence,
-        since=round(view.now, 3),
-        routes=tuple(held),
-        clients=tuple(sorted(name for name, client in clients.items() if _is_served(view, _instances(view, client)))),
-    )
-    return [commands.put(key_of(PAUSES, unit), pause.dump())]
+    clients = sorted(name for name, client in need.clients.items() if _is_served(view, _instances(view, client)))
+    begun = replace(pause, since=round(view.now, 3), routes=tuple(need.routes), clients=tuple(clients))
+    return [commands.put(key_of(PAUSES, spec.name.full), begun.dump())]
 
 
-def upkeep(view: View, refused: Container[str]) -> Iterator[Transaction]:
+def _has_stand_in(view: View, spec: UnitSpec) -> bool:
+    return _is_served(view, (other for other in _instances(view, spec) if other != spec.name.full))
+
+
+def _is_due_back(view: View, spec: UnitSpec) -> bool:
+    """Return whether a unit is only stopped for a while, and its visitors get no maintenance page meanwhile."""
+    item = view.kept(APPS, spec.application) if spec.application else None
+    record = AppRecord.load(item.value) if item is not None else None
+    if record is not None and record.window is not None:
+        return False
+    if view.units[spec.name.full].desired is Desired.LAUNCHED or _is_being_copied(view, spec):
+        return True
+    return record is not None and record.deployment is not None
+
+
+def _is_deploying(view: View, spec: UnitSpec) -> bool:
+    item = view.kept(APPS, spec.application) if spec.application else None
+    return item is not None and AppRecord.load(item.value).deployment is not None
+
+
+def upkeep(view: View, refused: Container[str], begun: Container[str] = ()) -> Iterator[Transaction]:
     """Yield the ends of pauses, and the pauses for machines that shut down, which stop their units unasked.
 
-    ``refused`` has the units that no machine takes.
+    ``refused`` has the units that no machine takes, and ``begun`` those whose new pauses are not stored yet.
     """
     for key, item in view.items(PAUSES).items():
-        yield [commands.modified_at(key, item.mod)], _advance(view, key, Pause.load(item.value), refused)
+        if name_in(PAUSES, key) not in begun:
+            yield [commands.modified_at(key, item.mod)], _advance(view, key, Pause.load(item.value), refused)
     for machine in sorted(view.shutting_down) if view.items(ROUTES) else ():
         for unit in sorted(view.placements.on.get(machine, ())):
-            if not any(_runs_on(view, client, machine) for client in _clients(view, unit)):  # They stop first.
+            if not any(_runs_on(view, client, machine) for client in clients_of(view, unit)):  # They stop first.
                 yield [], begin(view, unit, machine)
+
+
+def _active(view: View) -> Iterator[tuple[str, Pause]]:
+    """Yield each unit whose pause holds requests, or has just done so."""
+    pauses = ((name_in(PAUSES, key), Pause.load(item.value)) for key, item in view.items(PAUSES).items())
+    return ((unit, pause) for unit, pause in pauses if not pause.has_resumed or _is_recent(view, pause))
+
+
+def _is_recent(view: View, pause: Pause) -> bool:
+    return abs(view.now - pause.since) < DELAY_S + IN_FLIGHT_S
 
 
 def needs_ingress(view: View, machine: str) -> bool:
     """Return whether the ingress of a drained machine may still hold requests for a unit that has left it."""
-    return any(Pause.load(item.value).machine == machine for item in view.items(PAUSES).values())
+    return any(pause.machine == machine for _, pause in _active(view))
 
 
 def awaits_chain(view: View, unit: str, begun: Iterable[str]) -> bool:
@@ -94,10 +178,10 @@ def awaits_chain(view: View, unit: str, begun: Iterable[str]) -> bool:
     Their starts would follow each other within one pause, which could then exceed its limit.  ``begun`` has the units
     whose pauses are not stored yet.
     """
-    for other in (*begun, *(name_in(PAUSES, key) for key in view.items(PAUSES))):
+    for other in (*begun, *(other for other, _ in _active(view))):
         if other in view.specs and view.specs.shared[other].application == view.specs.shared[unit].application:
-            is_client = _service_name(view, unit) in _routed_clients(view, other)
-            if is_client or _service_name(view, other) in _routed_clients(view, unit):
+            is_client = service_name(view, unit) in routed_clients(view, other)
+            if is_client or service_name(view, other) in routed_clients(view, unit):
                 return True
     return False
 
@@ -110,33 +194,54 @@ def awaits_address(view: View, machine: str, drained_at: float) -> bool:
     return holder.arrived == machine and abs(view.now - drained_at) < patience
 
 
-def _is_paused(view: View, unit: str, fence: int) -> bool:
+def _is_paused(view: View, unit: str, state: StateRecord) -> bool:
     item = view.kept(PAUSES, unit)
-    return item is not None and Pause.load(item.value).fence == fence
+    pause = Pause.load(item.value) if item is not None else None
+    return pause is not None and (pause.is_about(state) or not pause.has_resumed)
 
 
 def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> list[Operation]:
-    """Return the write that resumes the routes of a pause or deletes its record, if one is due."""
+    """Return the write that resumes the routes of a pause, holds them again or deletes its record, if one is due."""
     unit = name_in(PAUSES, key)
     spec = view.specs.get(unit)
-    age = abs(view.now - pause.since)
-    if spec is None or view.units[unit].desired is not Desired.LAUNCHED:
+    if spec is None or (view.units[unit].desired is not Desired.LAUNCHED and not _is_due_back(view, spec)):
         return [commands.delete(key)]
     if pause.machine in view.shutting_down and _runs_on(view, unit, pause.machine):
         return []  # The pause must not begin a second time.  The ingresses keep the limit themselves.
-    if pause.has_resumed:
-        return [commands.delete(key)] if age >= DELAY_S + IN_FLIGHT_S else []
-    if unit in refused and not _is_being_copied(view, spec):
+    if unit in refused and not _is_being_copied(view, spec, _SETTLE_S):
         return [commands.delete(key)]
-    arrived = {machine: state for machine, state in view.states(unit).items() if state.fence != pause.fence}
-    # The pause may be the cause of a failed start, if the unit's requests arrive from an unknown address.
-    has_failed = bool(pause.routes) and any(state.restarts or state.active == "failed" for state in arrived.values())
-    if age >= HOLD_S or has_failed or _is_back(view, unit, pause):
-        return [commands.put(key, replace(pause, since=round(view.now, 3), routes=(), has_resumed=True).dump())]
+    if pause.has_resumed:
+        return _after_resuming(view, key, spec, pause)
+    resumed = replace(pause, since=round(view.now, 3), routes=(), has_resumed=True)
+    if _is_back(view, spec, pause):
+        return [commands.put(key, resumed.dump())]
+    arrived = {machine: state for machine, state in view.states(unit).items() if not pause.is_about(state)}
+    is_blocked = bool(pause.routes) and not _is_deploying(view, spec) and any(map(_may_be_blocked, arrived.values()))
+    if abs(view.now - pause.since) >= HOLD_S or is_blocked:
+        return [commands.put(key, replace(resumed, failing=pause.routes, is_spent=True).dump())]
     exempt = tuple(sorted({one for machine, state in arrived.items() for one in _sources(view, machine, state)}))
     if pause.routes and exempt != pause.exempt:
         return [commands.put(key, replace(pause, exempt=exempt).dump())]
     return []
+
+
+def _after_resuming(view: View, key: bytes, spec: UnitSpec, pause: Pause) -> list[Operation]:
+    """Keep the record until the new run works, since visitors wait again if that crashes."""
+    age_s = abs(view.now - pause.since)
+    if _is_ready(view, spec, pause):
+        if pause.failing:
+            return [commands.put(key, replace(pause, failing=()).dump())]
+        is_watched = age_s < spec.update.monitor and not pause.is_spent
+        return [] if is_watched or _is_recent(view, pause) else [commands.delete(key)]
+    if not pause.is_spent:
+        return _put(view, spec, replace(pause, has_resumed=False), need_of(view, spec)) or [commands.delete(key)]
+    return [commands.delete(key)] if age_s >= _FAILING_S_MAX else []
+
+
+def _may_be_blocked(state: StateRecord) -> bool:
+    """Return whether the pause may have made a start fail, because its requests arrive from an unknown address."""
+    has_failed = state.sub == "auto-restart" or state.active == "failed"
+    return has_failed and state.is_unproven and any(run.ended - run.began >= _BLOCKED_S for run in state.runs[-1:])
 
 
 def _sources(view: View, machine: str, state: StateRecord) -> Iterator[str]:
@@ -155,12 +260,35 @@ def _sources(view: View, machine: str, state: StateRecord) -> Iterator[str]:
                 yield str(address)
 
 
-def _is_back(view: View, unit: str, pause: Pause) -> bool:
-    states = view.states(unit).values()
-    listens = any(state.health == "passing" or view.now - state.since >= UNCHECKED_START_S for state in states)
-    if not view.is_well(unit) or (pause.routes and not listens):
+def _is_back(view: View, spec: UnitSpec, pause: Pause) -> bool:
+    clients = (view.dependencies.members(client) for client in pause.clients)
+    return _is_ready(view, spec, pause) and all(_is_served(view, units) for units in clients)
+
+
+def _is_ready(view: View, spec: UnitSpec, pause: Pause) -> bool:
+    """Return whether a unit's next run can take the requests, or the stop of the same run has been called off."""
+    unit = spec.name.full
+    wanted = view.units[unit]
+    if wanted.desired is not Desired.LAUNCHED:
         return False
-    return all(_is_served(view, view.dependencies.members(client)) for client in pause.clients)
+    for machine, state in view.states(unit).items():
+        item = view.places.get((machine, unit)) if machine in view.alive else None
+        if item is None or state.run_id != wanted.run_id or not PlaceRecord.load(item.value).launched:
+            continue
+        if state.is_well(wanted.run_id) or (pause.was_ailing and any(not one.withdrawal for one in state.endpoints)):
+            is_needed = pause.routes or pause.failing or not spec.routes
+            return not is_needed or _listens(view, spec, pause, state)
+    return False
+
+
+def _listens(view: View, spec: UnitSpec, pause: Pause, state: StateRecord) -> bool:
+    """A run with other ports than its predecessor may have to wait for its clients, which the same release changes."""
+    is_settled = state.health == "passing" or view.now - state.since >= UNCHECKED_START_S
+    if state.open_ports is None:
+        return is_settled
+    if state.open_ports and set(pause.ports).issubset(state.open_ports):
+        return True
+    return is_settled and (state.health == "passing" or bool(state.open_ports)) and not _is_deploying(view, spec)
 
 
 def _runs_on(view: View, unit: str, machine: str) -> bool:
@@ -168,10 +296,14 @@ def _runs_on(view: View, unit: str, machine: str) -> bool:
     return state is not None and state.is_busy and not state.is_halted and state.sub != "exited"
 
 
-def _is_being_copied(view: View, spec: UnitSpec) -> bool:
-    """Return whether a volume of a unit is on its way to another machine."""
+def _is_being_copied(view: View, spec: UnitSpec, grace_s: float = 0.0) -> bool:
+    """Return whether a volume of a unit is on its way to another machine, or into or out of the storage.
+
+    An operation still counts for ``grace_s`` seconds after its end.
+    """
     operations = (operation for volume in spec.volumes for operation in view.placements.volumes.operations(volume))
-    return any(operation.kind == "move" and not operation.phase.is_over for operation in operations)
+    copies = (one for one in operations if one.kind == "move" or one.conversion)
+    return any(not one.phase.is_over or abs(view.now - one.since) < grace_s for one in copies)
 
 
 def _instances(view: View, spec: UnitSpec) -> Iterable[str]:
@@ -181,58 +313,3 @@ def _instances(view: View, spec: UnitSpec) -> Iterable[str]:
 
 def _is_served(view: View, units: Iterable[str]) -> bool:
     return any(unit in view.units and view.is_well(unit) for unit in units)
-
-
-def _clients(view: View, unit: str) -> Iterator[str]:
-    """Yield the started units that start after a unit, as ``depends_on`` is translated, and cannot serve without it."""
-    for service in view.dependencies.services_of(unit):
-        for client in view.dependencies.clients(service):
-            if view.units[client].desired is Desired.LAUNCHED and not _serves_without(view, client, service):
-                yield client
-
-
-def _serves_without(view: View, client: str, service: str) -> bool:
-    return service in view.specs.shared[client].related.get(SERVES_WITHOUT, ())
-
-
-def _is_dispensable(view: View, unit: str) -> bool:
-    """Return whether some service declares that it serves without a unit."""
-    services = view.dependencies.services_of(unit)
-    return any(_serves_without(view, client, one) for one in services for client in view.dependencies.clients(one))
-
-
-def _routed_clients(view: View, unit: str) -> dict[str, UnitSpec]:
-    """Return the services on all chains of dependencies from a route to a unit, each with one of its instances."""
-    specs: dict[str, UnitSpec] = {}
-    needs: dict[str, set[str]] = {}
-    queue = [unit]
-    while queue:
-        needed = queue.pop()
-        for client in sorted(_clients(view, needed)):
-            name = _service_name(view, client)
-            needs.setdefault(name, set()).add(_service_name(view, needed))
-            if name not in specs:
-                specs[name] = view.specs[client]
-                queue.append(client)
-    routed: dict[str, UnitSpec] = {}
-    queue = [name for name, spec in specs.items() if spec.routes]
-    while queue:
-        name = queue.pop()
-        if name in specs and name not in routed:
-            routed[name] = specs[name]
-            queue += needs[name]
-    return routed
-
-
-def _service_name(view: View, unit: str) -> str:
-    return view.specs.shared[unit].name.template or unit
-
-
-def _other_routes_of_application(view: View, spec: UnitSpec) -> Iterator[str]:
-    application = spec.application.encode()
-    for key, item in view.items(ROUTES).items():
-        if application not in item.value:  # Decoding all routes would take long.
-            continue
-        service = RouteRecord.load(item.value).service
-        if service != spec.service and service.partition(".")[2] == spec.application:
-            yield name_in(ROUTES, key)

@@ -9,15 +9,14 @@ from fleet.apps.backups.tasks import is_backup
 from fleet.records import MOVES, Desired, PlaceRecord
 from fleet.records.units import Relief
 from fleet.scheduling import dependencies, start_order
-from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
+from fleet.scheduling.dependencies import Hold, Phase
 from fleet.scheduling.start_order import Instance
-from fleet.unitfile.spec import UnitSpec
-from fleet.updates.second_test import STEADY_S
 from fleet.volumes import partitions
 from fleet.volumes.writes import beyond, written, written_by
 
 from ..stored_units import dumped
 from . import sidecars
+from ._served import is_releasing, served_before
 from .inventory import moves_of
 from .new_jobs import reboot_hold
 from .view import View
@@ -49,8 +48,8 @@ def place_value(
     view: View, unit: str, machine: str, item: Item | None = None, chosen_by: str = "", relief: Relief | None = None
 ) -> bytes:
     """The value of a unit's placement on a machine; ``item`` is the stored one, which has the last two arguments."""
-    if item is not None:
-        stored = PlaceRecord.load(item.value)
+    stored = PlaceRecord.load(item.value) if item is not None else None
+    if stored is not None:
         chosen_by = stored.chosen_by
         relief = stored.relief if stored.relief and stored.relief.source in view.placed.get(unit, ()) else None
     wanted = view.units[unit].on(machine)
@@ -59,7 +58,7 @@ def place_value(
     end = view.job_end(unit)
     is_skipped = end is not None and not end.machine
     if view.dependencies.is_involved(unit) and not is_skipped:
-        place = PlaceRecord.load(item.value) if item is not None else None
+        place = stored
         is_released = place is not None and place.releases(wanted.run_id)
         if wanted.desired is Desired.LAUNCHED:
             hold = _dependency_hold(view, unit, machine, is_released)
@@ -108,9 +107,11 @@ def place_value(
         host_name=wanted.host_name,
         held_since=held_since,
         side=wanted.side,
-        trial=wanted.trial if relief is None else STEADY_S,
+        trial=wanted.trial if relief is None or spec is None else spec.update.monitor,
         previous=wanted.previous if handover is None else None,
         relief=relief,
+        served=served_before(view, unit, machine, stored),
+        is_superseded=wanted.is_superseded and is_releasing(view, spec),
     )
     return dumped(record)
 
@@ -138,8 +139,8 @@ def _outlasts(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hol
     state = view.states(unit).get(machine)
     if view.specs[unit].type == "oneshot" or state is None or state.is_over:
         return False
-    if not place.is_kept and not state.is_well(place.run_id):  # Once it is kept, it may crash and recover as before.
-        return False
+    if not (place.is_kept or state.is_well(place.run_id) or state.gets_requests):
+        return False  # Once it is kept, it may crash and recover as before.
     return view.dependencies.graph_of(unit).may_stay(unit, lambda other: phase_of(view, other, machine)) is None
 
 
@@ -174,15 +175,9 @@ def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...],
 def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
     """Why a unit waits for a service that it starts after; a failure is named first."""
     spec = view.specs[unit]
-    first = None
-    resumes = _restarts_forever(spec) and _has_run_elsewhere(view, unit, machine)
-    for key in START_ORDER:
-        for service in spec.related.get(key, ()):
-            hold = start_order.hold(key, _awaited(view, service, machine), spec.retries, resumes)
-            if hold is not None and hold.blocked:
-                return hold
-            first = first or hold
-    return first
+    is_resumed = spec.retries and _has_run_elsewhere(view, unit, machine)
+    holds = [hold for _, hold in start_order.obstacles(spec, lambda one: _awaited(view, one, machine), is_resumed)]
+    return next((hold for hold in holds if hold.blocked), holds[0] if holds else None)
 
 
 def awaited_job(view: View, unit: str, machine: str) -> str:
@@ -192,19 +187,10 @@ def awaited_job(view: View, unit: str, machine: str) -> str:
         return ""
     item = view.places.get((machine, unit))
     is_kept = item is not None and PlaceRecord.load(item.value).is_kept
-    if not is_kept and not view.is_well(unit):
+    if not is_kept and not view.is_worth_keeping(unit):
         return ""
-    for key in START_ORDER:
-        for service in spec.related.get(key, ()):
-            instance = _awaited(view, service, machine)
-            hold = start_order.hold(key, instance, spec.retries, _restarts_forever(spec) and not is_kept)
-            if instance is not None and hold is not None:
-                return instance.unit
-    return ""
-
-
-def _restarts_forever(spec: UnitSpec) -> bool:
-    return spec.retries and not spec.start_limit_interval_sec
+    obstacles = start_order.obstacles(spec, lambda service: _awaited(view, service, machine), not is_kept)
+    return next((other for other, _ in obstacles), "")
 
 
 def _has_run_elsewhere(view: View, unit: str, machine: str) -> bool:

@@ -19,11 +19,13 @@ from typing import Any, ClassVar
 from brain import commands
 from brain.store import Item
 from fleet.apps import one_off, readiness, relapses, release, replicas
+from fleet.apps.differences import other_form
 from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
 from fleet.apps.remembered import REMEMBERED
 from fleet.deploy.health import Run
+from fleet.ingress.pauses import PAUSES
 from fleet.records import (
     ALIVE,
     DONE,
@@ -42,12 +44,14 @@ from fleet.records import (
     name_in,
 )
 from fleet.unitfile import names, parser
+from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
 from kernel._aliases import keep_old_names
 from transport.router import Router
 
 from ..ports import Ports
 from ..stored_versions import StoredVersions
+from ._hanging_sites import HangingSites
 from .app_units import UnitStates, Verdicts, transaction
 from .failure_logs import RecentStates, keep_log
 from .fetches import Fetch, Fetches
@@ -101,6 +105,7 @@ class Releases(IndexedActor):
         DONE,
         ALIVE,
         VOLUME_OPERATIONS,
+        PAUSES,
     )
     _KEEPS_MIRRORS: ClassVar[bool] = True
     OBSERVE_S: ClassVar[float] = POLL_S
@@ -131,6 +136,9 @@ class Releases(IndexedActor):
         self._confirmations: dict[tuple[str, float, bool], set[str]] = {}
         # The routed ports of the releases that wait for nothing else, by application and the release's start time.
         self._open_ports: dict[tuple[str, float], OpenPorts] = {}
+        # The units whose new runs are at work beside their previous ones, by application, and what the ingresses say.
+        self._overlaps: dict[str, dict[str, UnitSpec]] = {}
+        self._hanging_sites = HangingSites(self, self._router, self._machine)
         # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
         self._stranded: set[str] = set()
         # The units that are still on a machine that they have to leave.
@@ -216,6 +224,10 @@ class Releases(IndexedActor):
             with suppress(Exception):  # The store is busy; the next poll asks again.
                 await self._observe_window(name, record)
                 await self._observe_ports(name, record)
+        with suppress(Exception):
+            await self._hanging_sites.poll(
+                {unit: one for units in self._overlaps.values() for unit, one in units.items()}
+            )
         self.wake()
 
     async def _observe_ports(self, name: str, record: AppRecord) -> None:
@@ -250,6 +262,7 @@ class Releases(IndexedActor):
         self._page_confirmed = {name: began for name, began in self._page_confirmed.items() if name in self._deploying}
         self._confirmations = {key: ids for key, ids in self._confirmations.items() if key[0] in self._deploying}
         self._open_ports = {key: ports for key, ports in self._open_ports.items() if key[0] in self._deploying}
+        self._overlaps = {name: units for name, units in self._overlaps.items() if name in self._deploying}
         self._recent_states.follow(self._deploying)
         self._check_stopping()
         if self._unchecked:  # No decision is made until it is known which units are stopping.
@@ -315,7 +328,10 @@ class Releases(IndexedActor):
         images = self._pull_images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
         restore_items = self._restore_items(record.deployment.restores)
         restores = [VolumeOperation.load(item.value) for item in restore_items.values()]
-        busy = self._still_running(seen) if restore_items or record.deployment.maintenance is not None else []
+        may_rename = Change.DESTROY in newest.changes.values()
+        stops_units = restore_items or record.deployment.maintenance is not None or may_rename
+        busy = self._still_running(seen) if stops_units else []
+        self._overlaps[name] = self._at_work_beside_previous(seen)
         shows_page = self._page_confirmed.get(name) == newest.began
         ports = self._open_ports.get((name, newest.began))
         closed = ports.closed if ports is not None else lambda units: None
@@ -334,6 +350,9 @@ class Releases(IndexedActor):
             closed=closed,
             pull_idle_s=pull_idle_s,
             application=name,
+            awaited=units.awaited,
+            held={name_in(PAUSES, key) for key in self.items(PAUSES)},
+            hanging=self._hanging_sites.hanging().intersection(self._overlaps[name]),
         )
         step = release.step(record, facts)
         unit_count = sum(len(part.runs) for part in seen.values())
@@ -371,6 +390,18 @@ class Releases(IndexedActor):
         if updated is not None and updated.releases[-1].failure != newest.failure:
             logger.warning("release %d of %s has failed: %s", newest.number, name, updated.releases[-1].failure)
         return [commands.modified_at(app_key, self.items(APPS)[app_key].mod), *guards], writes
+
+    def _at_work_beside_previous(self, seen: dict[str, Seen]) -> dict[str, UnitSpec]:
+        """Return the units whose new runs may be waiting for a lock that their previous runs hold."""
+        found = {}
+        for unit in (unit for part in seen.values() for unit, run in part.runs.items() if run.state.is_at_work):
+            previous = self.stored[unit].record.previous
+            renamed = seen.get(other_form(names.parse(unit).template or unit), Seen()).runs.values()
+            is_overlapping = any(run.is_launched and run.is_superseded for run in renamed)
+            spec = self.stored.spec(unit)
+            if spec is not None and (is_overlapping or (previous is not None and not previous.must_stop)):
+                found[unit] = spec
+        return found
 
     def _restore_items(self, operation_ids: tuple[str, ...]) -> dict[bytes, Item]:
         """Return the stored volume operations with these ids, by key, leaving out any that the mirror lacks."""

@@ -31,9 +31,9 @@ def advance(
     units = stored.launched(stored.instances(name) if is_template else record.units)
     specs = [spec for unit in stored.launched(record.units)[:1] if (spec := stored.spec(unit)) is not None]
     unavailable = specs[0].unavailable_of(len(units)) if specs and is_template else 1
-    deadline = (specs[0].update if specs else Policy()).deadline
+    policy = specs[0].update if specs else Policy()
     group = {unit: Member(stored[unit].record.run_id, state_of(unit)) for unit in units}
-    after, chosen = restart.step(record, group, unavailable, deadline, round(now, 3))
+    after, chosen = restart.step(record, group, unavailable, policy.deadline, round(now, 3), policy.monitor)
     if after == record:
         return None
     changed = list(chosen) if record.is_alone else _with_dependents(stored, list(chosen))
@@ -57,7 +57,7 @@ def _restarted(stored: StoredUnits, unit: str, record: RestartRecord, group: Map
     spec = stored.spec(unit) if unit in record.starts_first and unit in group else None
     if spec is None:
         return _overlap.stopped_first(after)
-    return _overlap.started_first(before, after, group[unit].state.well, spec.update.monitor)
+    return _overlap.started_first(before, after, group[unit].state.is_worth_keeping, spec.update.monitor)
 
 
 def _returned(stored: StoredUnits, restarted: Iterable[str], group: Mapping[str, Member]) -> dict[str, UnitRecord]:

@@ -422,11 +422,11 @@ class Rollouts(IndexedActor):
             before = stored[unit].record
             run = before.run + 1 if record.skips_old else before.run  # Each change of a job is a new run.
             updated = replace(before, hash=step.version, content=contents[step.version], run=run)
-            is_well = self._targets[name].census[unit].well
+            target = self._targets[name].census[unit]
             if before.previous is not None and before.previous.hash == step.version:
-                updated = _overlap.returned(before, is_well)
+                updated = _overlap.returned(before, target.well)
             elif record.keeps_previous:
-                updated = _overlap.started_first(before, updated, is_well, rollout.trial_time(record))
+                updated = _overlap.started_first(before, updated, target.is_worth_keeping, rollout.trial_time(record))
             elif before.trial is not None:
                 updated = _overlap.stopped_first(updated)
             guards, edits = self._edit(unit, updated)

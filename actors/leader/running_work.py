@@ -87,9 +87,12 @@ class RunningWork:
 
     def awaited_by(self, machine: str) -> list[str]:
         """Describe what an automatic drain waits for before it begins."""
+        return self.interrupted_by(machine) or self.obstacles_on(machine)
+
+    def obstacles_on(self, machine: str) -> list[str]:
+        """Describe what would keep the services of a machine from starting again."""
         view = self._view
-        if found := self.interrupted_by(machine):
-            return found
+        found = []
         for unit in sorted(view.placements.on.get(machine, ())):
             if awaited := awaited_job(view, unit, machine):
                 kind = "job" if is_job(view, awaited) else "service"

@@ -59,6 +59,7 @@ from metrics.sample import Sample
 from ..ports import Ports
 from ..replica.messages import Silent, Unrenewed
 from ._phases import Phases
+from ._served import is_awaited
 from ._trials import is_on_trial
 from ._view_keeper import ViewKeeper
 from .decisions import Pass, Reason
@@ -354,13 +355,16 @@ class Scheduler(ViewKeeper):
         """
         self._unconfirmed.remove(unit)
         view = self._view
-        is_awaited = view is not None and (
-            unit in view.watched or view.dependencies.is_involved(unit) or is_on_trial(view, unit)
+        needs_decision = view is not None and (
+            unit in view.watched
+            or view.dependencies.is_involved(unit)
+            or is_on_trial(view, unit)
+            or is_awaited(view, unit)
         )
         has_new_name = view is not None and unrecorded_name(view, unit, item)
         if keeps_being_killed(item):
             self._phases.killed.add(unit)
-        if item is None or self._is_draining or is_awaited or has_new_name or unit in self._phases.killed:
+        if item is None or self._is_draining or needs_decision or has_new_name or unit in self._phases.killed:
             if item is None:
                 self._room_changed = True
             self._due.add([unit])

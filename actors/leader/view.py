@@ -247,6 +247,11 @@ class View(ViewIndex):
             for machine, state in self.states(unit).items()
         )
 
+    def is_worth_keeping(self, unit: str) -> bool:
+        """Whether a unit is well, or gets requests although it is not."""
+        states = self.states(unit).items()
+        return self.is_well(unit) or any(state.gets_requests and machine in self.alive for machine, state in states)
+
     def unavailable(self, template: str) -> Collection[str] | None:
         """The launched instances of a template that are not well; None if further passes must check them first."""
         known = self._availability.get(template)

@@ -41,12 +41,24 @@ def placements_of(unit: str, item: Item) -> dict[str, Placement]:
         host_name=record.host_name,
         side=record.side,
         trial=record.trial,
+        served=record.served,
+        is_superseded=record.is_superseded,
+        is_blocking=record.is_superseded and not record.launched,
     )
     run = record.previous
     if run is None:
         return {wanted.local_name: wanted}
     previous = replace(
-        wanted, content=run.content, hash=run.hash, run=run.run, launched=True, side=1 - record.side, trial=None
+        wanted,
+        content=run.content,
+        hash=run.hash,
+        run=run.run,
+        launched=not run.must_stop,
+        side=1 - record.side,
+        trial=None,
+        served=None,
+        is_superseded=record.launched and run.hash != record.hash,
+        is_blocking=run.must_stop,
     )
     return {wanted.local_name: wanted, previous.local_name: previous}
 

@@ -535,6 +535,8 @@ _ROWS = (
     _define(ingress_verbs.CHECK_MAINTENANCE_HERE, ADMINISTER, app_maintenance.check_here, is_logged=False),
     _define(ingress_verbs.CHECK_PORTS_HERE, ADMINISTER, routes.check_ports_here, is_logged=False),
     _define(interruption_verbs.SHOW, READ, _interruptions.show),
+    _define(interruption_verbs.SHOW_RECENT, READ, _interruptions.show_recent),
+    _define(interruption_verbs.LOAD_HERE, ADMINISTER, _interruptions.load_here, is_logged=False),
     _define(interruption_verbs.SHOW_HERE, ADMINISTER, _interruptions.show_here, is_logged=False),
     _define(ingress_verbs.ANSWERS_HERE, ADMINISTER, routes.answers_here, is_logged=False),
     _define(ingress_verbs.COUNT_HERE, ADMINISTER, routes.count_here, is_logged=False),

@@ -14,6 +14,7 @@ from fleet import workloads
 from fleet.causes import OF_PULLS, Cause
 from fleet.container.section import HEAL
 from fleet.images.names import shortened
+from fleet.records.units import Served
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
@@ -77,8 +78,8 @@ class Executor:
         self.sessions = Sessions(turns, ports.rng, workload.end_session)
         self._health = Health(turns, ports, self.commands, self.report)
         self._healer = Healer(context, self._heal)
-        self._start_checks = StartChecks(context, self._on_start_check)
-        self.status = Status(context, self._health, self.report)
+        self._start_checks = StartChecks(context, self._served, self._on_start_check, self.report)
+        self.status = Status(context, self._health, self.report, self._start_checks.shown)
         self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
         self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
         # The timer that reconsiders a failed health check that a backup's pause may have caused.
@@ -104,6 +105,11 @@ class Executor:
     def report(self) -> None:
         """Send the unit's state to the machine, if it has changed."""
         self.status.report(self.service, self.hooks.is_blocked or self._pull_events > 1, self.was_fenced)
+
+    def _served(self) -> Served | None:
+        """Return what the predecessor of the current run has served, according to the newest placement."""
+        assigned = self.status.assigned
+        return assigned.served if assigned is not None and assigned.start == self._workload.notes.start else None
 
     def reset(self, service: Service) -> None:
         """Replace an idle service with a fresh one that has not been started, keeping the count of restarts."""
@@ -278,7 +284,7 @@ class Executor:
         if event.main:
             self._workload.on_main_started(event)
             if self.service is not None:
-                self._start_checks.on_started(self.service.spec)
+                self._start_checks.on_started(self.service.spec, has_check=self._health.status != "none")
                 self.act(self.service.main_started())
         self.report()
 

@@ -59,7 +59,7 @@ class Health:
             self._turns.start_task(self._check(spec, spec.health, self._round))
 
     def on_engine_check(self, status: str, detail: str) -> None:
-        """Take the result of a container's check: healthy, unhealthy, starting, or none if it has no health check."""
+        """Take a container's status: healthy, unhealthy, starting, unreachable, or none without a check."""
         self.status = {"healthy": "passing", "none": "none"}.get(status, "failing")
         self.detail = detail or status
         self.starting = status == "starting"

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from fleet.records import EndpointRecord, StateRecord
 from fleet.records._sides import name_on_side
+from fleet.records.units import Served
 from fleet.sessions import Channel, Execute
 from fleet.unitfile.draft import MachineSpecifiers
 
@@ -33,6 +34,9 @@ class Placement:
     host_name: str = ""  # of its containers, if that is not the generated one
     side: int = 0
     trial: float | None = None  # while this run is on trial: the seconds for which it must stay ready
+    served: Served | None = None  # what its predecessor has served, until this run is ready
+    is_superseded: bool = False  # a newer version has started, so this one must not start again
+    is_blocking: bool = False  # it stops without waiting for its requests, which hang
 
     @property
     def local_name(self) -> str:

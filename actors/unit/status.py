@@ -26,8 +26,14 @@ from .reporter import Reporter
 class Status:
     """Completes the state of a service, and decides whether it can be reported yet."""
 
-    def __init__(self, context: UnitContext, health: Health, on_change: Callable[[], None] = lambda: None) -> None:
-        """``on_change`` is called when the state must be reported again."""
+    def __init__(
+        self,
+        context: UnitContext,
+        health: Health,
+        on_change: Callable[[], None] = lambda: None,
+        complete: Callable[[StateRecord], StateRecord] = lambda state: state,
+    ) -> None:
+        """``on_change`` is called when the state must be reported again. ``complete`` adds what others know to it."""
         #: the placement that the service was loaded from
         self.loaded: Placement | None = None
         self.assigned: Placement | None = None  # the newest placement
@@ -49,6 +55,9 @@ class Status:
         self._clock = context.ports.clock
         self._workload = context.workload
         self._health = health
+        self._complete = complete
+        # When the run was first seen to be ready after it had been up without that, or None while it is not ready.
+        self._ready_at: float | None = 0.0
         self._trial = TrialWatch(context, on_change)
         self._writes = Writes(context, on_change)
         self._reporter = Reporter(
@@ -104,8 +113,18 @@ class Status:
             state = replace(state, has_written_files=True)
         if self.naming.name:
             state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
-        state = self._trial.shown(state)
+        state = self._trial.shown(self._dated(self._complete(state)))
         return replace(state, sub=WITHDRAWN) if self.is_withdrawn and state.sub == WITHDRAWING else state
+
+    def _dated(self, state: StateRecord) -> StateRecord:
+        """Return a state with the time from which its monitoring counts, if that is later than its start."""
+        if state.health == "failing":
+            self._ready_at = None
+            return state
+        if self._ready_at is None:
+            self._ready_at = round(self._clock.wall(), 3)
+        is_later = state.active == "active" and self._ready_at > state.since
+        return replace(state, ready_at=self._ready_at) if is_later else state
 
     def endpoint(self, spec: UnitSpec) -> EndpointRecord | None:
         """The endpoint record that the unit has while it is up."""
@@ -113,7 +132,8 @@ class Status:
 
     def is_reachable(self, spec: UnitSpec) -> bool:
         """Whether the store may have an endpoint record of the unit, which is up."""
-        may_be_listed = self._health.status != "failing" or self._health.unchecked or bool(fallback_routes(spec))
+        is_listed_anyway = spec.reachable == "running" or bool(fallback_routes(spec))
+        may_be_listed = self._health.status != "failing" or self._health.unchecked or is_listed_anyway
         return may_be_listed and self.endpoint(spec) is not None
 
     def report(self, service: Service | None, is_blocked: bool, was_fenced: bool = False) -> None:

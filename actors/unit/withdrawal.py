@@ -3,7 +3,7 @@
 The unit's state marks its endpoint record and drops its announcement.  The stop follows once the store has that, the
 ingresses have confirmed it, and the delay is over, or else at the limit.  The fence does not pass through here.
 
-A unit that moves first keeps serving while the routes that depend on it finish their requests in flight.
+A unit that routes need first keeps serving while the routes that depend on it finish their requests in flight.
 """
 
 from __future__ import annotations
@@ -50,10 +50,11 @@ class Withdrawal:
         """Whether the unit is leaving the traffic, and waits for its stop."""
         return self._number != 0
 
-    def begin(self, spec: UnitSpec, is_awaited: bool, is_final: bool = False) -> bool:
+    def begin(self, spec: UnitSpec, is_awaited: bool, is_final: bool = False, is_blocking: bool = False) -> bool:
         """Mark the next reports of a unit that is up; False if it waits for nothing, and may be stopped at once.
 
         ``is_awaited``: other units wait for the report that the withdrawal is over.  ``is_final``: no start follows.
+        ``is_blocking``: its requests hang, and are not waited for.
         """
         network = self._context.ports.network
         has_network = network is not None and network.state.config is not None
@@ -68,9 +69,10 @@ class Withdrawal:
         if pod and has_traffic:
             self._context.machine.offer(WithdrawsInPod(pod, self._context.unit, delay + withdrawal.CONFIRM_S_MAX))
         self._number = number
-        if endpoint is not None and is_final:
-            self._status.withdrawal = 0  # It may be moving, and then serves until its pause is confirmed.
-        self._turns.start_task(self._wait(number, endpoint, delay, pod, gives_notice))
+        if endpoint is not None and (is_final or spec.application) and not is_blocking:
+            self._status.withdrawal = 0  # If it has a pause, it serves until that is confirmed.
+        limit_s = delay + (ANSWER_S if is_blocking else withdrawal.CONFIRM_S_MAX)
+        self._turns.start_task(self._wait(number, endpoint, delay, limit_s, pod, gives_notice))
         return True
 
     def end(self) -> None:
@@ -80,7 +82,7 @@ class Withdrawal:
         self._status.is_withdrawn = False
 
     async def _wait(
-        self, number: int, endpoint: EndpointRecord | None, delay: float, pod: str, gives_notice: bool
+        self, number: int, endpoint: EndpointRecord | None, delay: float, limit_s: float, pod: str, gives_notice: bool
     ) -> None:
         unit = self._context.unit
         began = self._turns.now()
@@ -90,7 +92,7 @@ class Withdrawal:
             await self._await_balancers(number)
         missing = ""
         if endpoint is not None and self._number == number:
-            missing = await self._await_requests(endpoint, delay, began + delay + withdrawal.CONFIRM_S_MAX)
+            missing = await self._await_requests(endpoint, delay, began + limit_s)
         if pod:
             missing = await self._ask(AwaitPod(pod, unit), POD_S_MAX) or missing
         if self._status.withdrawal == number:

@@ -1,8 +1,10 @@
-"""Says what a release has cost the visitors of its application."""
+"""Says what an operation has cost the visitors of applications."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from actors.operator.verbs import _interruptions as interruption_verbs
 from fleet.ingress._interruptions import Interruption
@@ -10,7 +12,9 @@ from fleet.troubles.report import some
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import ClientSession
+from ..following import INTERRUPTED
+from ..output import show
+from ..session import UNREACHABLE, USAGE, ClientSession, warn
 from .sites import ANSWER_S
 
 #: The least seconds of a wait that is worth a line.
@@ -27,10 +31,34 @@ def of_release(session: ClientSession, name: str) -> list[Interruption]:
 
 def describe(interruptions: Sequence[Interruption]) -> str:
     """Return one line about the worst of the interruptions, or an empty string if visitors have hardly noticed them."""
-    if refused := [one for one in interruptions if one.refused_s]:
+    refused = [one for one in interruptions if one.refused_s]
+    held = [one for one in interruptions if one.waited_s >= _NOTICED_S]
+    wait = f"had to wait for up to {max(one.waited_s for one in held):.0f} s" if held else ""
+    if refused:
         seconds = max(1.0, *(one.refused_s for one in refused))
-        return f"warning: visitors of {some([one.route for one in refused])} were refused for {seconds:.0f} s"
-    if held := [one for one in interruptions if one.waited_s >= _NOTICED_S]:
-        seconds = max(one.waited_s for one in held)
-        return f"note: visitors of {some([one.route for one in held])} had to wait for up to {seconds:.0f} s"
-    return ""
+        refusal = f"warning: visitors of {some([one.route for one in refused])} were refused for {seconds:.0f} s"
+        return f"{refusal}, and {wait}" if wait else refusal
+    return f"note: visitors of {some([one.route for one in held])} {wait}" if held else ""
+
+
+@contextmanager
+def stated(session: ClientSession, application: str = "") -> Iterator[None]:
+    """Say afterwards what the operation in this block has cost visitors, unless a person has left it with Ctrl-C."""
+    began = time.monotonic()
+    try:
+        yield
+    except SystemExit as ending:
+        if ending.code not in (INTERRUPTED, UNREACHABLE, USAGE):
+            _state_recent(session, application, began)
+        raise
+    _state_recent(session, application, began)
+
+
+def _state_recent(session: ClientSession, application: str, began: float) -> None:
+    seconds = time.monotonic() - began
+    if seconds < _NOTICED_S:
+        return
+    with suppress(RemoteError, ClientTimeout, UnreachableError):
+        found = session.try_fetch(interruption_verbs.SHOW_RECENT.query(application, seconds), ANSWER_S)
+        if cost := describe(found):
+            warn(show.cell(cost))

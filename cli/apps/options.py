@@ -121,6 +121,7 @@ class DeployOptions(ReleaseOptions, frozen=True, kw_only=True):
     #: Each test is a service and a command.
     tests: tuple[tuple[str, str], ...] = ()
     allow_incompatible_data: bool = False
+    ignore_obstacles: bool = False
     verbose: bool = False
     no_block: bool = False
     preview: str | None = None

@@ -43,7 +43,11 @@ def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[Depl
         session, project, units, bool(target.name), dry_run=False, pull=options.pull, adopt=options.adoption()
     )
     release = replace(
-        release, no_snapshot=options.no_snapshot, is_clone=target.is_clone, maintenance=options.maintenance
+        release,
+        no_snapshot=options.no_snapshot,
+        is_clone=target.is_clone,
+        maintenance=options.maintenance,
+        ignore_obstacles=options.ignore_obstacles,
     )
     return release, [*project.notes, *notes]
 

@@ -82,6 +82,11 @@ class Followed(NamedTuple):
                 f"warning: {service} runs, but its routed port accepts no connections. Check the route's port=, and "
                 "that the program listens on all addresses; 'argosy ingress list' shows when it does"
             )
+        for service in release.cut_starts:
+            warn(
+                f"warning: {service} was stopped while it was still starting. If it migrates at its start, the data "
+                "may be half changed; to allow more time, give it a healthcheck with a longer start_period"
+            )
         for row in self.status.services:
             if row.warning:
                 warn(show.cell(f"warning: {row.unit}: {row.warning}"))

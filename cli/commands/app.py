@@ -200,6 +200,11 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 )
 @tests_option
 @incompatible_data_option
+@click.option(
+    "--ignore-obstacles",
+    is_flag=True,
+    help="Deploy even if a service would leave data behind, or could not start again because of a dependency.",
+)
 @_verbose_option
 @no_block_option
 @as_json_option
@@ -405,20 +410,29 @@ def app_releases(session: ClientSession, name: str, keep: int | None = None, ord
 @app.command("restart")
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
 @click.argument("services", metavar="[SERVICE]...", nargs=-1)
+@click.option("--stop-first", is_flag=True, help="Stop each old container before its successor starts.")
 @no_block_option
 @answers
 @pass_session
-def app_restart(session: ClientSession, name: str, no_block: bool, services: tuple[str, ...] = ()) -> Answer:
+def app_restart(
+    session: ClientSession, name: str, no_block: bool, services: tuple[str, ...] = (), stop_first: bool = False
+) -> Answer:
     """Restart some or all services of an application with a rolling restart.
 
     Jobs are not run again.
     """
-    query = app_verbs.RESTART.query(name, within=session.timeout, no_block=no_block)
-    if services:
-        from actors.operator.verbs.app_service import RESTART
+    from actors.operator.verbs.app_service import RESTART
 
+    from ..apps._interruptions import stated
+    from ..following import Advice, going_on
+
+    query = app_verbs.RESTART.query(name, within=session.timeout, no_block=no_block)
+    if stop_first:
+        query = RESTART.query(name, within=session.timeout, no_block=no_block, services=services, stop_first=True)
+    elif services:
         query = RESTART.query(name, within=session.timeout, no_block=no_block, services=services)
-    rows = session.fetch_reply(query, session.timeout + 5).plain
+    with stated(session, name), going_on(Advice(f"the restart of {name}", f"argosy app status {name}")):
+        rows = session.fetch_reply(query, session.timeout + 5).plain
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
 
 

@@ -12,7 +12,7 @@ from fleet.figures.values import Disk
 from fleet.unitfile import syntax
 from fleet.version import UNNAMED, is_older
 
-from ..following import deadline_of
+from ..following import Advice, deadline_of, going_on
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
@@ -238,7 +238,11 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
         within=session.timeout,
         starts_within=starts_s,
     )
-    reply = session.fetch_reply(query, session.timeout + starts_s + 5)
+    from ..apps._interruptions import stated
+
+    advice = Advice(f"the drain of {name}", "argosy machine list", f"argosy machine undrain {name}")
+    with stated(session), going_on(advice):
+        reply = session.fetch_reply(query, session.timeout + starts_s + 5)
     drained = reply.value
     state = f"draining; {len(drained.left)} units are about to leave" if drained.left else "drained"
     hint = f"'argosy machine undrain {name}' uses it again"

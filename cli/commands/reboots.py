@@ -58,7 +58,8 @@ def _updater(system: DistributionState) -> str:
 @click.option(
     "--force",
     is_flag=True,
-    help="Reboot even if the services do not work elsewhere. A machine that a round has skipped installs its updates.",
+    help="Reboot even if the services do not work elsewhere, or could not start again. A machine that a round has"
+    " skipped installs its updates.",
 )
 @no_block_option
 @answers
@@ -84,7 +85,10 @@ def machine_reboot(
     begun = session.fetch(machine_verbs.REBOOT.query(machines=list(names), all=all_, force=force))
     if no_block:
         return Answer(msgspec.to_builtins(begun), _describe(begun), hint="'argosy machine updates' shows the progress")
-    end = _RoundFollower(session, begun).follow().round
+    from ..apps._interruptions import stated
+
+    with stated(session):
+        end = _RoundFollower(session, begun).follow().round
     if (end.number, end.state) != (begun.number, "done"):
         return Answer(msgspec.to_builtins(end), error=_describe(end), status=FAILED)
     return Answer(msgspec.to_builtins(end), f"rebooted {', '.join(begun.left)}")

@@ -39,7 +39,9 @@ def follow(session: ClientSession, row: OperationRow) -> OperationRow:
     """
     if not row.id:
         return row
-    with _display(row.volume) as display:
+    from ..apps._interruptions import stated
+
+    with stated(session), _display(row.volume) as display:
         return _VolumeFollower(session, row, display).follow(row)
 
 

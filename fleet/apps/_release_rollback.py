@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from ..deploy.rollout import TRIAL_S
 from ..records import RolloutKind, RolloutPhase
+from ..records.rollouts import failure_in
 from . import readiness, relapses, synced, wording
 from ._release_turn import Step, Turn
-from .parts import Seen
+from .parts import Seen, is_starting_at_work
 from .records import ROLLBACK_STOPPED, Stage
 from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits
 from .release_history import unreturned
@@ -27,6 +28,8 @@ class RollbackTurn(Turn):
         keeps its healthy instances, and the newly created parts that it depends on stay as well. The release ends when
         it is known whether the old services work again; if they do not, that is recorded as a relapse.
         """
+        if self._free_predecessors():
+            return self._step()
         remaining = unreturned(self._progress)
         waits = self._deployment.waits
         stuck = [name for name in remaining if self._is_stuck(name)]
@@ -41,8 +44,11 @@ class RollbackTurn(Turn):
             is_job = part is not None and part.is_job
             if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):
                 continue  # A running job, such as a migration, is not interrupted.
+            if part is not None and not self._deployment.is_canceled and is_starting_at_work(part, seen):
+                continue
             is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
             if is_due and self._acquire_storage(name):
+                self._note_cut_start(name, seen)
                 self._undo(name, seen)
         if remaining or self._awaits_replaced_runs():
             return self._step()
@@ -63,9 +69,19 @@ class RollbackTurn(Turn):
             # A restart brings the old files back into volumes that are synchronized with a folder of the project.
             stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
             self._add_edits([Put(unit, part, again=True) for unit, part in stale.items()])
-        release = replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck))
-        self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
+        self._amend_release(replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck)))
         return self._end()
+
+    def _note_cut_start(self, name: str, seen: Seen) -> None:
+        """Record that the new version of a part is stopped before its first start has ended."""
+        part = self._facts.new.parts.get(name)
+        if part is None or name in self._release.cut_starts:
+            return
+        rollout = seen.rollout
+        was_cut = rollout is not None and rollout.new == part.hash and failure_in(rollout).is_start_cut
+        states = (run.state for run in seen.runs.values() if run.state.version == part.hash)
+        if was_cut or any(state.is_unproven for state in states):
+            self._amend_release(replace(self._release, cut_starts=(*self._release.cut_starts, name)))
 
     def _awaits_old_ports(self) -> bool:
         """Return whether the window would close now, although a returned service still has time to open its port."""

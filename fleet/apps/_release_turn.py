@@ -10,11 +10,12 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from ..causes import Cause
-from ..records import VolumeOperation
-from . import handover
+from ..records import Desired, VolumeOperation
+from ..scheduling.start_order import Instance
+from . import _predecessors, handover
 from .parts import Seen
-from .records import AppRecord, Contents, Phase, Progress, Stage
-from .release_edits import Delete, Edit, Halt, Put, Roll, stop_edits
+from .records import AppRecord, Contents, Phase, Progress, Release, Stage
+from .release_edits import Delete, Edit, Halt, Put, Roll, Supersede, stop_edits
 from .release_history import finish
 
 #: The maximum number of edits in one step. Each edit takes up to three operations of the transaction.
@@ -55,8 +56,8 @@ class Facts:
     is_stopping: bool = False
     #: The volume operations of a release that replaces data.
     restores: Sequence[VolumeOperation] = ()
-    #: The stopped units that still have processes. They are listed only if the release replaces data or has a
-    #: maintenance window.
+    #: The stopped units that still have processes. They are listed only if the release replaces data, has a
+    #: maintenance window, or renames a service.
     busy: Sequence[str] = ()
     #: Whether every ingress has confirmed that it serves the maintenance page, if the release has a window.
     shows_page: bool = True
@@ -68,6 +69,12 @@ class Facts:
     application: str = ""
     #: The parts to which ``is_stopping`` refers, including extra templates and one-off containers.
     stopping: Collection[str] = ()
+    #: Returns the instance that a client of a service would have to wait for.
+    awaited: Callable[[str], Instance | None] = lambda service: None
+    #: The units for which visitors wait.
+    held: Collection[str] = ()
+    #: The units whose previous runs have stopped answering.
+    hanging: Collection[str] = ()
 
 
 class ReleaseFailure(Exception):
@@ -183,7 +190,7 @@ class Turn:
         this part's units back until they have exited. A part that this step has already edited may not be changed
         again.
         """
-        if name in self._edited:
+        if name in self._edited or self._awaits_predecessor(name):
             return False
         if name not in self._givers:
             return True
@@ -195,6 +202,46 @@ class Turn:
             if is_giver:  # Its own rollout would keep the parts down that are waiting for its storage.
                 self._stop(name)
         return False
+
+    def _awaits_predecessor(self, name: str) -> bool:
+        """Return whether a part must wait for the end of the unit that it replaces under another name, and stop that.
+
+        A predecessor that may overlap with the part is only kept from starting again. One that is stopped keeps its
+        placement, so that it finds its written files after a rollback.
+        """
+        facts = self._facts
+        is_forward = self._goal_contents is facts.new
+        former = _predecessors.predecessor(name, self._goal_contents, facts.old if is_forward else facts.new)
+        if not former or former in self._givers.get(name, ()):
+            return False
+        runs = facts.seen[former].runs
+        if not _predecessors.must_be_alone(name, self._goal_contents.parts[name]):
+            free = [unit for unit, run in runs.items() if is_forward and not run.is_superseded]
+            return not self._add_edits([Supersede(unit, is_on=True) for unit in free])
+        if not is_forward:
+            return bool(runs) or former in facts.stopping
+        return self._stop_predecessor(former) or not runs.keys().isdisjoint(facts.busy)
+
+    def _stop_predecessor(self, former: str) -> bool:
+        """Stop the units of a renamed part, and return whether any had yet to be told."""
+        part = self._facts.old.parts[former]
+        stops = [
+            Put(unit, part, Desired.LOADED) for unit, run in self._facts.seen[former].runs.items() if run.is_launched
+        ]
+        if stops and former not in self._edited:
+            self._edit_part(former, stops, Stage.PLACED, Stage.PLACED)
+        return bool(stops)
+
+    def _free_predecessors(self) -> bool:
+        """Let the units restart again that a release has superseded in vain, and return whether there are any."""
+        runs = (pair for seen in self._facts.seen.values() for pair in seen.runs.items())
+        self._add_edits([Supersede(unit, is_on=False) for unit, run in runs if run.is_superseded])
+        return bool(self._edits)
+
+    def _amend_release(self, release: Release) -> None:
+        """Replace the entry of this release in the application's history."""
+        self._release = release
+        self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
 
     def _may_finish(self, giver: str, taker: str) -> bool:
         """Return whether a part that must give up storage is left alone for now, instead of being stopped.

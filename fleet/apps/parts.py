@@ -73,6 +73,11 @@ class Seen:
         return unit in self.runs and self.runs[unit].is_launched and self.runs[unit].state.well
 
 
+def is_starting_at_work(part: Part, seen: Seen) -> bool:
+    """Return whether a unit with the file of a part has yet to answer, but shows signs of work such as a migration."""
+    return any(run.state.is_at_work and run.state.version == part.hash for run in seen.runs.values())
+
+
 def contents_of(
     texts: Mapping[str, str],
     services: Mapping[str, UnitSpec],
@@ -250,15 +255,15 @@ def order(
     """
     parts = new.parts
     changed_parts = [name for name in changed if name in parts]
-    before = {name: _reachable(name, lambda other_part: parts[other_part].after) for name in changed_parts}
-    required = {name: _reachable(name, lambda other_part: parts[other_part].requires) for name in changed_parts}
+    before = {name: reachable(name, lambda other_part: parts[other_part].after) for name in changed_parts}
+    required = {name: reachable(name, lambda other_part: parts[other_part].requires) for name in changed_parts}
     needed = {other for part in parts.values() if part.units for other in (*part.after, *part.requires)}
     gates = {name for name in changed_parts if parts[name].is_job and parts[name].units and name in needed}
     down = {name for name in changed_parts if name in stopping or not any(map(seen[name].is_up, parts[name].units))}
     needed_by_gates = {
         other
         for gate in gates
-        for other in _reachable(gate, lambda other_part: parts[other_part].after + parts[other_part].requires)
+        for other in reachable(gate, lambda other_part: parts[other_part].after + parts[other_part].requires)
     }
     early = gates | (needed_by_gates & down)
     waits = {}
@@ -283,7 +288,7 @@ def stopped_by_hand(new: Contents, seen: Mapping[str, Seen]) -> tuple[str, ...]:
     """Return the units that a person has stopped, except for those without which a running service cannot restart."""
     parts = new.parts
     running = [name for name in parts if not parts[name].is_job and any(map(seen[name].is_up, parts[name].units))]
-    needed = {other for name in running for other in _reachable(name, lambda other_part: parts[other_part].requires)}
+    needed = {other for name in running for other in reachable(name, lambda other_part: parts[other_part].requires)}
     runs = (pair for name in parts if name not in needed for pair in seen[name].runs.items())
     return tuple(unit for unit, run in runs if not run.is_launched)
 
@@ -299,12 +304,12 @@ def outdated_for(
     updated = [name for name in waits if changed[name] is Change.UPDATE]
     outdated = {}
     for job in (name for name in waits if parts[name].is_job):
-        needs = _reachable(job, lambda name: parts[name].after + parts[name].requires)
+        needs = reachable(job, lambda name: parts[name].after + parts[name].requires)
         outdated[job] = [name for name in updated if name in needs and job in waits[name] and not parts[name].is_job]
     return {job: services for job, services in outdated.items() if services}
 
 
-def _reachable(name: str, edges: Callable[[str], Collection[str]]) -> set[str]:
+def reachable(name: str, edges: Callable[[str], Collection[str]]) -> set[str]:
     """Return every part that can be reached from ``name`` by following ``edges``, except ``name`` itself."""
     reached: set[str] = set()
     queue = list(edges(name))

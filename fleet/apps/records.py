@@ -10,6 +10,7 @@ from msgspec import Meta
 from ..causes import Cause, cause_of_old_message
 from ..ingress.maintenance_page import MaintenancePage
 from ..records import Record, RolloutPolicy, UnitRecord, key_of
+from ..records.units import Served
 from .invocation import Invocation
 
 #: :class:`AppRecord` by application.
@@ -198,6 +199,8 @@ class Release(Record, frozen=True, omit_defaults=True):
     #: The names of the services that are spelled differently in their units, by that spelling.
     service_names: dict[str, str] = {}
     log_span: LogSpan | None = None
+    #: The parts whose new versions it has stopped while they were still starting.  Hosts before 0.10.0 drop them.
+    cut_starts: tuple[str, ...] = ()
 
     @property
     def commit(self) -> Commit | None:
@@ -312,6 +315,16 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     host_names: dict[str, str] = {}
     #: The parts whose new runs start before their previous ones stop, also in a rollback of this release.
     starts_first: tuple[str, ...] = ()
+    #: The parts that replace a working service, each with what visitors got from that.  Hosts before 0.10.0 drop them,
+    #: and the fields from here on.
+    replaces: dict[str, Served] = {}
+    #: A person has ordered it although a service may be unable to start again.
+    is_forced: bool = False
+    #: Since when it waits for such an obstacle to end, and the obstacle of each part.
+    obstructed_since: float = 0.0
+    obstacles: dict[str, str] = {}
+    #: The parts whose starts are still at work after their deadline.
+    overdue: tuple[str, ...] = ()
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):

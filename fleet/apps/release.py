@@ -12,6 +12,8 @@ failure, ``RETURNING`` rolls the changes back. ``REMOVING`` destroys the whole a
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterator
 from dataclasses import replace as replace_field
 
 from msgspec.structs import replace
@@ -19,21 +21,22 @@ from msgspec.structs import replace
 from kernel._aliases import keep_old_names
 
 from ..causes import Cause, cause_of_pull
-from ..deploy.census import deadline_start
+from ..deploy._replacement import Action, Evidence, Old, Replacement, advance, calm_since, evidence_of
+from ..deploy.census import Target, deadline_start
 from ..deploy.health import Run, settling_time
-from ..deploy.rollout import failure_of
 from ..deploy.stops import long_grace_periods
 from ..images.usage import images_in
 from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
+from ..records.units import Served
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import failed_images, maintenance, readiness, replicas, wording
+from . import _predecessors, failed_images, maintenance, readiness, replicas, wording
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
-from .parts import Seen, dependents_first
+from .parts import Seen, dependents_first, is_starting_at_work, reachable
 from .records import AppRecord, Change, MaintenancePlan, Moment, Part, Phase, Progress, Stage
-from .release_edits import Delete, Edit, Halt, Put, Roll, needs_rollout, start_edits
+from .release_edits import Delete, Edit, Halt, Put, Roll, Unblock, needs_rollout, start_edits
 from .release_history import fail, finish, with_snapshots
 
 __all__ = ["Facts", "Step", "is_at_work", "step"]
@@ -75,6 +78,7 @@ class _Turn(RollbackTurn):
 
     def take(self) -> Step:
         """Decide the step, according to the phase of the deployment."""
+        self._note_overdue_starts()
         match self._deployment.phase:
             case Phase.FETCHING:
                 return self._fetch()
@@ -88,6 +92,17 @@ class _Turn(RollbackTurn):
                 return self._roll_back()
             case Phase.REMOVING:
                 return self._remove()
+
+    def _note_overdue_starts(self) -> None:
+        """Record the parts whose starts are still at work after their deadline, so that a person is told."""
+        parts = self._facts.new.parts
+        late = (
+            name
+            for name, one in self._progress.items()
+            if name in parts and self._now - one.since > parts[name].policy.deadline
+        )
+        overdue = tuple(sorted(name for name in late if is_starting_at_work(parts[name], self._facts.seen[name])))
+        self._deployment = replace(self._deployment, overdue=overdue)
 
     def _remove(self) -> Step:
         """Destroy each part when those that depend on it have stopped, and finally the record of the application."""
@@ -119,6 +134,8 @@ class _Turn(RollbackTurn):
         changes = self._release.changes
         if self._deployment.stopping_since:
             return self._restore_data()
+        if self._free_predecessors():
+            return self._step()
         # First end the rollouts that an unfinished rollback has left behind.
         halts = [Halt(name) for name in self._deployment.inherited if facts.seen[name].active is not None]
         if halts:
@@ -149,7 +166,7 @@ class _Turn(RollbackTurn):
             unit = min(waiting)
             cause = Cause.REGISTRY if unit in facts.images else Cause.PLACEMENT
             raise ReleaseFailure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
-        if waiting or self._edits:
+        if waiting or self._edits or self._is_obstructed():
             return self._step()
         plan = self._deployment.maintenance
         if plan is not None and not self._quiesce(plan):
@@ -160,6 +177,36 @@ class _Turn(RollbackTurn):
             return self._restore_data()
         self._deployment = replace(self._deployment, phase=Phase.ROLLING)
         return self._roll()
+
+    def _is_obstructed(self) -> bool:
+        """Return whether a working service that has to stop first could not start again now.
+
+        Raise :class:`ReleaseFailure` if that outlasts its deadline. A rollback is never held up, and neither is a
+        release that has begun to stop services.
+        """
+        deployment = self._deployment
+        facts = self._facts
+        if self._release.is_proven or (deployment.maintenance is not None and deployment.maintenance.since):
+            return False
+        since = deployment.obstructed_since or self._now
+        obstacles = {}
+        for name in deployment.replaces:
+            replacement = Replacement(
+                since=since,
+                monitor=0.0,
+                deadline=facts.new.parts[name].policy.deadline,
+                starts_first=name in deployment.starts_first,
+                obstacle=_predecessors.obstacle(name, facts.new, self._release.changes, facts.awaited),
+                is_forced=deployment.is_forced,
+            )
+            action, reason = advance(replacement, Old.SERVES, None, self._now)
+            if action is Action.GO_BACK:
+                remedy = f"repair that, or deploy with {_predecessors.OVERRIDE}"
+                raise ReleaseFailure(name, f"{reason}; nothing was changed: {remedy}", Cause.APPLICATION)
+            if action is Action.WAIT:
+                obstacles[name] = reason
+        self._deployment = replace(deployment, obstacles=obstacles, obstructed_since=since if obstacles else 0.0)
+        return bool(obstacles)
 
     def _cause_of_pull(self, unit: str, answer: str) -> Cause:
         """Classify a failed image pull from the machine's error message, ``answer``."""
@@ -332,9 +379,9 @@ class _Turn(RollbackTurn):
         closed = facts.closed(part_of) if part_of else ()
         if closed is None:
             return True
-        parts = tuple(sorted({part_of[unit] for unit in closed}))
-        self._release = replace(self._release, not_listening=parts)
-        self._record = replace(self._record, releases=(*self._record.releases[:-1], self._release))
+        parts = {part_of[unit] for unit in closed}
+        checked = (name for name in self._deployment.waits if any(run.closed for run in facts.seen[name].runs.values()))
+        self._amend_release(replace(self._release, not_listening=tuple(sorted(parts.union(checked)))))
         return any(self._now - self._progress[name].since <= facts.new.parts[name].policy.deadline for name in parts)
 
     def _lets_start(self, first: str, name: str) -> bool:
@@ -394,7 +441,7 @@ class _Turn(RollbackTurn):
             untried = {*seen.active.changed, *seen.beside}.difference(seen.active.healthy)
             for unit, run in (*seen.runs.items(), *seen.beside.items()):
                 if run.state.version == part.hash and (unit in untried or not run.state.is_pending):
-                    self._check_unit(unit, run, RESTARTS_MAX)
+                    self._judge(unit, run, self._terms(name, unit, RESTARTS_MAX))
             return
         if has_rolled and seen.differs(part):
             raise ReleaseFailure(name, "another command has changed its file", Cause.COMMAND)
@@ -413,15 +460,15 @@ class _Turn(RollbackTurn):
             reached = Stage.UP if has_rolled and not edits else Stage.STARTED
             self._edit_part(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
             if is_at_work(part, seen) and name in self._edited and name not in self._release.interrupted:
-                self._release = replace(self._release, interrupted=(*self._release.interrupted, name))
-                self._record = replace(self._record, releases=(*self._record.releases[:-1], self._release))
+                self._amend_release(replace(self._release, interrupted=(*self._release.interrupted, name)))
 
     def _watch(self, name: str) -> None:
         """Check the health of a started part, and move it on to the stages ``UP`` and ``DONE``.
 
-        A part is up when all its units are healthy, and done when they have stayed healthy for their settling time. A
-        service is still checked after that, until the release is live. Once a part has been up, a unit that is moving
-        or has no machine is not a failure, and is waited for only until the deadline.
+        A part is up when all its units are healthy, and done when they have stayed so: for their monitor time if they
+        replace a working service, and otherwise only briefly. A service is still checked after that, until the release
+        is live. Once a part has been up, a unit that is moving or has no machine is not a failure, and is waited for
+        only until the deadline.
         """
         part = self._facts.new.parts[name]
         seen = self._require_owned(name)
@@ -450,20 +497,45 @@ class _Turn(RollbackTurn):
                 is_up = False
             if is_moving or (is_excused and not run.state.well):
                 continue
-            restarts_max = RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX
-            self._check_unit(unit, run, restarts_max)
-            if is_late and not run.state.well and not (part.is_job and run.is_starting):
-                raise ReleaseFailure(unit, failure_of(run.state, part.policy), run.state.cause)
-            settle_s = 0.0 if part.is_job else settling_time(run.is_checked, part.policy.monitor)
-            up_s = self._now - run.state.since  # This is negative if the clock of the unit's machine is ahead.
-            if settle_s and (run.state.is_young or 0 <= up_s < settle_s):
+            is_update = self._release.changes[name] is Change.UPDATE or name in self._deployment.replaces
+            terms = self._terms(name, unit, RESTARTS_MAX if is_update else FIRST_RESTARTS_MAX)
+            if progress.stage is not Stage.DONE and not (part.is_job and run.is_starting):
+                terms = replace_field(terms, since=progress.since, deadline=part.policy.deadline)
+            if self._judge(unit, run, terms) is not Evidence.WORKS and not part.is_job:
                 is_settled = False
         if progress.stage is not Stage.DONE and is_up:
             since = self._now if progress.stage is Stage.STARTED and part.serves_early else progress.since
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)
 
-    def _check_unit(self, unit: str, run: Run, restarts_max: int) -> None:
-        """Raise :class:`ReleaseFailure` if a unit has failed, or is unhealthy after ``restarts_max`` restarts.
+    def _terms(self, name: str, unit: str, restarts_max: int) -> Replacement:
+        """Return the terms on which a unit of a part starts, without a deadline."""
+        facts = self._facts
+        parts = facts.new.parts
+        run = facts.seen[name].runs.get(unit)
+        monitor_s = parts[name].policy.monitor
+        if name not in self._deployment.replaces:
+            monitor_s = settling_time(run is not None and run.is_checked, monitor_s)
+        terms = Replacement(self._now, monitor_s, math.inf, awaits_work=True, restarts_max=restarts_max)
+        if run is None or not run.state.crashes:
+            return terms
+        former = _predecessors.predecessor(name, facts.new, facts.old)
+        if unit not in facts.held and not (former and any(one in facts.held for one in facts.seen[former].runs)):
+            return terms
+        return replace_field(terms, calm_since=calm_since(self._possible_causes(name)))
+
+    def _possible_causes(self, name: str) -> Iterator[Target]:
+        """Yield the units that a part may be unable to start without. Its clients and workers are not among them."""
+        parts = self._facts.new.parts
+        for other, part in parts.items():
+            is_worker = self._deployment.replaces.get(other) == Served()
+            if other == name or part.is_job or is_worker or name in reachable(other, lambda one: parts[one].after):
+                continue
+            for unit, run in self._facts.seen[other].runs.items():
+                if run.is_launched and (run.state.may_listen or unit in self._facts.held):
+                    yield run.state
+
+    def _judge(self, unit: str, run: Run, terms: Replacement) -> Evidence:
+        """Take the next step of a unit's replacement, and raise :class:`ReleaseFailure` if that is to go back.
 
         A unit that fits on no machine gets another chance: the parts that the release would destroy at its end are
         destroyed now, to make room for it.
@@ -477,11 +549,18 @@ class _Turn(RollbackTurn):
                 if edits:
                     self._edit_part(name, edits, Stage.BEGUN, Stage.DONE)
             if self._deletions(obsolete):
-                return
-        if run.state.failed:
-            raise ReleaseFailure(unit, run.state.reason, run.state.cause)
-        if run.restarts >= restarts_max and not (run.state.well or run.is_recycling):
-            raise ReleaseFailure(unit, f"{run.state.reason} ({run.restarts} restarts)", run.state.cause)
+                return Evidence.STARTING
+        old = Old.HANGS if unit in self._facts.hanging else Old.GONE  # The scheduler stops any other previous run.
+        action, reason = advance(terms, old, run.state, self._now)
+        if action is Action.GO_BACK:
+            raise ReleaseFailure(unit, reason, run.state.cause)
+        if action is Action.STOP_OLD:
+            former = _predecessors.predecessor(names.parse(unit).template or unit, self._facts.new, self._facts.old)
+            if former:
+                self._stop_predecessor(former)
+            else:
+                self._add_edits([Unblock(unit)])
+        return evidence_of(terms, run.state, self._now)
 
     def _require_owned(self, name: str) -> Seen:
         """Return the state of a part. Raise :class:`ReleaseFailure` if a unit of another owner has its name."""

@@ -53,7 +53,22 @@ class Halt:
     unit: str
 
 
-Edit = Put | Delete | Roll | Revert | Halt
+@dataclass(frozen=True, slots=True)
+class Supersede:
+    """Keep a unit from starting again, because its successor of another name has started; or allow it again."""
+
+    unit: str
+    is_on: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Unblock:
+    """Stop the previous run of a unit at once, because the new run may be waiting for its lock."""
+
+    unit: str
+
+
+Edit = Put | Delete | Roll | Revert | Halt | Supersede | Unblock
 
 
 def needs_rollout(name: str, part: Part, seen: Seen) -> bool:

@@ -1,24 +1,38 @@
-"""Decides how often a starting container is checked, beside the checks of its engine.  Pure.
+"""Decides when a starting container is ready, and how often it is checked beside the checks of its engine.  Pure.
 
 See docs/decisions/releases.md#a-starting-container-is-checked-every-second.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
 from enum import StrEnum
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from ..endpoints import Place, record_of
 from ..ingress import routes, servers
+from ..records import EndpointRecord, StateRecord
+from ..records.units import Served
 from ..unitfile.spec import UnitSpec
+from ..volumes import databases
 
-#: The seconds between two health checks of a starting container with an HTTP route.
+#: The seconds between two health checks of a starting container that visitors need.
 ROUTED_S = 1.0
 #: The seconds after which such a container is left to the engine's checks, unless its start period is longer.
 ROUTED_S_MAX = 600.0
-#: The seconds between two looks at the ports of a starting container without a health check.
+#: The seconds between two looks at the ports that a starting container has yet to open: at first, and at most.
 PORT_S = 0.2
-#: The seconds after which it counts as ready although they are closed, unless its predecessor serves meanwhile.
+_CLOSED_PORT_S = 5.0
+#: The seconds after which it is given visitors although they are closed, if no predecessor has served those.
 PORT_S_MAX = 60.0
+#: The seconds for which it may pass its check and listen, but not on a required port.
+UNREACHABLE_S = 10.0
+#: Linux chooses ports from here on for programs that ask for any, so a successor will have others.
+_FIRST_RANDOM_PORT = 32768
+#: The most open ports in a unit's state, beside the expected ones.
+_PORTS_MAX = 16
 
 
 class Awaited(StrEnum):
@@ -33,38 +47,133 @@ class Awaited(StrEnum):
     ENGINE = "engine"
 
 
-def check_pause(spec: UnitSpec, age_s: float) -> float | None:
+class Expected(NamedTuple):
+    """The container's own ports at which a run is expected."""
+
+    #: Those of its HTTP routes.
+    routed: tuple[int, ...] = ()
+    #: Those that take the place of a port at which visitors reached its predecessor. It is not ready without them.
+    required: tuple[int, ...] = ()
+
+    @property
+    def all(self) -> set[int]:
+        """The ports of both kinds."""
+        return {*self.routed, *self.required}
+
+    def is_met(self, open_ports: Collection[int]) -> bool:
+        """Return whether a run is ready. A route that has never led anywhere must not take the others down."""
+        if self.required:
+            return all(port in open_ports for port in self.required)
+        return any(port in open_ports for port in self.routed)
+
+
+def has_own_ports(spec: UnitSpec) -> bool:
+    """Return whether the ports of a unit are watched: it is a service of a site, and does not share its machine's."""
+    container = spec.container
+    if container is None or spec.type == "oneshot" or "host" in container.networks:
+        return False
+    return bool(spec.routes or spec.application)
+
+
+def may_migrate(spec: UnitSpec) -> bool:
+    """Return whether the start of a unit may change data that is worth protecting, which that of a clone is not."""
+    container = spec.container
+    return container is not None and bool(spec.application) and spec.type != "oneshot" and not container.is_sealed
+
+
+def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expected:
+    """Return the ports of a run, given what visitors got from its predecessor.
+
+    Behind another service, a release may change its port without telling Argosy. So the predecessor's port is required
+    there only if the file still declares it, or if the service is a known database.
+    """
+    container = spec.container
+    if container is None or not has_own_ports(spec):
+        return Expected()
+    endpoint = record_of(spec, place._replace(container_address="container"))
+    assert endpoint is not None
+    by_route = _ports_of_routes(endpoint)
+    forwarded = [route.name for route in spec.routes if route.name in by_route and not route.options.redirect]
+    routed = {by_route[name] for name in forwarded if not routes.is_stream(name)}
+    if served is None:
+        return Expected(tuple(sorted(routed)))
+    declared = {port.port for port in container.publish}
+    declared.update(int(number) for text in container.expose if (number := text.partition("/")[0]).isdigit())
+    declared.update(place.exposed if databases.written(spec) else ())
+    required = {by_route[name] for name in forwarded if name in served.routes} | declared.intersection(served.ports)
+    return Expected(tuple(sorted(routed)), tuple(sorted(required)))
+
+
+def served_by(state: StateRecord) -> Served | None:
+    """Return what visitors and other services get from a run, or None if it gets no requests."""
+    endpoint = state.endpoint
+    if endpoint is None or not state.gets_requests:
+        return None
+    ports = state.open_ports
+    by_route = _ports_of_routes(endpoint)
+    reached = (name for name, port in by_route.items() if endpoint.offers(name) and (ports is None or port in ports))
+    return Served(tuple(sorted(reached)), ports or ())
+
+
+def _ports_of_routes(endpoint: EndpointRecord) -> dict[str, int]:
+    inside = replace(endpoint, container_address="container")  # Any address selects the inner ports.
+    targets = {name: servers.target(inside, port) for name, port in endpoint.routes.items()}
+    return {name: found[1] for name, found in targets.items() if found and found[1] != routes.DISCARD_PORT}
+
+
+def noteworthy(open_ports: Collection[int], expected: Expected) -> tuple[int, ...]:
+    """Return the open ports that a unit's state lists."""
+    lasting = sorted(port for port in open_ports if port < _FIRST_RANDOM_PORT)[:_PORTS_MAX]
+    return tuple(sorted({*lasting, *expected.all.intersection(open_ports)}))
+
+
+def port_pause(expected: Expected, served: Served | None, open_ports: set[int], age_s: float) -> float:
+    """Return the seconds until the next look at a container's ports. Where nobody waits, it keeps growing."""
+    is_awaited = served is not None and not (open_ports and open_ports.issuperset(served.ports))
+    if not (is_awaited or expected.all - open_ports):
+        return max(2 * PORT_S, age_s / 2)
+    if age_s < PORT_S_MAX:
+        return PORT_S
+    return ROUTED_S if age_s < ROUTED_S_MAX or expected.required else _CLOSED_PORT_S
+
+
+def port_patience(spec: UnitSpec) -> float:
+    """Return the seconds for which a container with closed ports gets no visitors, if it replaces no working run.
+
+    It must not fail for a slow start. A surge instance reaches the deadline of its rollout first.
+    """
+    deadline = spec.update.deadline
+    return 2 * deadline if spec.update.order == "start-first" else min(PORT_S_MAX, deadline / 2)
+
+
+def about_closed(ports: Iterable[int], others: Collection[int] = ()) -> str:
+    """Describe closed ports. ``others`` are those on which the program listens instead, perhaps only on loopback."""
+    listed = " or ".join(map(str, ports))
+    if instead := [str(port) for port in others if port not in ports]:
+        return (
+            f"nothing listens at port {listed}, but at {', '.join(instead[:5])}; correct 'expose' or the route's port="
+        )
+    return f"nothing listens at port {listed}, or only on the loopback address"
+
+
+def check_pause(spec: UnitSpec, age_s: float, is_needed: bool = False) -> float | None:
     """Return the seconds until the next extra health check of a container, or None if it gets no more of them.
 
-    Without a route or a start interval it gets none, because a database's temporary server would pass an early check.
+    ``is_needed`` tells that visitors wait for it, although it may have no route of its own.
     """
     container = spec.container
     if container is None:
         return None
     if container.health_start_interval and age_s < container.health_start_period:
         return container.health_start_interval
-    is_routed = any(not routes.is_stream(route.name) for route in spec.routes)
-    return ROUTED_S if is_routed and age_s < max(ROUTED_S_MAX, container.health_start_period) else None
+    is_awaited = is_needed or _has_http_route(spec)
+    return ROUTED_S if is_awaited and age_s < max(ROUTED_S_MAX, container.health_start_period) else None
 
 
-def awaited_ports(spec: UnitSpec, place: Place) -> tuple[int, ...]:
-    """Return the container's own ports, one of which must accept connections before it is ready.
-
-    There are none if a health check decides, or if the container shares the ports of its machine.
-    """
-    if spec.container is None or spec.is_checked or spec.type == "oneshot" or "host" in spec.container.networks:
-        return ()
-    endpoint = record_of(spec, place._replace(container_address="container"))  # Any address selects the inner ports.
-    forwarded = (route for route in spec.routes if not routes.is_stream(route.name) and not route.options.redirect)
-    targets = (servers.target(endpoint, route.port) for route in forwarded if endpoint is not None)
-    return tuple(sorted({port for _, port in filter(None, targets)} - {routes.DISCARD_PORT}))
+def may_check_before_port(spec: UnitSpec) -> bool:
+    """Return whether an extra check counts before any port is open. A database's temporary server would pass it."""
+    return _has_http_route(spec) or (spec.container is not None and bool(spec.container.health_start_interval))
 
 
-def port_patience(spec: UnitSpec, is_on_trial: bool) -> float:
-    """Return the seconds for which a container is not ready while its ports are closed.
-
-    An update that starts first reaches its deadline sooner, and keeps the old instance. Any other has nothing to keep,
-    and must not fail for a slow start.
-    """
-    deadline = spec.update.deadline
-    return 2 * deadline if is_on_trial or spec.update.order == "start-first" else min(PORT_S_MAX, deadline / 2)
+def _has_http_route(spec: UnitSpec) -> bool:
+    return any(not routes.is_stream(route.name) for route in spec.routes)

@@ -23,12 +23,12 @@ _STANDING_BY = 1
 # -- the unit's record -----------------------------------------------------------------------------
 
 
-def started_first(before: UnitRecord, after: UnitRecord, is_well: bool, trial_s: float) -> UnitRecord:
+def started_first(before: UnitRecord, after: UnitRecord, is_kept: bool, trial_s: float) -> UnitRecord:
     """Return the record in which the run of ``after`` overlaps with the run that works, if there is one.
 
-    ``is_well`` tells whether the run of ``before`` works. If it does not, it is replaced where it is.
+    ``is_kept`` tells whether the run of ``before`` is worth keeping. If it is not, it is replaced where it is.
     """
-    if is_well:
+    if is_kept:
         return replace(after, side=1 - before.side, trial=trial_s, previous=_as_previous(before))
     return replace(after, trial=trial_s if before.previous is not None else None)
 
@@ -64,6 +64,11 @@ def advanced(record: UnitRecord, state: StateRecord) -> UnitRecord:
     return record
 
 
+def unblocked(record: UnitRecord) -> UnitRecord:
+    """Return the record in which the previous run stops at once, because the wanted one may be waiting for it."""
+    return replace(record, previous=record.previous and replace(record.previous, must_stop=True))
+
+
 def _as_previous(record: UnitRecord) -> PreviousRun:
     return PreviousRun(record.content, record.hash, record.run)
 
@@ -78,7 +83,7 @@ def combined(wanted: StateRecord, other: StateRecord, is_other_kept: bool) -> St
     that before it gets visitors, or they would follow it through a crash loop.
     """
     is_trusted = _is_ready(wanted) and (not wanted.restarts or wanted.trial is Trial.PASSED)
-    if is_other_kept and _is_ready(other) and not is_trusted:
+    if is_other_kept and (_is_ready(other) or other.gets_requests) and not is_trusted:
         wanted = _standing_by(wanted)
     elif _is_ready(wanted) or not is_other_kept or _has_traffic(wanted):
         other = _standing_by(other)

@@ -55,6 +55,25 @@ class Target:
     is_on_trial: bool = False
     #: its previous run, on the other side, is stopping or is about to
     is_replacing: bool = False
+    #: it has stayed ready for the whole of its trial
+    has_passed_trial: bool = False
+    #: it is up and has traffic, even if it is not healthy
+    gets_requests: bool = False
+    #: its automatic restarts in this run, unless they follow clean exits after a full life
+    restarts: int = 0
+    #: when each of the last starts in this run began that have ended with an error, by its machine's clock
+    crashes: tuple[float, ...] = ()
+    #: it runs, may be changing data, and has never been ready
+    is_unproven: bool = False
+    #: such a start shows signs of work
+    is_at_work: bool = False
+    #: others may connect to it: it has an open port, or that is not known
+    may_listen: bool = True
+
+    @property
+    def is_worth_keeping(self) -> bool:
+        """Whether somebody would miss it."""
+        return self.well or self.gets_requests
 
     def is_slow_to_stop(self, now: float) -> bool:
         """Return whether its old instance has been stopping for long enough to tell a person."""

@@ -12,12 +12,14 @@ from functools import lru_cache
 
 from .._output import check_output
 from ..causes import Cause
+from ..container._start_checks import about_closed
 from ..container.weak_checks import only_connects
 from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
 from ..records.units import Trial
 from ..troubles._results import RESULTS
 from ..unitfile import parser
 from ..unitfile.spec import UnitSpec
+from . import _replacement
 from .census import Target
 
 #: The seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
@@ -27,13 +29,15 @@ _KILLED_FIRST = 1000
 #: The signals after which systemd does not count a service as failed.
 _CLEAN_SIGNALS = ("SIGHUP", "SIGINT", "SIGTERM", "SIGPIPE")
 #: The number of automatic restarts after which an unhealthy unit counts as being in a crash loop.
-LOOP_RESTARTS = 5
+LOOP_RESTARTS = _replacement.LOOP_RESTARTS
 #: The seconds after which a clean exit is no sign of such a loop. Docker counts a start as successful after as many.
 _LIFE_S_MIN = 10.0
 #: The seconds for which a new unit without a health check must keep running before its release goes live.
 SETTLE_S = 2.0
 #: The same time for a unit whose health check passes. It is shorter because the check is better evidence.
 CHECKED_SETTLE_S = 0.5
+#: The results of a run whose program has ended with an error.
+_CRASHES = ("exit-code", "signal", "core-dump", "oom-kill")
 #: What systemd's states mean.
 _ACTIVITIES = {"activating": "it is starting", "deactivating": "it is stopping", "inactive": "it is not running"}
 
@@ -65,6 +69,10 @@ class Run:
     missed_host_name: str = ""
     #: The previous run has lasted and exited cleanly, as a worker that limits its own lifetime does.
     is_recycling: bool = False
+    #: Why the unit serves nobody although it counts as started: none of its routed ports accepts connections.
+    closed: str = ""
+    #: Its record keeps it from starting again.
+    is_superseded: bool = False
 
     @property
     def is_ailing(self) -> bool:
@@ -98,6 +106,8 @@ def judge(
     for state in states.values():
         if state.beside is not None:
             run = replace(run, state=_with_previous(run.state, state.beside))
+    if wanted.is_superseded:
+        run = replace(run, is_superseded=True)
     if not run.state.is_pending:
         return run
     for machine, state in states.items():
@@ -212,17 +222,25 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
     is_healthy = state.is_well(wanted.run_id) and passes_check and not has_failed
     is_pending = not (is_healthy or has_failed or is_troubled or state.restarts)
     has_lived_out = any(run.result == "success" and run.ended - run.began >= _LIFE_S_MIN for run in state.runs[-1:])
+    is_recycling = has_lived_out and not is_troubled
     target = Target(
         version=wanted.hash,
         well=is_healthy,
         failed=has_failed,
         reason=_reason(state),
-        since=state.since,
+        since=state.ready_at or state.since,
         is_pending=is_pending,
         is_young=state.is_young,
         is_looping=not is_healthy and state.restarts >= LOOP_RESTARTS,
         cause=Cause.MACHINE if is_starved(unit, wanted, state) else state.blame,
         is_on_trial=is_on_trial,
+        has_passed_trial=state.trial is Trial.PASSED,
+        gets_requests=state.gets_requests,
+        restarts=0 if is_recycling else state.restarts,
+        crashes=_crashes(state) if state.runs and not is_healthy else (),
+        is_unproven=state.is_unproven and bool(state.pid) and (state.is_at_work or not state.restarts),
+        is_at_work=state.is_at_work,
+        may_listen=state.open_ports != () or not is_healthy or state.restarts > 0,
     )
     return Run(
         state=target if is_launched else Target(wanted.hash, True),
@@ -234,8 +252,16 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         restarts=state.restarts,
         ended_by=str(state.last_exit) if state.is_over and state.last_exit in _CLEAN_SIGNALS and not has_failed else "",
         missed_host_name=state.missed_host_name,
-        is_recycling=has_lived_out and not is_troubled,
+        is_recycling=is_recycling,
+        closed=about_closed(state.closed_ports) if state.closed_ports else "",
     )
+
+
+def _crashes(state: StateRecord) -> tuple[float, ...]:
+    """Return when each start of the current run began that has ended with an error. Earlier runs are listed, too."""
+    count = state.restarts + (state.sub == "auto-restart" or state.is_over)
+    runs = state.runs[-count:] if count else ()
+    return tuple(run.began for run in runs if run.result in _CRASHES)
 
 
 def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
@@ -254,14 +280,17 @@ def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
 
 def _reason(state: StateRecord) -> str:
     """Describe a unit's state for a person, together with the most specific detail that its machine has reported."""
-    is_restarting = state.sub == "auto-restart" or (state.active == "activating" and state.restarts > 0)
-    obstacle = state.problem or state.pull_progress or str(check_output(state))
+    if state.is_at_work and not state.restarts:
+        return "its start is at work, and does not answer yet"
+    is_starting_again = state.restarts > 0 and (state.active == "activating" or bool(state.starting))
+    is_restarting = state.sub == "auto-restart" or is_starting_again
+    obstacle = state.problem or state.pull_progress or ("" if is_starting_again else str(check_output(state)))
     if is_restarting and state.runs and not (obstacle or state.is_overdue):
         return _about_restarts(state)
     summary = _ACTIVITIES.get(state.active, f"{state.active} ({state.sub})")
     if state.active == "failed":
         summary = RESULTS.get(state.result, state.result)
-    elif state.active == "active" and state.health == "failing":
+    elif state.health == "failing" and (state.active == "active" or not (state.starting or state.is_overdue)):
         summary = "its health check does not pass"
     elif state.is_overdue:
         summary = "it is still starting"

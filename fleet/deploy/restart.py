@@ -5,12 +5,15 @@ A group is the instances of a template, or the other units that one command name
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from ..records import Record, RunId
+from . import _replacement
+from ._replacement import LOOP_RESTARTS, Action, Old, Replacement
 from .census import Target, deadline_start
 
 #: :class:`RestartRecord` by template, or by the first of the other units.
@@ -23,7 +26,7 @@ class RestartRecord(Record, frozen=True):
     """A rolling restart.  It is deleted when it has succeeded."""
 
     waiting: dict[str, RunId]  # the units that are still to be restarted, each with the run that must end
-    restarted: tuple[str, ...]  # those that are not healthy again yet, or whose previous runs have not ended
+    restarted: tuple[str, ...]  # those that do not work again yet, or whose previous runs have not ended
     since: float  # the last progress, in seconds since 1970
     failure: str = ""  # why nothing more is restarted
     is_alone: bool = False  # the units that require them are not restarted with them
@@ -49,19 +52,27 @@ class Step(NamedTuple):
     restart: tuple[str, ...] = ()
 
 
-def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, deadline: float, now: float) -> Step:
+def step(
+    record: RestartRecord,
+    group: Mapping[str, Member],
+    unavailable: int,
+    deadline: float,
+    now: float,
+    monitor: float = 0.0,
+) -> Step:
     """Decide what comes next.  ``unavailable``: how many may be down; ``deadline``: seconds to wait for progress.
 
     A unit that was stopped, restarted or changed by somebody else is left alone.  One that is down already is restarted
-    at once, because it serves nobody.
+    at once, because it serves nobody.  The next unit follows as soon as one is ready, but the restart ends only when
+    all have stayed so for ``monitor`` seconds.
     """
     waiting = {unit: run for unit, run in record.waiting.items() if unit in group and group[unit].run == run}
     down = {unit: member.state for unit, member in group.items() if not member.state.well}
-    overlapping = {unit for unit, member in group.items() if member.state.is_on_trial or member.state.is_replacing}
-    restarted = tuple(unit for unit in record.restarted if unit in down or unit in overlapping)
+    steps = {unit: _follow(monitor, group[unit].state, now) for unit in record.restarted if unit in group}
+    restarted = tuple(unit for unit, taken in steps.items() if taken.action is not Action.FINISH)
     if not waiting and not restarted:
         return Step(None)
-    if failed := [unit for unit in restarted if unit in down and _has_failed(down[unit])]:
+    if failed := [unit for unit in restarted if steps[unit].action is Action.GO_BACK]:
         return Step(RestartRecord(waiting, restarted, now, f"{failed[0]} has failed: {down[failed[0]].reason}"))
     healthy = [unit for unit in waiting if unit not in down]
     chosen = (*(unit for unit in waiting if unit in down), *healthy[: max(0, unavailable - len(down))])[:STEP_UNITS_MAX]
@@ -76,6 +87,8 @@ def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, d
     return Step(record)
 
 
-def _has_failed(state: Target) -> bool:
-    """A crash loop is not waited for if there is a previous run to return to."""
-    return state.failed or (state.is_on_trial and state.is_looping)
+def _follow(monitor: float, state: Target, now: float) -> _replacement.Step:
+    """The group has one deadline, and a crash loop is not waited for if there is a previous run to return to."""
+    restarts_max = LOOP_RESTARTS if state.is_on_trial else math.inf
+    replacement = Replacement(0.0, monitor, math.inf, restarts_max=restarts_max)
+    return _replacement.advance(replacement, Old.SERVES if state.is_replacing else Old.GONE, state, now)

@@ -8,6 +8,7 @@ changed or have failed, not on the total number.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ from ..causes import Cause
 from ..records import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord
 from ..records.rollouts import RolloutFailure
 from ..unitfile import names, syntax
+from ._replacement import LOOP_RESTARTS, Action, Old, Replacement, about_deadline, advance
 from .census import Census, Target, deadline_start
 
 Phase = RolloutPhase
@@ -228,7 +230,7 @@ class _Survey:
         surge_started_at = record.fetched if record.fetched is not None else record.began
         for name, target in surge_states.items():
             if target.version == census.goal:
-                self._check_for_failure(name, target, surge_started_at)
+                self._judge(name, target, surge_started_at)
         #: The unhealthy targets that are not being changed. Each takes up one of the policy's ``parallel`` slots.
         self.recovering = self._survey_others() if record.phase is not Phase.ROLLING_BACK else []
         self.failed.update(self._new_failures)
@@ -238,29 +240,33 @@ class _Survey:
     def _follow(self, name: str, target: Target, changed_at: float) -> None:
         """Classify a changed target: it has failed, it has passed its monitoring, or it must still be waited for."""
         changed_at = deadline_start(changed_at, target.awaits_stop, self.record.policy.deadline, self._now)
-        if self._check_for_failure(name, target, changed_at):
-            return
-        monitor_s = _monitoring_time(self.record, self.census)
-        is_monitored = monitor_s and (target.is_young or self._now - max(target.since, changed_at) < monitor_s)
-        if target.well and not is_monitored:
+        action = self._judge(name, target, changed_at)
+        if action is Action.FINISH:
             self.is_proven = True
-        elif name not in self._healthy or name not in self.census.absent:
+        elif action is Action.WAIT and (name not in self._healthy or name not in self.census.absent):
             self.changed[name] = changed_at
 
-    def _check_for_failure(self, name: str, target: Target, changed_at: float) -> bool:
-        """Record a failure if the target has failed or missed its deadline, and return whether that is so.
+    def _judge(self, name: str, target: Target, changed_at: float) -> Action:
+        """Return the next action of a target's replacement, and record the failure if that is to go back.
 
-        A healthy target is remembered as such, so that it does not miss its deadline if it moves later.
+        A healthy target is remembered as such, so that it does not miss its deadline if it moves later. A rollback does
+        not wait for the deadline of a target that is in a crash loop, nor for its work.
         """
         if target.well:
             self._healthy.add(name)
-        is_excused = target.well or (target.is_pending and name in self._healthy)
-        if target.is_looping and not target.failed and _is_rollback(self.record):
-            # A rollback does not wait for the deadline of a target that is in a crash loop.
-            self._new_failures[name] = RolloutFailure(target.cause, f"it keeps restarting: {target.reason}", name)
-        elif target.failed or (not is_excused and self._now - changed_at > self.record.policy.deadline):
-            self._record_failure(name, target)
-        return name in self._new_failures
+        is_rollback = _is_rollback(self.record)
+        replacement = Replacement(
+            since=changed_at,
+            monitored_from=changed_at,
+            monitor=_monitoring_time(self.record, self.census),
+            deadline=math.inf if target.is_pending and name in self._healthy else self.record.policy.deadline,
+            awaits_work=not is_rollback,
+            restarts_max=LOOP_RESTARTS if is_rollback else math.inf,
+        )
+        action, reason = advance(replacement, Old.GONE, target, self._now)  # The scheduler stops a previous run.
+        if action is Action.GO_BACK:
+            self._new_failures[name] = RolloutFailure(target.cause, reason, name, target.is_unproven)
+        return action
 
     def _record_failure(self, name: str, target: Target) -> None:
         self._new_failures[name] = RolloutFailure(target.cause, failure_of(target, self.record.policy), name)
@@ -361,12 +367,7 @@ class _Survey:
 
 def failure_of(target: Target, how: Policy) -> str:
     """Return the error message for a target that has failed, or has missed the deadline of the policy ``how``."""
-    if target.failed:
-        return target.reason or "it failed"
-    message = f"it did not become healthy within {how.deadline:g} s"
-    if target.reason:
-        message += f": {target.reason}"
-    return message
+    return (target.reason or "it failed") if target.failed else about_deadline(target, how.deadline)
 
 
 def _monitoring_time(record: RolloutRecord, census: Census) -> float:

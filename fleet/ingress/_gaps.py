@@ -1,4 +1,4 @@
-"""Measures for how long HTTP routes have had no instance, and what that meant for visitors.  Pure."""
+"""Measures for how long HTTP routes could not answer, and what that meant for visitors.  Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ GAPS_MAX = 32
 
 @dataclass(slots=True)
 class _Gap:
-    """One time in which a route had no instance."""
+    """One time in which a route could not answer."""
 
     began: float
     #: For how long requests have been held since the last refusal, and the longest such time.
@@ -46,29 +46,41 @@ class Gaps:
         self._servers: Mapping[str, frozenset[Server]] = {}
         self._noted_at = 0.0
 
-    def observe(self, servers: Mapping[str, frozenset[Server]], held: Collection[str], now: float) -> None:
-        """Note the servers of all routes. A route that has never had one is not interrupted."""
+    def observe(
+        self,
+        servers: Mapping[str, frozenset[Server]],
+        held: Collection[str],
+        now: float,
+        paused: Collection[str] = (),
+        failing: Collection[str] = (),
+    ) -> None:
+        """Note the servers of all routes. A route that has never had one is not interrupted.
+
+        A route also has a gap while a service that it needs is away: it is ``paused`` at first, and then ``failing``.
+        """
         self._advance(now)
         for route in self._gaps.keys() - servers.keys():
             del self._gaps[route]
-        empty = [route for route, some in servers.items() if not some]
-        for route in empty:
-            if self._servers.get(route):
+        was_open = self._open
+        self._open = {}
+        for route, some in servers.items():
+            if some and route not in paused and route not in failing:
+                continue
+            if route not in was_open and not self._servers.get(route):
+                continue
+            if route not in was_open:
                 self._gaps.setdefault(route, deque(maxlen=GAPS_MAX)).append(_Gap(now))
-        self._open = {
-            route: route in held if self._expects_visitors(route) else None
-            for route in empty
-            if route in self._open or self._servers.get(route)
-        }
+            is_held = route in paused if some else route in held
+            self._open[route] = is_held if self._expects_visitors(route) else None
         self._servers = servers
 
     def of_application(self, application: str, since: float, until: float, now: float) -> list[Interruption]:
-        """Sum up the gaps that have begun between two times."""
+        """Sum up the gaps that have begun between two times. The empty name stands for all applications."""
         self._advance(now)
         found = []
         for route, all_gaps in self._gaps.items():
             record = self._routes.get(route)
-            if record is None or record.service.partition(".")[2] != application:
+            if record is None or application not in ("", record.service.partition(".")[2]):
                 continue
             gaps = [gap for gap in all_gaps if since <= gap.began <= until]
             waited_s = min(max((gap.longest_s for gap in gaps), default=0.0), HOLD_S)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping, Sized
+
 from ..records import EndpointRecord
 from .proxy import HOLD_S
 from .table import RouteTable, instance_id
@@ -20,6 +22,7 @@ class Handovers:
         self._routes: dict[str, float] = {}  # with the time of the last change
         self._failing: dict[str, float] = {}  # those of them that lose instances unannounced, and since when
         self._stopping: dict[str, float] = {}  # by instance, from when on its streams are closed
+        self._reached: dict[str, float] = {}  # by route, when the proxy could last connect to an instance
 
     def note(self, key: bytes, before: EndpointRecord | None, after: EndpointRecord | None, now: float) -> None:
         """An endpoint has changed.  A new one counts too: without a health check, it may not be listening yet."""
@@ -43,6 +46,14 @@ class Handovers:
         """The machine of a route's last instance is lost or back.  Neither is a crash, so the wait begins anew."""
         self._routes[route] = now
         self._failing.pop(route, None)
+
+    def note_reached(self, routes: Iterable[str], now: float) -> None:
+        """The proxy can connect to an instance of each of these routes."""
+        self._reached = _recent(self._reached, now) | dict.fromkeys(routes, now)
+
+    def guarded(self, servers: Mapping[str, Sized]) -> frozenset[str]:
+        """The routes with servers that were reached a moment ago.  A power cut is announced only when a lease ends."""
+        return frozenset(route for route in self._reached if servers.get(route))
 
     def held(self, now: float) -> frozenset[str]:
         """The routes that expect an instance, so that requests wait for one.  A crash loop does not prolong that."""

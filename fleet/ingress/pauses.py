@@ -1,15 +1,17 @@
-"""The record with which the ingress holds the requests of healthy routes while a service that they need moves.
+"""The record with which the ingress holds the requests of healthy routes while a service that they need is away.
 
-The scheduler writes it when it takes the service's only instance off its machine, and ends it when the service is
-back.  See docs/decisions/ingress.md#a-planned-move-pauses-the-routes-that-depend-on-it.
+The scheduler writes it when it stops the service's only instance, for a move, a release, a restart or an operation on
+its volume, and ends it when the service is back.
+
+See docs/decisions/ingress.md#a-planned-stop-pauses-the-routes-that-need-it.
 """
 
 from __future__ import annotations
 
-from ..records import Record
+from ..records import Record, StateRecord
 from .records import INGRESS
 
-#: :class:`Pause` by the unit that moves.  An ingress confirms it like a withdrawal, with its revision as the number.
+#: :class:`Pause` by the awaited unit.  An ingress confirms it like a withdrawal, with its revision as the number.
 PAUSES = INGRESS + b"pauses/"
 #: Seconds that the requests in flight have to end, before the unit leaves the traffic.
 IN_FLIGHT_S = 5.0
@@ -28,7 +30,21 @@ class Pause(Record, frozen=True):
     routes: tuple[str, ...]
     #: The units and templates through which the routes depend on it.  Their checks may fail while it is away.
     clients: tuple[str, ...] = ()
-    #: The service is back and ``routes`` is empty.  The machine keeps its ingress until the held requests are answered.
+    #: ``routes`` is empty.  The machine keeps its ingress until the held requests are answered.
     has_resumed: bool = False
     #: The addresses from which the unit's requests come while it starts on its next machine.  Those are not held.
     exempt: tuple[str, ...] = ()
+    #: The run that stops, if the unit keeps its placement.  Hosts before 0.10.0 ignore the fields from here on.
+    run: tuple[str, int] | None = None
+    #: The ports on which that run has listened.
+    ports: tuple[int, ...] = ()
+    #: That run has served although it failed its check, so its successor may do so too.
+    was_ailing: bool = False
+    #: The routes that have resumed although the service is still away, so that their requests fail.
+    failing: tuple[str, ...] = ()
+    #: The hold has reached its limit, and does not begin again if the service crashes.
+    is_spent: bool = False
+
+    def is_about(self, state: StateRecord) -> bool:
+        """Return whether a state belongs to the run whose stop has begun this pause."""
+        return state.fence == self.fence and self.run in (None, state.run_id)

@@ -98,6 +98,8 @@ class Wanted:
     exempt: frozenset[tuple[str, str]] = frozenset()
     #: the servers of the login services, by ``_sign_on.login_name``
     logins: Mapping[str, frozenset[Server]] = field(default_factory=dict)
+    #: routes that have been working, whose requests wait if their servers suddenly accept no connections
+    guarded: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

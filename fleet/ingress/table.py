@@ -121,6 +121,10 @@ class RouteTable:
         self._changed.update(routes)
         return [] if was_known else routes
 
+    def routes_of_lost(self) -> list[str]:
+        """Return the routes whose last instances are on machines that are known to be lost."""
+        return [route for route, last in self._last.items() if last.machine in self._lost]
+
     def forget(self, machine: str) -> list[str]:
         """Drop the remembered instances of a machine; returns the routes that they have served."""
         served = [route for route, last in self._last.items() if last.machine == machine and machine in self._lost]

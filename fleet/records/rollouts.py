@@ -54,6 +54,9 @@ class RolloutFailure(Record, frozen=True, omit_defaults=True):
     cause: Cause
     reason: str
     target: str = ""  # the unit or machine that ``reason`` speaks of
+    is_start_cut: bool = (
+        False  # that was still starting, and may have half changed its data; leaders before 0.10.0 drop it
+    )
 
     def __str__(self) -> str:
         return f"{self.target}: {self.reason}" if self.target else self.reason

@@ -38,12 +38,22 @@ class NextVersion(Record, frozen=True):
     machines: tuple[str, ...]  # those that have it
 
 
-class PreviousRun(Record, frozen=True):
+class Served(Record, frozen=True, omit_defaults=True):
+    """What visitors got from a run. Its successor is not ready until they get the same."""
+
+    routes: tuple[str, ...] = ()
+    #: Its open ports, if a route of another service needs it.
+    ports: tuple[int, ...] = ()
+
+
+class PreviousRun(Record, frozen=True, omit_defaults=True):
     """The run of a service that keeps running, on the other side, while the wanted one is on trial."""
 
     content: str
     hash: str
     run: int
+    #: It blocks the wanted run, and stops without waiting for its requests. Hosts before 0.10.0 drop this.
+    must_stop: bool = False
 
 
 class Relief(Record, frozen=True):
@@ -97,6 +107,8 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
     previous: PreviousRun | None = None
     #: Of a template that an operator has scaled: how many instances no operator has added. Hosts before 0.9.0 drop it.
     granted_replicas: int | None = None
+    #: A release has started its successor under another name, so it does not restart. Hosts before 0.10.0 drop it.
+    is_superseded: bool = False
 
     def __post_init__(self) -> None:
         """Units with the same file share its text in memory."""
@@ -147,6 +159,9 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     trial: float | None = None
     previous: PreviousRun | None = None
     relief: Relief | None = None
+    #: What this run's predecessor has served, until it is ready. Hosts before 0.10.0 drop it, and the next field.
+    served: Served | None = None
+    is_superseded: bool = False  # as in the unit's record
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -225,6 +240,18 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     trial: Trial | None = None  # None unless its placement puts this run on trial
     beside: StateRecord | None = None  # the run on the other side, until it has ended
     starts_at: str = ""  # the address of its container on the private network, while it runs without an endpoint
+    #: The TCP ports of a site's container, if they are known. Hosts before 0.10.0 state no field from here on.
+    open_ports: tuple[int, ...] | None = None
+    closed_ports: tuple[int, ...] = ()  # those of its HTTP routes, if it gets visitors although none is open
+    ready_at: float = 0.0  # when it became ready, if that was after ``since``
+    is_unproven: bool = False  # its start may change data, and it has never been ready
+    is_at_work: bool = False  # such a start shows signs of work; see ``fleet/container/_work.py``
+
+    @property
+    def gets_requests(self) -> bool:
+        """Whether the run is up and has traffic, even if it fails its check."""
+        is_up = self.active in ("active", "reloading") and not self.starting
+        return is_up and self.endpoint is not None and not self.endpoint.withdrawal
 
     @property
     def endpoints(self) -> list[EndpointRecord]:
@@ -298,6 +325,7 @@ class Move(Record, frozen=True, array_like=True, omit_defaults=True):
     run: tuple[str, int] | None = None  # the start that it had been allowed; leaders before 0.9.0 drop the rest
     sequel: Sequel = Sequel.NONE
     home: str = ""
+    served: Served | None = None  # leaders before 0.10.0 drop it
 
     @property
     def is_loss(self) -> bool:

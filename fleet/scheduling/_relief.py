@@ -19,7 +19,7 @@ def machine_of_relief(places: Mapping[str, PlaceRecord]) -> str:
 
 def has_failed(arrival: Arrival, age_s: float) -> bool:
     """Return whether a relief that began ``age_s`` ago is not expected to get ready by itself."""
-    if arrival.condition is Condition.HEALTHY:
+    if arrival.condition is Condition.HEALTHY or arrival.is_ready:
         return False
     is_broken = arrival.condition is Condition.BROKEN or arrival.restarts > 0
     return age_s >= (BROKEN_S if is_broken else arrival.limit_s)

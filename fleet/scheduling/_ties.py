@@ -104,12 +104,22 @@ class Ties:
 
     def data_home(self, unit: str) -> str:
         """Return the machine with a unit's loose data, even if a drain has stopped the unit, or an empty string."""
-        return self.loose_data[unit][0] if unit in self.loose_data else self.home_after(Sequel.DATA, [unit])
+        loose = self._loose_data_of(unit)
+        return loose[0] if loose is not None else self.home_after(Sequel.DATA, [unit])
+
+    def _loose_data_of(self, unit: str) -> tuple[str, LooseData] | None:
+        """A service that gains or loses its replicas gets a unit of another name, which inherits the written files."""
+        if not self.loose_data or unit in self.loose_data:
+            return self.loose_data.get(unit)
+        former = self.loose_data.get(
+            unit.replace("@1.", ".") if "@" in unit else unit.replace(".service", "@1.service")
+        )
+        return former if former is not None and former[1] is LooseData.WRITTEN_FILE else None
 
     def explain_data(self, unit: str, alive: Mapping[str, Named]) -> str:
         """Return why loose data keeps a unit, or an empty string. That of a running unit holds up no failover."""
-        if unit in self.loose_data and self.loose_data[unit][0] in alive:
-            machine, kind = self.loose_data[unit]
+        if (loose := self._loose_data_of(unit)) is not None and loose[0] in alive:
+            machine, kind = loose
             return f"it keeps data in {kind.noun} on {alive[machine].name}; {kind.remedy}"
         if machine := self.home_after(Sequel.DATA, [unit]):
             name = alive[machine].name if machine in alive else "a lost machine"

@@ -5,10 +5,11 @@ A service is a unit, or a template that stands for its present instances.  Pure.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from .dependencies import START_REQUIRES, Hold, Phase
+from ..unitfile.spec import UnitSpec
+from .dependencies import START_ORDER, START_REQUIRES, Hold, Phase
 
 #: The phases from which a unit may come up without a command, the most promising first.
 _PENDING = (Phase.UNWELL, Phase.STARTING, Phase.STOPPING, Phase.WAITING)
@@ -34,6 +35,23 @@ def deciding(instances: Sequence[Instance]) -> Instance | None:
     order = (*_PENDING, Phase.FAILED, Phase.OFF)
     candidates = unfinished or [one for one in instances if one.phase not in (Phase.OFF, Phase.DONE)]
     return min(candidates, key=lambda one: (order.index(one.phase), one.is_lost), default=None)
+
+
+def obstacles(
+    spec: UnitSpec, awaited: Callable[[str], Instance | None], is_resumed: bool
+) -> Iterator[tuple[str, Hold]]:
+    """Yield each unit that would keep a service from starting now, with the reason.
+
+    Whatever stops a service first asks this beforehand, and so does the verdict on the loss of its machine. ``awaited``
+    returns the deciding instance of a service. ``is_resumed``: the same run starts again, on another machine.
+    """
+    resumes = is_resumed and spec.retries and not spec.start_limit_interval_sec
+    for key in START_ORDER:
+        for service in spec.related.get(key, ()):
+            instance = awaited(service)
+            found = hold(key, instance, spec.retries, resumes)
+            if instance is not None and found is not None:
+                yield instance.unit, found
 
 
 def hold(key: str, instance: Instance | None, retries: bool, resumes: bool = False) -> Hold | None:

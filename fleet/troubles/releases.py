@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from ..apps import maintenance, partial_restores, way_back
-from ..apps.records import AppRecord
+from ..apps.records import AppRecord, Release
 from ..causes import Cause
 from ..records import RolloutPhase, RolloutRecord
 from ..records.rollouts import failure_in
@@ -23,6 +23,8 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
     """The last failure unless a later release has succeeded, and when it stops counting by itself."""
     if record.half_restored is not None:
         return _half_restored(name, record), None
+    if record.deployment is not None and record.deployment.overdue:
+        return _overdue(name, record.releases[-1], record.deployment.overdue[0]), None
     if record.window is not None and maintenance.is_left_open(record):
         return left_open(name, record, record.window, now), None
     settled = [
@@ -53,6 +55,24 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         details=argosy("app", "status", name),
     )
     return trouble, until
+
+
+def _overdue(name: str, release: Release, part: str) -> Trouble:
+    return Trouble(
+        id=id_of(Kind.RELEASE_FAILED, name, str(release.number), "overdue"),
+        kind=Kind.RELEASE_FAILED,
+        severity=Severity.WARNING,
+        subject=Subject.APP,
+        name=name,
+        app=name,
+        summary=release.with_commit(
+            f"release {release.number} of {name} has passed its deadline, and waits for {part}"
+        ),
+        reason="its start is still at work, and may be changing data",
+        remedy="Let it finish. To end it, and leave the data as it is",
+        fix=argosy("app", "rollback", name),
+        details=argosy("app", "logs", name),
+    )
 
 
 def _half_restored(name: str, record: AppRecord) -> Trouble:

@@ -35,6 +35,7 @@ class ObstacleKind(StrEnum):
     SECRET = "secret"  # noqa: S105 - not a password
     BRAKE = "brake"
     LOGIN = "login"
+    DEPENDENCY = "dependency"
     #: A client reads a kind that only a newer host knows as this one.
     OTHER = "other"
 

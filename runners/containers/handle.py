@@ -22,6 +22,7 @@ from fleet.records._sides import other_side, unit_of
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute, Observe
 from fleet.workloads import (
+    Activity,
     CheckDone,
     Empty,
     Ended,
@@ -44,8 +45,9 @@ from ..container_guard import RECORD_FILE
 from ..images.pull import Cancelled, PullFailed
 from ..machine.processes import descendants, send_signal, visible_start
 from ..storage_watch import STORAGE_LABEL
+from ..units import listeners
 from ..units.sessions import UnitSession
-from . import _checks, anchors, certainty, channels, host_names, observation, restarts
+from . import _activity, _checks, anchors, certainty, channels, host_names, observation, restarts
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
@@ -247,7 +249,21 @@ class ContainerHandle(Handle):
         else:
             self._check(partial(_checks.is_listening, self._current, ports), done)
 
-    def _check(self, check: Callable[[], bool | None], done: CheckDone) -> None:
+    def find_ports(self, done: Callable[[tuple[int, ...] | None], None]) -> None:
+        self._look(lambda pid: tuple(listeners.ports_inside(pid)), done)
+
+    def measure_activity(self, done: Callable[[Activity | None], None]) -> None:
+        self._look(_activity.measure, done)
+
+    def _look(self, read: Callable[[int], T], done: Callable[[T | None], None]) -> None:
+        """Read something about the container's first process, unless its engine is on another machine."""
+        running = self._record.running
+        if self._current is None or running is None or not running.start:
+            done(None)
+        else:
+            self._check(partial(read, self._current.pid), done)
+
+    def _check(self, check: Callable[[], T | None], done: Callable[[T | None], None]) -> None:
         """Run a check in a thread.  It is no task of this handle, because ``done`` must follow even after a close."""
         self._calls.stream(check).add_done_callback(lambda ended: done(None if ended.exception() else ended.result()))
 

@@ -159,10 +159,12 @@ class Driver:
         now = time.monotonic()
         recent = {route: end for route, end in self._held_until.items() if end > now and wanted.servers.get(route)}
         self._held_until = recent | dict.fromkeys(wanted.paused, now + HOLD_S)
-        self._held = frozenset(map(haproxy.backend_name, wanted.held.union(self._held_until)))
+        expecting = frozenset(map(haproxy.backend_name, wanted.held.union(self._held_until)))
+        # A guarded route stays out of the map of pauses, whose entries make each request run a script.
+        self._held = expecting.union(map(haproxy.backend_name, wanted.guarded))
         lapse = (int(time.time()) + waiting_room.LAPSE_S) * 1000
         exemptions = [waiting_room.exemption(haproxy.backend_name(route), address) for route, address in wanted.exempt]
-        self._lapses = dict.fromkeys([*exemptions, *self._held], 0)
+        self._lapses = dict.fromkeys([*exemptions, *expecting], 0)
         self._lapses |= dict.fromkeys(map(haproxy.backend_name, wanted.paused), lapse)
 
     def _busy_routes(self, routes: Collection[str], processes: Processes) -> frozenset[str]:

@@ -10,14 +10,18 @@ import os
 import socket
 import struct
 from collections.abc import Iterable
-from ipaddress import IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
+from typing import NamedTuple
 
 #: Processes that listen for the published ports of containers, also for ``docker run`` in a unit.
 ENGINES = frozenset({"dockerd", "docker-proxy", "rootlesskit", "rootlessport"})
 #: The description of a process that only root may inspect.
 HIDDEN = "a process of another user"
 _LISTENING = "0A"
+_ESTABLISHED = "01"
+#: The address of Docker's resolver in a container's network namespace.
+_RESOLVER = ip_address("127.0.0.11")
 #: The state of a UDP socket that is bound, and has no single peer.
 _UNCONNECTED = "07"
 #: The most ports of a container that are reported.
@@ -44,12 +48,43 @@ def listening(address: str, port: int) -> frozenset[str]:
 
 
 def is_reachable_inside(pid: int, port: int) -> bool:
-    """Whether a socket listens on a port in the network namespace of a process, and not only on loopback.
+    """Whether a socket listens on a port in the network namespace of a process, and not only on loopback."""
+    return port in ports_inside(pid)
+
+
+def ports_inside(pid: int) -> set[int]:
+    """Return the TCP ports that are open beyond loopback in the network namespace of a process.
 
     Every user may read the tables of a namespace (proc_pid_net(5)).
     """
     endpoints = (where.split(":") for table in ("tcp", "tcp6") for where, _ in _listeners(table, str(pid)))
-    return any(int(number, 16) == port and not _is_loopback(address) for address, number in endpoints)
+    return {int(number, 16) for address, number in endpoints if not _is_loopback(address)}
+
+
+class Socket(NamedTuple):
+    """A TCP socket that listens, or that has a connection."""
+
+    inode: str
+    port: int
+    peer_port: int
+    #: Of a listening socket: the connections that its program has not accepted yet.
+    backlog: int
+
+    @property
+    def is_listening(self) -> bool:
+        """Whether it has no peer."""
+        return not self.peer_port
+
+
+def sockets_inside(pid: int) -> list[Socket]:
+    """Return the sockets in the network namespace of a process, except for that of Docker's resolver."""
+    found = []
+    for fields in (fields for table in ("tcp", "tcp6") for fields in _rows(table, pid)):
+        address, _, port = fields[1].partition(":")
+        if fields[3] in (_LISTENING, _ESTABLISHED) and _address(address) != _RESOLVER:
+            peer_port, backlog = (int(field.partition(":")[2], 16) for field in (fields[2], fields[4]))
+            found.append(Socket(fields[9], int(port, 16), peer_port, backlog))
+    return found
 
 
 def open_ports(pid: int, others: Iterable[int]) -> tuple[str, ...]:
@@ -67,19 +102,26 @@ def open_ports(pid: int, others: Iterable[int]) -> tuple[str, ...]:
 
 def _bound(table: str, pid: int) -> list[tuple[str, str]]:
     """(address and port, inode) of each UDP socket that receives from anyone."""
+    return [(fields[1], fields[9]) for fields in _rows(table, pid) if fields[3] == _UNCONNECTED]
+
+
+def _rows(table: str, pid: int) -> list[list[str]]:
     try:
-        rows = [line.split() for line in Path(f"/proc/{pid}/net/{table}").read_text().splitlines()[1:]]
+        return [line.split() for line in Path(f"/proc/{pid}/net/{table}").read_text().splitlines()[1:]]
     except OSError:
         return []  # a kernel without IPv6, or a process that has ended
-    return [(fields[1], fields[9]) for fields in rows if fields[3] == _UNCONNECTED]
 
 
 def _is_loopback(text: str) -> bool:
     """Whether an address in the format of /proc/net is a loopback address."""
+    return _address(text).is_loopback
+
+
+def _address(text: str) -> IPv4Address | IPv6Address:
     words = [int(text[at : at + 8], 16) for at in range(0, len(text), 8)]
     address = ip_address(struct.pack(f"={len(words)}I", *words))
     mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None
-    return (mapped or address).is_loopback
+    return mapped or address
 
 
 def _hex(family: int, address: str) -> str:

@@ -12,10 +12,11 @@ from fleet.storage import homes
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles.report import some
 from fleet.unitfile.spec import UnitSpec
-from fleet.updates.second_test import Arrival
+from fleet.updates.second_test import Arrival, Findings
 from fleet.volumes import movable
 
 from ...leader import inventory
+from ...leader._view_keeper import Arrivals
 from ...pace import Pace
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -52,6 +53,22 @@ def moving_volumes(fleet: FleetMirror, machine: str) -> list[str]:
     """The volumes that are following their units from a machine."""
     operations = inventory.volume_operations(fleet.items)
     return [one.volume for one in operations if one.is_automatic and one.source == machine and not one.phase.is_over]
+
+
+async def find_arrivals(call: Call, machine: str, since: float) -> Findings | None:
+    """Return how the services are doing that have left a machine since a time, or None if that is not known now."""
+    scheduler = call.actor.system.find("scheduler")
+    findings: Findings | None = await call.ask(scheduler, Arrivals(machine, since)) if scheduler else Findings([], [])
+    return findings
+
+
+def describe_arrivals(fleet: FleetMirror, arrivals: Collection[Arrival]) -> str:
+    """Name some services, each with its next machine and its state there."""
+    services = [
+        f"{arrival.unit} on {fleet.machine_name(arrival.machine) if arrival.machine else 'none'} ({arrival.reason})"
+        for arrival in arrivals
+    ]
+    return some(services)
 
 
 async def stranded(call: Call, machine: str) -> list[str]:

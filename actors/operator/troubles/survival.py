@@ -8,7 +8,7 @@ to check makes the answer unknown.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import Literal
 
 from msgspec.structs import replace
@@ -20,6 +20,7 @@ from fleet.cluster._quorum import Votes
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.ingress.records import SERVING
 from fleet.records import MACHINES, UNITS, Desired, key_of, name_in
+from fleet.scheduling import start_order
 from fleet.scheduling._ties import LooseData
 from fleet.scheduling.placement import Placements
 from fleet.storage.cluster import CLUSTER
@@ -40,7 +41,7 @@ from fleet.volumes.host_paths import mounted_by
 from ...leader.storage_ledger import mounters
 from ...pace import Pace
 from ...storage.access import status_of
-from .._state.app_records import contents
+from .._state.app_records import contents, unit_states
 from .._state.ingress import items_below
 from .._state.login_services import login_services
 from .._state.volumes import is_replicated
@@ -178,6 +179,7 @@ async def _judge(
     found = await _with_equipment(call, ties, found, prospect)
     found += await _of_services(call, ties, machines, prospect)
     found += await _of_secrets(call, ties)
+    found += _of_dependencies(call.fleet, ties)
     if machines.machines and not prospect.gone and not any(obstacle.is_certain for obstacle in found):
         found += await spare_images.missing(call, ties.specs)
     found += [obstacle for login in logins for obstacle in login.of_machines(found)]
@@ -282,6 +284,18 @@ async def _of_secrets(call: Call, ties: _Ties) -> list[Obstacle]:
             found += [cannot_fail_over(unit, secret) for secret in missing_secrets(call.fleet, unit, machine)]
         await pace.rows()
     return list(dict.fromkeys(found))
+
+
+def _of_dependencies(fleet: FleetMirror, ties: _Ties) -> Iterator[Obstacle]:
+    """Yield the running services that would wait for an unhealthy dependency on their next machines."""
+    states = unit_states(fleet)
+    awaited = cache(states.awaited)
+    for spec in (spec for spec in ties.specs if spec.is_service and spec.related):
+        if not any(state.active == "active" for state in fleet.states_of(spec.name.full).values()):
+            continue
+        for other, hold in start_order.obstacles(spec, awaited, is_resumed=True):
+            reason = f"{spec.name.full} could not start again, because {hold.reason}"
+            yield Obstacle(ObstacleKind.DEPENDENCY, other, reason, "Repair that", argosy("unit", "status", other))
 
 
 async def _of_architectures(call: Call, ties: _Ties, state: Placements) -> list[Obstacle]:

@@ -1,7 +1,10 @@
-"""Verbs that tell what an application's newest release has cost its visitors."""
+"""Verbs that tell what an operation has cost the visitors of applications."""
 
 from __future__ import annotations
 
+from msgspec import Struct
+
+from fleet.ingress._hangs import Load
 from fleet.ingress._interruptions import Interruption
 
 from ..verb import Verb
@@ -15,5 +18,19 @@ class AgesArguments(AppArguments, frozen=True):
     ended_s: float
 
 
+class RecentArguments(AppArguments, frozen=True):
+    """The last seconds of an application, or of all if its name is empty."""
+
+    seconds: float
+
+
+class Loads(Struct, frozen=True):
+    """The counters of an application's routes."""
+
+    routes: dict[str, Load]
+
+
 SHOW = Verb("app.interruptions", AppArguments).answering(list[Interruption])
+SHOW_RECENT = Verb("ingress.interruptions", RecentArguments).answering(list[Interruption])
+LOAD_HERE = Verb("host.route-loads", AppArguments).answering(Loads)
 SHOW_HERE = Verb("host.interruptions", AgesArguments).answering(list[Interruption])

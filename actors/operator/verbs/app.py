@@ -12,7 +12,7 @@ from fleet.causes import Cause
 from fleet.figures.values import RequestFigures
 from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
-from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, Since
+from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, JUDGES_REPLACEMENTS, Since
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Deferred, Verb, optional
@@ -46,6 +46,8 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     based_on: int = 0
     #: It is only recorded, so a host before 0.7.0 may ignore it.
     provenance: Provenance | None = None
+    #: The release stops a service even if that leaves data behind, or may be unable to start again.
+    ignore_obstacles: Annotated[bool, Since(JUDGES_REPLACEMENTS)] = False
 
 
 class DeployArguments(_DeployKeywords, frozen=True):
@@ -207,6 +209,7 @@ class ReleaseRow(Struct):
     not_listening: tuple[str, ...] = ()  # the services whose routed ports it waits for, or has waited for in vain
     commit: Commit | None = None
     summary: tuple[str, ...] = ()  # its changes in the words of the project's files, unless it is older than 0.8.0
+    cut_starts: tuple[str, ...] = ()  # the services whose new versions it has stopped while they were still starting
 
 
 class InstanceProgress(Struct):

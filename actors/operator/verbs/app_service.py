@@ -7,6 +7,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from fleet.sessions import Channel, CopyAction, Execute, Port, RunOptions, Text, Texts
+from fleet.version import JUDGES_REPLACEMENTS, Since
 
 from ..arguments import UnitArguments
 from ..verb import Verb
@@ -26,6 +27,12 @@ class ServicesArguments(WaitArguments, frozen=True):
     """A command about some services; about all if it names none."""
 
     services: Texts = ()
+
+
+class RestartArguments(ServicesArguments, frozen=True):
+    """With ``stop_first``, no old container runs beside its successor."""
+
+    stop_first: Annotated[bool, Since(JUDGES_REPLACEMENTS)] = False
 
 
 class StopArguments(ServicesArguments, frozen=True):
@@ -147,4 +154,4 @@ EXEC = Verb("app.exec", ExecArguments).answering(str)
 COPY = Verb("app.cp", CopyArguments).answering(str)
 FORWARD = Verb("app.forward", ForwardArguments).answering(str)
 OPEN_HERE = Verb("host.open", OpenArguments)
-RESTART = Verb("app.restart-services", ServicesArguments).answering(list[UnitRow])
+RESTART = Verb("app.restart-services", RestartArguments).answering(list[UnitRow])

@@ -15,6 +15,7 @@ from .cluster import REBOOT_S
 from .operations import Novelty
 from .programs import CHECK_S, RETRIES, Program
 from .project import NEW, OLD
+from .sites import DATABASE
 from .table import Combination
 from .trial import Report, Trial
 from .visitors import Request, Result
@@ -78,6 +79,9 @@ class Concession(Enum):
     OUTLASTS_HOLD = "A service that must stop first cannot answer while it migrates, and no request waits that long."
     HANGS = "Only requests that get no answer show that the old instance blocks the new one."
     AWAITS_REBOOT = "A service that cannot leave its machine is down while that reboots."
+    AWAITS_CLIENT = (
+        "A proxy cannot reach a service's new port until it is replaced itself, which waits for that service."
+    )
     LOSES_DATA_HOME = "The only copy of a local volume is on the machine that is lost."
 
 
@@ -92,6 +96,8 @@ def concession_for(case: Combination) -> Concession | None:
         return Concession.HANGS
     if operation.name == "round" and case.leaves_data:
         return Concession.AWAITS_REBOOT
+    if operation.name == "new_port" and case.subject is not case.site.entry:
+        return Concession.AWAITS_CLIENT
     if condition.name == "destination_lost" and not operation.has_storage:
         return Concession.LOSES_DATA_HOME
     return None
@@ -101,7 +107,9 @@ def must_succeed(case: Combination) -> bool:
     if case.leaves_data:
         return False
     if case.condition.name == "sick_dependency":
-        return case.operation.name == "new_database"  # The release repairs it.
+        # Only a service that would wait for the dependency at its next start is a reason not to succeed.
+        main = case.site.service(case.site.main)
+        return case.subject.name == DATABASE or (case.operation.novelty is Novelty.MACHINE and main.restarts)
     return not case.condition.cause
 
 
@@ -227,6 +235,8 @@ class Judge:
         trial = self._trial
         if any(request.began - HOLD_S < loss < request.ended for loss in trial.losses):
             return HOLD_S if trial.site.has_route else 2 * HOLD_S
+        if self._concession is Concession.AWAITS_CLIENT:
+            return HOLD_S
         chain = trial.site.chain
         starts = [one for one in self._started if one.service in chain and self._may_be_awaited(one)]
         spans = [(one.began, min(one.ready_at, one.ended), one.service.name) for one in starts]

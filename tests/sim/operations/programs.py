@@ -18,8 +18,8 @@ from fleet.files.layout import Done, Found
 from fleet.files.written import Written
 from fleet.records import EndpointRecord
 from fleet.records.endpoints import endpoints_prefix
-from fleet.workloads import Event, HealthChanged, Inside, Process, Started
-from runners.sim.processes import SimHandle, _Shim
+from fleet.workloads import Activity, Event, HealthChanged, Inside, LogLine, LogPage, Process, Started
+from runners.sim.processes import SimHandle, SimProcesses, _Shim
 
 from ..fleet import Fleet
 from ..folders import SimFolders
@@ -76,6 +76,20 @@ class Program:
     def passes_check(self) -> bool:
         """The check runs inside the container, so it finds the program on whichever port that has."""
         return self.is_up and not self.fails_check
+
+    def open_ports(self) -> tuple[int, ...]:
+        return (self.port,) if self.port and self.is_up else ()
+
+    def measure(self) -> Activity:
+        """A migration shows nothing but its connection. An attempt that is repeated has a new one each time."""
+        now = self.shim.workloads.world.now
+        connection = {"migrates": "lasting", "awaits a lock": "lasting", "retries": f"at {now}"}.get(self.activity)
+        connections = {"pool"} if self.is_up else {connection} if connection else set()
+        return Activity({1: (now - self.began) / 100}, frozenset(connections), self.open_ports())
+
+    def last_line(self) -> str:
+        now = self.shim.workloads.world.now
+        return f"{now:.1f} attempt {now - self.began:.0f} has failed" if self.activity == "retries" else "starting"
 
     def exit(self, status: int = 1) -> None:
         if self.is_alive:
@@ -185,6 +199,21 @@ class Programs:
                 event = replace(event, exposed=exposed.get(handle._unit, ()))
             return report(handle, event)
 
+        def answering(read: Callable[[Program], object]) -> Callable[..., None]:
+            def answer(handle: SimHandle, done: Callable[[object], None]) -> None:
+                program = self._latest.get((handle._owner.machine.name, handle._unit))
+                handle._owner.machine.later(0.001, lambda: done(read(program) if program is not None else None))
+
+            return answer
+
+        def read_log(port: SimProcesses, unit: str, lines: int, after: str, since: float, done: Callable) -> None:
+            program = self._latest.get((port.machine.name, unit))
+            page = LogPage("", [LogLine(port.machine.wall(), program.last_line())] if program is not None else [])
+            port.machine.later(0.001, lambda: done(page))
+
+        patch.setattr(SimHandle, "find_ports", answering(Program.open_ports))
+        patch.setattr(SimHandle, "measure_activity", answering(Program.measure))
+        patch.setattr(SimProcesses, "read_log", read_log)
         patch.setattr(SimHandle, "run", run_program)
         patch.setattr(SimHandle, "report", report_ports)
         patch.setattr("runners.sim.processes.IMAGE_S", 0.3)

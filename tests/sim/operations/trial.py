@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 import pytest
 
-from fleet.ingress.proxy import HOLD_S
 from kernel.sim import Faults, World
 
 from .cluster import HOME, Cluster
@@ -26,6 +25,10 @@ _ATTENTION_S = 1200.0
 #: The seconds for which a test goes on after a move that has not succeeded, and after any other operation.
 _AFTER_MOVE_S = 16 * 60.0
 _AFTERMATH_S = 50.0
+#: The seconds after its deployment at which nothing treats a site as new any more.
+_SETTLED_S = 60.0
+#: The status of a command that has stopped waiting, while the cluster goes on.
+_TIMED_OUT = 4
 
 
 class Report(NamedTuple):
@@ -61,9 +64,8 @@ class Trial:
         self.began = math.inf
         self.reported_at = math.inf
         self.is_client_lost = False
-        self._interrupt_at = math.inf
+        self._is_typing = False
         self._transcript: list[str] = []
-        cluster.before_request = self._before_request
 
     def set_up(self) -> None:
         operation = self.case.operation
@@ -75,7 +77,7 @@ class Trial:
         self.cluster.admit_spare()
         self.world.run(5)
         self.visitors = Visitors(self.world, self.programs, self.cluster.entrance)
-        self.world.run(HOLD_S)  # By now, the ingress no longer holds requests because of the deployment.
+        self.world.run(_SETTLED_S)
 
     def carry_out(self, is_brief: bool = False) -> Report:
         """Run the operation until it has ended or waits for a person, and watch what follows.
@@ -91,6 +93,8 @@ class Trial:
         self.reported_at = self.world.now
         if self.is_client_lost or not operation.is_followed:
             self.wait_until(lambda: operation.is_done(self), 180)
+        if report.status == _TIMED_OUT:
+            self.wait_until(lambda: not self.cluster.ask("cluster.operations", {})["operations"], 400)
         has_failed = bool(report.status) and not self.is_client_lost
         if has_failed and (not self.works() or operation.novelty is not Novelty.MACHINE):
             operation.give_up(self)
@@ -137,22 +141,23 @@ class Trial:
 
     def command(self, *words: str) -> Report:
         began = self.world.now
-        self._interrupt_at = began + _ATTENTION_S
+        self._is_typing = True
+        attention = self.world.call_later(_ATTENTION_S, self._press_ctrl_c)
         result = self.cluster.run(*words, cwd=self.project.folder.parent)
-        self._interrupt_at = math.inf
+        attention.cancel()
+        self._is_typing = False
         ending = f"# exits with {result.exit_code} after {self.world.now - began:.0f} s"
         if "--json" not in words:
             self._transcript.append(f"{began:.1f} $ argosy {' '.join(words)}\n{result.output}{ending}")
         return Report(result.exit_code, result.output)
 
-    def _before_request(self, verb: str) -> None:
-        if self.world.now >= self._interrupt_at:
-            self._interrupt_at = math.inf
-            raise KeyboardInterrupt
+    def _press_ctrl_c(self) -> None:
+        raise KeyboardInterrupt
 
     def interrupt(self) -> None:
-        self.is_client_lost = self._interrupt_at < math.inf
-        self._interrupt_at = 0.0 if self.is_client_lost else math.inf
+        self.is_client_lost = self._is_typing
+        if self._is_typing:
+            self._press_ctrl_c()
 
     def switch_off(self, machine: str) -> None:
         is_used = any(program.machine == machine for program in self.programs.running())

@@ -82,7 +82,7 @@ class Proxy(SimProxy):
 
     @property
     def is_holding(self) -> bool:
-        return HOST in self.wanted.held or self._world.now < self._held_until
+        return HOST in self.wanted.held | self.wanted.guarded or self._world.now < self._held_until
 
     def accepting(self, routes: tuple[str, ...], done: Done) -> None:
         done({(HOST, server.instance) for server, _ in self.servers()}, None)

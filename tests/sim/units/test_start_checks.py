@@ -193,7 +193,7 @@ def test_a_port_that_stays_closed_is_named_and_delays_a_start_only_for_a_while(w
 
 def test_a_closed_port_outlasts_the_deadline_of_an_update_that_starts_first() -> None:
     text = f"[Container]\nImage=app:1\n[X-Argosy]\n{ROUTE}Update=order start-first, deadline 40s\n"
-    assert port_patience(parser.load_shared("web@1.service", text), is_on_trial=False) > 40
+    assert port_patience(parser.load_shared("web@1.service", text)) > 40
 
 
 @pytest.mark.parametrize(

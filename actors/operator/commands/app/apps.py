@@ -55,7 +55,7 @@ from ...verbs.app import (
     StatusArguments,
     WaitArguments,
 )
-from ...verbs.app_service import ServicesArguments
+from ...verbs.app_service import RestartArguments, ServicesArguments
 from ...verbs.logs import LogStream
 from ...verbs.rows import UnitRow
 from ...verbs.secret import SecretArguments
@@ -261,6 +261,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             not_listening=one.not_listening,
             commit=one.commit,
             summary=one.summary,
+            cut_starts=one.cut_starts,
         )
         for one in record.releases
     ]
@@ -346,7 +347,11 @@ async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]
         await fleet.catch_up(UNITS, revision)
     if others := [unit for unit in units if unit not in everywhere]:
         await restart_rolling(
-            call, ChangeArguments(others, args.within, args.no_block), is_alone=True, application=name
+            call,
+            ChangeArguments(others, args.within, args.no_block),
+            is_alone=True,
+            application=name,
+            stops_first=isinstance(args, RestartArguments) and args.stop_first,
         )
     return rows(fleet, units)
 

@@ -19,6 +19,8 @@ from ...verbs.app import ServiceRow
 
 #: The seconds after which a closed port is worth a word.
 _SLOW_S = 5.0
+#: The same for a start that is at work. Any program is so for a moment.
+_AT_WORK_S = 30.0
 
 
 def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceRow]:
@@ -50,6 +52,10 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
                 f"{one.runs[signaled[0]].ended_by} has ended it; 'argosy unit restart {signaled[0]}' starts it again"
             )
         down += signaled
+        closed = [run for run in units if run not in down and one.runs[run].closed]
+        if closed and not down:
+            state = "degraded"
+            detail = one.runs[closed[0]].closed
         unseen = _unseen(fleet, one, units)
         if unseen and not down:
             state = "unknown" if len(unseen) == len(units) else "degraded"
@@ -63,6 +69,7 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
                 state = "starting"
                 detail = f"waiting up to {part.policy.deadline:g} s for its routed port to accept connections"
                 down = units
+        down = [*down, *(run for run in closed if run not in down)]
         state = "unknown" if fleet.is_outdated else state
         cause = _cause(one, down) if state in ("failed", "degraded") else None
         found.append(
@@ -130,6 +137,8 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
         return "restoring" if deployment.stopping_since else "waiting"
     if deployment.phase is Phase.FETCHING and deployment.maintenance is not None and deployment.maintenance.since:
         return "waiting"
+    if deployment.phase is Phase.FETCHING and deployment.obstacles:
+        return "waiting"
     if deployment.phase is not Phase.ROLLING:
         return ("fetching" if part.has_image else "waiting") if deployment.phase is Phase.FETCHING else ""
     if seen.active is not None:
@@ -151,8 +160,16 @@ def _is_slow_to_listen(unit: str, part: Part, run: Run, now: float) -> bool:
     return bool(spec.routes) and not spec.is_checked
 
 
+def _is_long_at_work(run: Run, now: float) -> bool:
+    return run.state.is_at_work and now - run.state.since > _AT_WORK_S
+
+
 def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part, now: float) -> str:
     """What a part is waiting for; the ordinary steps of a start are not worth a word."""
+    if unit in deployment.overdue:
+        return "its start is still at work, and may be changing data; 'argosy app rollback' ends it"
+    if stage == "waiting" and unit in deployment.obstacles:
+        return f"up to {part.policy.deadline:g} s before anything is changed: {deployment.obstacles[unit]}"
     if stage == "waiting" and deployment.restores:
         return "for its data; 'argosy volume list' shows how far that is"
     if stage == "waiting":
@@ -164,7 +181,9 @@ def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part
     if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
         return "the job is not interrupted; 'argosy app rollback' stops it"
     for name, run in seen.runs.items() if stage in ("starting", "updating", "rolling-back") else ():
-        is_late = stage != "rolling-back" and (run.is_ailing or run.is_held or _is_slow_to_listen(unit, part, run, now))
+        is_late = stage != "rolling-back" and (
+            run.is_ailing or run.is_held or _is_long_at_work(run, now) or _is_slow_to_listen(unit, part, run, now)
+        )
         if (is_late or run.state.is_slow_to_stop(now)) and run.is_launched:
             return run.state.reason if name == unit else f"{name}: {run.state.reason}"
     return seen.active.reason if seen.active is not None else ""

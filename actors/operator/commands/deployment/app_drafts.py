@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from fleet.apps import handover, parts, path_volumes, storage
+from fleet.apps import _predecessors, handover, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
 from fleet.apps.maintenance import services_to_stop
@@ -14,11 +14,15 @@ from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePla
 from fleet.apps.release_edits import needs_rollout
 from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
+from fleet.container._start_checks import served_by
+from fleet.deploy._overlap import in_front
 from fleet.records import key_of
+from fleet.records.units import Served
 from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
 from fleet.troubles import _engine_settings
 from fleet.unitfile import names, parser
+from fleet.unitfile.spec import UnitSpec
 from fleet.version import HAS_MAINTENANCE
 from fleet.volumes import host_paths, writes
 from fleet.volumes.usage import Volumes
@@ -36,9 +40,11 @@ from ..._state.route_claims import Reservation, reserve
 from ..._state.units import is_timer
 from ...app_rights import check_release
 from ...call import Call
+from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...troubles import shared_data, volatile_paths
 from ..unit import handovers
+from ._left_data import left_behind
 from .app_data import plan_data
 
 #: The search for suitable machines ends after so many, unless a later check must know them all.
@@ -65,6 +71,10 @@ class Draft:
     platforms: dict[str, tuple[str, ...]] = field(default_factory=dict)
     maintenance: MaintenancePlan | None = None
     order: StartOrder = field(default_factory=StartOrder)
+    #: by part that replaces a working service, what visitors get from that
+    replaces: dict[str, Served] = field(default_factory=dict)
+    #: a sentence for each service that would leave data behind
+    left_data: list[str] = field(default_factory=list)
 
     @property
     def is_new(self) -> bool:
@@ -187,7 +197,45 @@ async def draft_release(
         platforms=platforms,
         maintenance=window,
         order=await _start_order(call, name, new, seen, has_window) if is_of_code else StartOrder(),
+        replaces=_replaced(fleet, new, old, seen, waits, changes) if is_of_code else {},
+        left_data=await _left_data(call, name, {unit: new.parts[unit] for unit in given}, seen, volumes),
     )
+
+
+def _replaced(
+    fleet: FleetMirror,
+    new: Contents,
+    old: Contents,
+    seen: Mapping[str, Seen],
+    changed: Iterable[str],
+    changes: Mapping[str, Change],
+) -> dict[str, Served]:
+    """Return the changed parts that take the place of a service which somebody would miss."""
+    found = {}
+    for name in changed:
+        if new.parts[name].is_job or is_timer(name) or changes[name] is Change.SCALE:
+            continue
+        runs = seen[_predecessors.predecessor(name, new, old) or name].runs
+        working = next((unit for unit, run in runs.items() if run.is_launched and run.state.is_worth_keeping), "")
+        if working and not runs[working].has_ended:
+            served = (served_by(in_front(state)) for state in fleet.states_of(working).values())
+            found[name] = next(filter(None, served), Served())
+    return found
+
+
+async def _left_data(
+    call: Call, name: str, given: Mapping[str, Part], seen: Mapping[str, Seen], volumes: Volumes | None
+) -> list[str]:
+    if not given:
+        return []
+    async with view_of(call) as view:
+        state = view.state
+
+        def qualifies(spec: UnitSpec, machine: str) -> bool:
+            known = state.machines.get(machine)
+            return known is None or not lasting_refusal(spec, known, volumes or state.volumes)
+
+        return left_behind(call.fleet, name, given, seen, qualifies) if state.ties.loose_data else []
 
 
 def _name_engine_settings(call: Call, files: CheckedFiles, data: Adoption) -> None:

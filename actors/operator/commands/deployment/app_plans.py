@@ -77,6 +77,7 @@ async def plan_of(
         if not is_rollback
     ]
     warnings += evictions
+    warnings += draft.left_data
     warnings += await _other_networks.warnings(call, files.services.values())
     warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps import differences, maintenance, parts, relapses, release_history, wording
+from fleet.apps._predecessors import OVERRIDE
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.clones.records import CloneRecord
 from fleet.apps.data_search import Search
@@ -84,6 +85,11 @@ class DataRestores:
     #: Whether the user has left out a volume that a failed migration may have changed.
     leaves_damage: bool = False
 
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """The ids of the operations."""
+        return tuple(operation.id for operation in self.operations)
+
 
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Return what ``app.deploy`` would change with these arguments, without changing anything."""
@@ -114,6 +120,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
         rehearsal=args.rehearsal,
         has_window=args.maintenance,
         provenance=args.provenance,
+        is_forced=args.ignore_obstacles,
     )
 
 
@@ -275,6 +282,7 @@ async def _begin(
     has_window: bool = False,
     based_on: int = 0,
     provenance: Provenance | None = None,
+    is_forced: bool = False,
 ) -> AppPlan:
     """Check a release, record it in one transaction, and return its plan. Every kind of release begins here.
 
@@ -297,8 +305,8 @@ async def _begin(
         remembered = await remembered_of(call, name) if clone is None else None
         is_first = draft.record is None or not draft.record.current
         ends_remembering = remembered is not None and not call.keeps_rights and bool(is_first or checkout or request)
-        if not restores and request is None:  # A port collision must never block a rollback or a restore.
-            await refuse_collisions(call, draft)
+        if not restores and request is None:  # Nothing of this must block a rollback or a restore.
+            await _refuse_harm(call, draft, is_forced)
         answer = await plan_of(
             call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
@@ -324,7 +332,7 @@ async def _begin(
             begun = replace(begun, window=remembered.window)
         if begun.failed_migration and not has_window and not replaces_data:
             answer.notes.append(f"warning: {maintenance.outlasts_release(name, begun)}")
-        deployment = replace(_deployment_of(begun, draft, answer), ends_remembering=ends_remembering)
+        deployment = replace(_deployment_of(begun, draft, answer, is_forced), ends_remembering=ends_remembering)
         guards, steps = homes_transaction(call, draft.data)
         if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
             admit_update(call, name)
@@ -332,11 +340,9 @@ async def _begin(
         if rehearsed is not None:
             guards += [unchanged(call.fleet, REHEARSALS, name)]
         if data is not None:
-            operations = tuple(operation.id for operation in data.operations)
-            deployment = replace(deployment, restores=operations, leaves_damage=data.leaves_damage)
-            data_guards, data_steps = data.transaction
-            guards = guards + data_guards
-            steps = steps + data_steps
+            deployment = replace(deployment, restores=data.ids, leaves_damage=data.leaves_damage)
+            guards = guards + data.transaction[0]
+            steps = steps + data.transaction[1]
         begun = replace(begun, checkout=checkout or begun.checkout, deployment=deployment, platforms=draft.platforms)
         begun = replace(begun, retired=old_containers.to_put_back(draft))
         record_guards, record_steps = _record_transaction(name, draft, begun, new)
@@ -347,6 +353,13 @@ async def _begin(
             return answer
         await catch_up(call, name)
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
+
+
+async def _refuse_harm(call: Call, draft: Draft, is_forced: bool) -> None:
+    """Refuse a release whose ports collide, or that would leave data behind."""
+    await refuse_collisions(call, draft)
+    if draft.left_data and not is_forced:
+        raise Failed(f"{draft.left_data[0]}. Nothing was changed; to give that data up, deploy with {OVERRIDE}")
 
 
 def _history_entry(
@@ -399,7 +412,7 @@ def _with_origin(
     return entry
 
 
-def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan) -> Deployment:
+def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan, is_forced: bool) -> Deployment:
     """Return the work on the newest release, with what its draft has decided."""
     assert begun.deployment is not None
     entry = begun.releases[-1]
@@ -408,6 +421,8 @@ def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan) -> Deploymen
         snapshots_yield=bool(answer.snapshots) and (bool(entry.restores) or not draft.runs_job),
         maintenance=draft.maintenance,
         host_names=draft.data.host_names,
+        replaces=draft.replaces,
+        is_forced=is_forced,
         starts_first=tuple(draft.order.starts_first),
         stopped=parts.stopped_by_hand(draft.new, draft.seen) if entry.conversion is not None else (),
     )

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from fleet.conflicts import Kind, Request
 from fleet.records import ORDERS, VOLUMES, Drain, Orders, key_of
+from fleet.scheduling import start_order
 from fleet.troubles.report import some
 from fleet.updates.second_test import Arrival, Condition
 from fleet.volumes import movable
@@ -16,7 +17,9 @@ from kernel.errors import BadRequest, Failed
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ..._changes import retirements
 from ..._changes.storage_guards import await_copies, drain_warnings
+from ..._state.app_records import unit_states
 from ..._state.drains import (
+    describe_arrivals,
     drain_images,
     held_by_images,
     is_occupied,
@@ -97,6 +100,8 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, watch: Drai
             return
         if fleet.revision(ORDERS) >= revision and fleet.orders(machine).drain is None:
             raise Failed(f"another command has ended the drain of {fleet.machine_name(machine)}, which is not empty")
+        if down := [failure for failure in watch.failures if failure.is_hopeless]:
+            raise Failed(_not_working(fleet, machine, down))
         if began >= watch.deadline:
             raise ReplicaError(
                 TIMED_OUT, _still_draining(fleet, machine, held_by_images(images, images.waiting) | staying)
@@ -109,34 +114,27 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, watch: Drai
 async def _await_arrivals(call: Call, machine: str, order: Drain, watch: DrainWatch) -> list[str]:
     """Wait until the services that have left are healthy again. Return a warning if the time ends before that."""
     fleet = call.fleet
-    while call.wall() < order.deadline:
+    while True:
         began = call.actor.now()
         await watch.look()
         if watch.failures:
             raise Failed(_not_working(fleet, machine, watch.failures))
-        if watch.is_current and not watch.unwell:
+        if (watch.is_current and not watch.unwell) or call.wall() >= order.deadline:
             break
         if began >= watch.deadline:
             if any(arrival.condition is Condition.BROKEN for arrival in watch.unwell):
                 raise ReplicaError(TIMED_OUT, _not_working(fleet, machine, watch.unwell))
             break
         await call.actor.sleep(max(_ARRIVALS_POLL_S, STUCK_CHECK_REST * (call.actor.now() - began)))
-    return [f"not healthy yet: {_describe(fleet, watch.unwell)}"] if watch.unwell else []
-
-
-def _describe(fleet: FleetMirror, arrivals: list[Arrival]) -> str:
-    services = [
-        f"{arrival.unit} on {fleet.machine_name(arrival.machine) if arrival.machine else 'none'} ({arrival.reason})"
-        for arrival in arrivals
-    ]
-    return some(services)
+    return [f"not healthy yet: {describe_arrivals(fleet, watch.unwell)}"] if watch.unwell else []
 
 
 def _not_working(fleet: FleetMirror, machine: str, arrivals: list[Arrival]) -> str:
     name = fleet.machine_name(machine)
+    state = "is still draining" if is_occupied(fleet, machine) else "is empty"
     return (
-        f"{name} is empty, but not all of its services work on their next machines: {_describe(fleet, arrivals)}; "
-        f"after 'argosy machine undrain {name}', those that fail return to it"
+        f"{name} {state}, but not all of its services work on their next machines: "
+        f"{describe_arrivals(fleet, arrivals)}; after 'argosy machine undrain {name}', those that fail return to it"
     )
 
 
@@ -154,14 +152,18 @@ async def undrain(call: Call, args: MachineArguments) -> Drained:
     return Drained(call.fleet.machine_name(machine), [], warnings)
 
 
-def _not_left(unit: str) -> str:
+def _not_left(fleet: FleetMirror, unit: str) -> str:
+    spec = fleet.stored_units().spec(unit) if fleet.unit(unit) is not None else None
+    if spec is not None and spec.is_service:
+        for _, hold in start_order.obstacles(spec, unit_states(fleet).awaited, is_resumed=True):
+            return f"keeps running, because it could not start again: {hold.reason}"
     return f"has not left yet ('argosy unit why {unit}' says why)"
 
 
 def _still_draining(fleet: FleetMirror, machine: str, staying: dict[str, str]) -> str:
     """The units that a machine still has, why they stay, and what an operator may do."""
     name = fleet.machine_name(machine)
-    units = [f"{unit} {staying.get(unit) or _not_left(unit)}" for unit in sorted(units_left(fleet, machine))]
+    units = [f"{unit} {staying.get(unit) or _not_left(fleet, unit)}" for unit in sorted(units_left(fleet, machine))]
     units += [f"the volume {volume} is being moved" for volume in moving_volumes(fleet, machine)]
     more = [f"and {len(units) - UNITS_SHOWN} more"] if len(units) > UNITS_SHOWN else []
     return (

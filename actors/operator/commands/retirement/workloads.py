@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from fleet.apps.path_volumes import may_be_pin
 from fleet.records import VOLUME_OPERATIONS, VOLUMES, Desired, VolumeOperation, VolumePhase, key_of
 from fleet.retirement.evacuation import DiskRoom, Evacuation
-from fleet.retirement.records import Blocker, Phase, Plan, Retirement, VolumeMove
+from fleet.retirement.records import Blocker, Plan, Retirement, VolumeMove
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles.report import some
 from fleet.volumes import operations
@@ -20,6 +20,7 @@ from ....leader import inventory
 from ....leader.running_work import InterruptedWork
 from ....pace import Pace
 from ....replica.window import scan
+from ..._state.drains import describe_arrivals, find_arrivals
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
@@ -27,8 +28,6 @@ from ...verbs import deploy as deploy_verbs
 from ..volume import volume_operations
 from .pending import BLOCKED_S, Pending, blocked
 
-#: Seconds that the services have to become healthy on their new machines.
-_START_S = 900.0
 #: Seconds after which a machine reports that it is still pulling an image, and within which it must answer.
 _PULL_S = 5.0
 _ANSWER_S = 30.0
@@ -100,10 +99,14 @@ async def move(call: Call, retirement: Retirement) -> Pending | None:
     for operation in operations_on(fleet, machine):
         activity = "cleaning up" if operation.phase.is_over else operations.activity(operation)
         return Pending(f"{operation.volume}: {activity}", advanced=operation.advanced)
-    down = [unit for unit in retirement.services if _should_run(fleet, unit) and not _is_healthy(fleet, unit)]
-    starting = None
-    if down and retirement.phase is Phase.UNITS:
-        starting = Pending(f"waiting for {some(down)} to become healthy", _START_S)
+    drain = fleet.orders(machine).drain
+    findings = await find_arrivals(call, machine, drain.since if drain is not None else 0.0)
+    if findings is None:
+        return Pending("looking at the services that have left")
+    if findings.failures:
+        return Pending(f"a service does not work elsewhere: {describe_arrivals(fleet, findings.failures)}", limit_s=0.0)
+    down = [arrival.unit for arrival in findings.unwell]
+    starting = Pending(f"waiting for {some(down)} to become healthy") if down else None
     has_volumes = any(scan(fleet.items(VOLUMES), key_of(VOLUMES, machine, "")))
     if not has_volumes and not fleet.has_units(machine):
         return starting

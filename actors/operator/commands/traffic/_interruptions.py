@@ -1,4 +1,4 @@
-"""The command that tells what an application's newest release has cost its visitors."""
+"""The commands that tell what an operation has cost the visitors of applications."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from fleet.ingress._interruptions import Interruption
 from fleet.ingress.records import SERVING
 from fleet.records import name_in
 
-from ....ingress.messages import INGRESS, ShowInterruptions
+from ....ingress.messages import INGRESS, ShowInterruptions, ShowLoads
 from ..._state.app_records import find_app
 from ..._state.ingress import items_below
 from ...call import Call
-from ...verbs._interruptions import SHOW_HERE, AgesArguments
+from ...command import Command
+from ...verbs._interruptions import SHOW_HERE, AgesArguments, Loads, RecentArguments
 from ...verbs.app import AppArguments
 
 #: The most ingresses that are asked. All of them see the same instances, but one may have been restarted.
@@ -31,13 +32,28 @@ async def show_here(call: Call, args: AgesArguments) -> list[Interruption]:
     return found
 
 
+async def load_here(call: Call, args: AppArguments) -> Loads:
+    """Return how many requests this machine's ingress has forwarded to an application, and how many were answered."""
+    ingress = call.actor.system.find(INGRESS)
+    return Loads(await call.ask(ingress, ShowLoads(args.name)) if ingress is not None else {})
+
+
 async def show(call: Call, args: AppArguments) -> list[Interruption]:
-    """Return the worst that any ingress has measured of each route, beginning with the worst route."""
+    """Return what an application's newest release has cost."""
     release = find_app(call.fleet, args.name).releases[-1]
+    now = call.wall()
+    return await _worst(call, SHOW_HERE(args.name, now - release.began, now - (release.ended or now)))
+
+
+async def show_recent(call: Call, args: RecentArguments) -> list[Interruption]:
+    """Return what the last seconds have cost, in which a command has waited for its operation."""
+    return await _worst(call, SHOW_HERE(args.name, args.seconds, 0.0))
+
+
+async def _worst(call: Call, question: Command) -> list[Interruption]:
+    """Return the worst that any ingress has measured of each route, beginning with the worst route."""
     serving = await call.read(lambda store: items_below(store, SERVING), linearizable=False)
     machines = [name_in(SERVING, key) for key in serving][:_ASKED_MAX]
-    now = call.wall()
-    question = SHOW_HERE(args.name, now - release.began, now - (release.ended or now))
     found: list[Interruption] = []
     for answer in await call.on_all([(machine, question) for machine in machines], _ANSWER_S):
         with suppress(msgspec.ValidationError):  # It has not answered, or has an earlier version.

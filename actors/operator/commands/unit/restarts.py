@@ -35,7 +35,7 @@ TEMPLATES_MAX = 100
 
 
 async def restart_rolling(
-    call: Call, args: ChangeArguments, is_alone: bool = False, application: str = ""
+    call: Call, args: ChangeArguments, is_alone: bool = False, application: str = "", stops_first: bool = False
 ) -> list[UnitRow]:
     """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
     fleet = call.fleet
@@ -45,7 +45,9 @@ async def restart_rolling(
         await call.actor.events_taken()
         groups = _groups(fleet, await unit_names(call, args.units, paths=True))
         await refuse_storage_units(call, groups)
-        starts_first = await _starting_first(call, application, groups) if application else set[str]()
+        starts_first = (
+            await _starting_first(call, application, groups) if application and not stops_first else set[str]()
+        )
         owners = {*groups, *(unit for units in groups.values() for unit in units)}
         admission = admit(
             call, Request(Kind.RESTART, (application,) if application else (), units=tuple(sorted(owners)))
@@ -158,7 +160,17 @@ async def _why_not(call: Call, record: RestartRecord) -> str:
     for unit, seen in unit_states(call.fleet).seen("", first).items():
         if unit in seen.runs and seen.runs[unit].state.signaled_at is not None:
             now = f"{unit}: {seen.runs[unit].state.reason} (a longer --timeout waits for that)"
+        elif unit in seen.runs and seen.runs[unit].restarts:
+            ending = _last_exit(call.fleet, unit)
+            now = f"{unit} has been restarted {seen.runs[unit].restarts} times, and has exited with {ending}"
+        elif unit in seen.runs and seen.runs[unit].is_held:
+            now += " (repair that; 'argosy unit list' shows its state)"
     return f"not done in time, and the cluster goes on with it: {now}; still to be restarted: {_some(record)}"
+
+
+def _last_exit(fleet: FleetMirror, unit: str) -> str:
+    exits = (run.exit for state in fleet.states_of(unit).values() for run in state.runs[-1:])
+    return next(exits, "").removeprefix("exit ") or "an error"
 
 
 def _some(record: RestartRecord) -> str:

@@ -12,7 +12,7 @@ After step 3 the leader carries the operation out, as ``fleet/volumes/operations
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container
+from collections.abc import Callable, Collection, Container, Iterable
 from typing import Literal
 
 from msgspec.structs import replace
@@ -23,6 +23,7 @@ from fleet.apps.records import APPS, owner_of
 from fleet.conflicts import Kind, Request
 from fleet.records import (
     LAST_VOLUME_OPERATION,
+    MOVES,
     PLACES,
     VOLUME_OPERATIONS,
     VOLUMES,
@@ -33,6 +34,7 @@ from fleet.records import (
     VolumePhase,
     key_of,
 )
+from fleet.records.units import Sequel
 from fleet.scheduling.placement import Placements
 from fleet.storage import choices, conversions, snapshots
 from fleet.storage.volumes import ReplicatedVolume
@@ -259,8 +261,15 @@ def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOpera
         placed=plan.placed,
         private=plan.private,
         began=began,
+        ailing=_ailing(fleet, plan.units) if draft.kind == "move" or draft.conversion else (),
         sets_aside=draft.source not in ("", draft.target) and movable.issuperset(plan.copied),
     )
+
+
+def _ailing(fleet: FleetMirror, units: Iterable[str]) -> tuple[str, ...]:
+    """Return the units that serve although they fail their checks."""
+    states = ((unit, state) for unit in units for state in fleet.states_of(unit).values())
+    return tuple(unit for unit, state in states if state.gets_requests and state.health == "failing")
 
 
 def _find_affected(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> plans.Plan:
@@ -348,8 +357,16 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
     """Describe an operation for clients. Once it is over, that includes the units that are not running yet."""
     fleet = call.fleet
     is_done = operation.phase is VolumePhase.DONE
+    if is_done and operation.kind == "move" and (reversal := _reversal_of(fleet, operation)) is not None:
+        row = replace(await _row(call, reversal), id=operation.id, notes=())
+        if reversal.phase is VolumePhase.DONE:
+            summary = f"it has returned to {reversal.target_name}, because {reversal.notes[0]}"
+            return replace(row, phase=VolumePhase.FAILED, summary=summary)
+        if not reversal.phase.is_over:
+            return row
     home = operation.target if is_done else operation.source
     units = operation.units if operation.phase.is_over and fleet.is_alive(home) else ()
+    units = tuple(unit for unit in units if unit not in operation.ailing)
     if units and is_done:
         units += operation.dependents
     lost_volume_of = {
@@ -358,7 +375,8 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         if not fleet.is_alive(machine)
         for unit in copy.units
     }
-    starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost_volume_of])
+    expected = [unit for unit in units if unit not in lost_volume_of]
+    starting, failing = _not_running(fleet, expected, is_move=is_done and operation.kind == "move")
     waiting = [
         f"{unit} waits for {lost_volume_of[unit]}, which is on a lost machine"
         for unit in units
@@ -429,7 +447,19 @@ def cut_off_warnings(fleet: FleetMirror, lost: str, machine: str, units: Collect
     )
 
 
-def _not_running(fleet: FleetMirror, units: list[str]) -> tuple[list[str], list[str]]:
+def _reversal_of(fleet: FleetMirror, move: VolumeOperation) -> VolumeOperation | None:
+    """Return the last attempt of the cluster to undo a move, because a service has failed after it."""
+    reversals = (other for other in inventory.volume_operations(fleet.items) if other.reverses == move.id)
+    return max(reversals, key=lambda other: other.began, default=None)
+
+
+def _is_on_trial(fleet: FleetMirror, unit: str) -> bool:
+    """Return whether a unit has yet to work since its last move, and is sent back if it does not."""
+    moves = inventory.moves_of(fleet.items(MOVES).get(key_of(MOVES, unit)))
+    return bool(moves) and moves[-1].sequel in (Sequel.TRIAL, Sequel.RETURN)
+
+
+def _not_running(fleet: FleetMirror, units: list[str], is_move: bool) -> tuple[list[str], list[str]]:
     """Return the services that should run but are not up yet, and those that have failed."""
     starting = []
     failing = []
@@ -439,7 +469,9 @@ def _not_running(fleet: FleetMirror, units: list[str]) -> tuple[list[str], list[
         if record is None or spec is None or spec.is_job or record.desired is not Desired.LAUNCHED:
             continue
         states = fleet.states_of(unit).values()
-        if any(state.active == "failed" for state in states):
+        if is_move and _is_on_trial(fleet, unit):
+            starting.append(unit)
+        elif any(state.active == "failed" for state in states):
             failing.append(unit)
         elif not any(state.is_well(record.run_id) for state in states):
             starting.append(unit)

@@ -1,0 +1,77 @@
+"""Tells the machine of a new run what visitors got from its predecessor, until the run is ready.
+
+The predecessor may have ended by then. So the answer is stored when a replacement begins: in the placement, in the
+move, in the pause, or in the deployment.
+"""
+
+from __future__ import annotations
+
+from fleet.apps.records import APPS, AppRecord, Phase
+from fleet.container._start_checks import has_own_ports, served_by
+from fleet.deploy._overlap import in_front
+from fleet.ingress.pauses import PAUSES, Pause
+from fleet.ingress.records import ROUTES
+from fleet.records import Desired, PlaceRecord
+from fleet.records.units import Served
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import databases
+
+from ._routes_needing import need_of
+from .view import View
+
+#: What the stored form of a placement contains while its run has yet to be ready.
+_MARK = b'"served":'
+
+
+def is_awaited(view: View, unit: str) -> bool:
+    """Return whether the placement of a unit has to change once its run is ready."""
+    if unit in view.globals:
+        return False
+    return any(_MARK in view.places[machine, unit].value for machine in view.placed.get(unit, ()))
+
+
+def served_before(view: View, unit: str, machine: str, stored: PlaceRecord | None) -> Served | None:
+    """Return the value for a unit's placement on a machine, which has been ``stored`` so far."""
+    wanted = view.units[unit]
+    spec = view.specs.get(unit)
+    if spec is None or spec.is_global or wanted.desired is not Desired.LAUNCHED or not has_own_ports(spec):
+        return None
+    if not (view.items(ROUTES) or spec.volumes):
+        return None
+    states = view.states(unit)
+    state = states.get(machine)
+    if stored is not None and stored.run_id == wanted.run_id and (stored.launched or stored.served is not None):
+        is_ready = state is not None and state.is_well(wanted.run_id) and wanted.trial is None and not state.is_young
+        return None if is_ready and view.kept(PAUSES, unit) is None else stored.served
+    present = (served_by(in_front(state)) for state in states.values())
+    served = next(filter(None, present), None) or _remembered(view, spec, stored)
+    if served is not None and spec.routes:
+        return Served(served.routes)
+    if served is not None and (databases.written(spec) or need_of(view, spec).routes):
+        return Served(ports=served.ports)
+    is_resumed = stored is None and bool(view.placed.get(unit))  # Its machine is lost.
+    return Served() if is_resumed and not spec.routes and need_of(view, spec).routes else None
+
+
+def is_releasing(view: View, spec: UnitSpec | None) -> bool:
+    """Return whether a release of a unit's application is on its way forward."""
+    item = view.kept(APPS, spec.application) if spec is not None and spec.application else None
+    deployment = AppRecord.load(item.value).deployment if item is not None else None
+    return deployment is not None and deployment.phase in (Phase.ROLLING, Phase.PRUNING)
+
+
+def _remembered(view: View, spec: UnitSpec, stored: PlaceRecord | None) -> Served | None:
+    """Return what a predecessor has served that has stopped, or has another name."""
+    move = view.placements.ties.open_moves.get(spec.name.full)
+    if stored is None and move is not None and move.served is not None:
+        return move.served
+    if stored is None and (paused := view.kept(PAUSES, spec.name.full)) is not None:
+        return Served(ports=Pause.load(paused.value).ports)
+    item = view.kept(APPS, spec.application) if spec.application else None
+    deployment = AppRecord.load(item.value).deployment if item is not None and b'"replaces"' in item.value else None
+    if deployment is None:
+        return None
+    served = deployment.replaces.get(spec.name.template or spec.name.full)
+    if served is not None and deployment.phase is Phase.RETURNING:
+        return Served()  # The failed version may have broken it, so nothing is required.
+    return served

@@ -1,0 +1,91 @@
+"""Finds the ports on which a container listens, for its readiness and for that of its successor."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from fleet.container import _start_checks as rules
+from fleet.container._start_checks import Expected
+from fleet.endpoints import Place
+from fleet.records.units import Served
+from fleet.unitfile.spec import UnitSpec
+
+from .context import UnitContext
+
+
+class PortWatch:
+    """Keeps the open ports of the current run in its notes, and calls ``on_change`` when there are more.
+
+    ``served`` returns what visitors got from the run's predecessor, while the placement says so.
+    """
+
+    def __init__(
+        self, context: UnitContext, served: Callable[[], Served | None], on_change: Callable[[], None]
+    ) -> None:
+        self._context = context
+        self._workload = context.workload
+        self._served = served
+        self._on_change = on_change
+        # It grows when a watch begins and ends. The results of an earlier round are ignored.
+        self._round = 0
+
+    def begin(self, spec: UnitSpec) -> None:
+        """Watch a container that has just started, or was found running."""
+        self.cancel()
+        if rules.has_own_ports(spec):
+            self._context.turns.start_task(self._watch(spec, self._round))
+
+    def cancel(self) -> None:
+        """Look no more."""
+        self._round += 1
+
+    @property
+    def open(self) -> tuple[int, ...]:
+        """The ports that have accepted connections in this run."""
+        return self._workload.notes.open_ports or ()
+
+    def expected(self, spec: UnitSpec) -> Expected:
+        """Return the ports at which the current run is expected."""
+        here = self._context.here
+        place = Place(here.id, here.host, 0, self._workload.notes.ports, exposed=self._workload.exposed)
+        return rules.expected_ports(spec, place, self._served())
+
+    def missing(self, spec: UnitSpec) -> list[int]:
+        """Return the required ports that are still closed."""
+        return [port for port in self.expected(spec).required if port not in self.open]
+
+    async def _watch(self, spec: UnitSpec, round_: int) -> None:
+        turns = self._context.turns
+        began = self._workload.notes.began
+        while True:
+            expected = self.expected(spec)
+            listed: tuple[int, ...] | None = await turns.outcome(
+                lambda done: self._workload.handle.find_ports(lambda ports: done(ports, None))
+            )
+            found = {*self.open, *(listed or ())}
+            for port in sorted(expected.all - found):
+                if round_ == self._round and await self._accepts(port):
+                    found.add(port)
+            if round_ != self._round:
+                return
+            if listed is not None or expected.all:
+                self._note(rules.noteworthy(found, expected))
+            if listed is None and expected.all <= found:
+                return
+            age_s = self._context.ports.clock.wall() - began
+            await turns.sleep(rules.port_pause(expected, self._served(), found, age_s))
+            if round_ != self._round:
+                return
+
+    async def _accepts(self, port: int) -> bool:
+        handle = self._workload.handle
+        return bool(
+            await self._context.turns.outcome(lambda done: handle.check_ports([port], lambda ok: done(ok, None)))
+        )
+
+    def _note(self, ports: tuple[int, ...]) -> None:
+        if ports != self._workload.notes.open_ports:
+            self._workload.note(replace(self._workload.notes, open_ports=ports))
+            self._on_change()

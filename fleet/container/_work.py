@@ -1,0 +1,82 @@
+"""Tells a start that is at work, such as a migration, from one that only waits or retries. Pure.
+
+See docs/decisions/releases.md#a-start-at-work-is-not-cut-off.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from ..workloads import Activity
+
+#: The seconds between two looks at a starting container.
+LOOK_S = 2.0
+#: The share of a core that is work. An idle runtime takes a few percent.
+_CPU_SHARE = 0.1
+#: The looks in a row at which a connection must be open to count as lasting.
+_LASTING_LOOKS = 2
+#: The least and the most seconds for which a start counts as being at work after its last sign. In between, it gets
+#: half the time that it has worked, because a program has yet to boot and pass its check after a long migration.
+_LINGER_S_MIN = 10.0
+_LINGER_S_MAX = 120.0
+#: The most different lines that are remembered.
+_LINES_MAX = 1000
+#: What differs between the lines of a retry loop: times, counters, addresses and ids.
+_VARIABLE = re.compile(r"\w*\d\w*")
+_LINE_CHARS_MAX = 200
+
+
+class Work:
+    """Follows one start, which began at ``began`` on the clock of all further times."""
+
+    def __init__(self, began: float) -> None:
+        self._began = began
+        self._looked_at = began
+        self._sign_at: float | None = None
+        self._cpu_s: dict[int, float] = {}
+        self._looks: dict[str, int] = {}  # by connection
+        self._lines: dict[str, None] = {}
+
+    def note(self, activity: Activity, lines: Iterable[str], ports: Iterable[int], now: float) -> None:
+        """Take a look, with the lines that were printed since the last one.
+
+        ``ports`` are those at which the program is expected, or none if that is unknown.
+        """
+        computes = self._note_processes(activity, now)
+        is_connected = self._note_connections(activity)
+        has_news = self._note_lines(lines)
+        expected = set(ports)
+        answers = any(port in expected or not expected for port in activity.accepting)
+        # A program that accepts connections elsewhere keeps its pool open, although it has finished starting.
+        if not answers and (computes or has_news or (is_connected and not activity.accepting)):
+            self._sign_at = now
+
+    def is_going_on(self, now: float) -> bool:
+        """Return whether the start has recently shown a sign of work."""
+        if self._sign_at is None:
+            return False
+        linger_s = min(max((self._sign_at - self._began) / 2, _LINGER_S_MIN), _LINGER_S_MAX)
+        return now - self._sign_at < linger_s
+
+    def _note_processes(self, activity: Activity, now: float) -> bool:
+        """Only processes that last count, because a retry loop may start an interpreter for each attempt."""
+        used_s = sum(seconds - self._cpu_s[pid] for pid, seconds in activity.cpu_s.items() if pid in self._cpu_s)
+        elapsed_s = now - self._looked_at
+        self._cpu_s = dict(activity.cpu_s)
+        self._looked_at = now
+        return used_s > _CPU_SHARE * elapsed_s
+
+    def _note_connections(self, activity: Activity) -> bool:
+        self._looks = {connection: self._looks.get(connection, 0) + 1 for connection in activity.connections}
+        return any(looks >= _LASTING_LOOKS for looks in self._looks.values())
+
+    def _note_lines(self, lines: Iterable[str]) -> bool:
+        has_news = False
+        for line in lines:
+            shape = _VARIABLE.sub("", line[:_LINE_CHARS_MAX])
+            has_news |= shape not in self._lines
+            self._lines[shape] = None
+            if len(self._lines) > _LINES_MAX:
+                del self._lines[next(iter(self._lines))]
+        return has_news
