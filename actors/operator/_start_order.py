@@ -27,6 +27,8 @@ class Replacement:
 
     units: Sequence[str]
     content: str
+    #: A route of another service needs it.
+    is_needed: bool = False
 
 
 @dataclass(slots=True)
@@ -37,6 +39,8 @@ class StartOrder:
     obstacles: dict[str, str] = field(default_factory=dict)
     #: Whether :func:`awaits_choice` holds for any service.
     awaits_choice: bool = False
+    #: The services with an obstacle that ``order: start-first`` in their own files would remove.
+    may_overlap: set[str] = field(default_factory=set)
 
 
 async def choose(call: Call, application: str, services: Mapping[str, Replacement], has_window: bool) -> StartOrder:
@@ -48,15 +52,18 @@ async def choose(call: Call, application: str, services: Mapping[str, Replacemen
     pace = Pace(call.actor)
     candidates: dict[str, UnitSpec] = {}
     for name, replacement in services.items():
-        if not replacement.units or not ("Route" in replacement.content or rules.START_FIRST in replacement.content):
+        content = replacement.content
+        if not replacement.units or not (replacement.is_needed or "Route" in content or rules.START_FIRST in content):
             continue
-        spec = parser.load_shared(replacement.units[0], replacement.content)
-        await pace.spend(len(replacement.content) + len(replacement.units))
-        if not rules.is_concerned(spec):
+        spec = parser.load_shared(replacement.units[0], content)
+        await pace.spend(len(content) + len(replacement.units))
+        if not (replacement.is_needed or rules.is_concerned(spec)):
             continue
         if why := _IN_WINDOW if has_window else _obstacle(call.fleet, record, spec, replacement):
             order.obstacles[name] = why
             order.awaits_choice |= not has_window and awaits_choice(call.fleet, record, spec, replacement)
+            if not (has_window or _fixed_obstacle(call.fleet, record, spec, replacement, shares_data=True)):
+                order.may_overlap.add(name)
         else:
             candidates[name] = spec
     if not candidates:
@@ -83,16 +90,26 @@ def _obstacle(fleet: FleetMirror, record: AppRecord, spec: UnitSpec, replacement
 
     A reason that a person has chosen comes last, so that no advice is given that would not help.
     """
+    if why := _fixed_obstacle(fleet, record, spec, replacement, shares_data=spec.update.order == rules.START_FIRST):
+        return why
+    if not rules.is_concerned(spec):
+        return "it has no route of its own"
+    return rules.choice_obstacle(spec.application, spec, replacement.content, record.starts_first)
+
+
+def _fixed_obstacle(
+    fleet: FleetMirror, record: AppRecord, spec: UnitSpec, replacement: Replacement, shares_data: bool
+) -> str:
+    """Return a reason to stop first that nobody has chosen, or an empty string."""
     if record.window is not None:
         return _IN_WINDOW
-    why = rules.obstacle(spec, _running(fleet, replacement.units), shares_data=spec.update.order == rules.START_FIRST)
-    if why:
+    if why := rules.obstacle(spec, _running(fleet, replacement.units), shares_data):
         return why
     if any(state.has_unnamed_volumes for unit in replacement.units for state in fleet.states_of(unit).values()):
         return "its image has a volume without a name"
     if older := fleet.lacking(STARTS_FIRST):
         return f"{older[0]} does not have Argosy {STARTS_FIRST} yet"
-    return rules.choice_obstacle(spec.application, spec, replacement.content, record.starts_first)
+    return ""
 
 
 def _running(fleet: FleetMirror, units: Sequence[str]) -> list[UnitSpec]:

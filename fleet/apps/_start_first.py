@@ -119,13 +119,17 @@ def _data_obstacle(spec: UnitSpec) -> str:
     """Object to a container whose two runs would share something that most programs expect to have alone."""
     container = spec.container
     assert container is not None
-    written = [use.target for use in mounts(spec) if use.writes and not _ONLY_READ.fullmatch(use.source)]
-    written += [file.target for file in spec.files if file.mount == WRITABLE]
-    if written:
+    if written := written_paths(spec):
         return f"it can write to {written[0]}"
     if container.devices or container.optional_devices or container.device_requests or container.device_rules:
         return "it uses a device"
     return ""
+
+
+def written_paths(spec: UnitSpec) -> list[str]:
+    """Return the mount points to which a container can write."""
+    written = [use.target for use in mounts(spec) if use.writes and not _ONLY_READ.fullmatch(use.source)]
+    return written + [file.target for file in spec.files if file.mount == WRITABLE]
 
 
 class Room:

@@ -41,6 +41,9 @@ from .release_history import fail, finish, with_snapshots
 
 __all__ = ["Facts", "Step", "is_at_work", "step"]
 
+#: The setting with which a file says itself how often a service may crash; ``max_attempts`` is translated into it.
+_OWN_LIMIT = "\nStartLimitBurst="
+
 #: The seconds after which a release fails if the pulls of its images make no progress.
 FETCH_S = 1800.0
 #: The seconds after which a release fails if its volumes have not got their snapshots.
@@ -516,7 +519,7 @@ class _Turn(RollbackTurn):
         if name not in self._deployment.replaces:
             monitor_s = settling_time(run is not None and run.is_checked, monitor_s)
         terms = Replacement(self._now, monitor_s, math.inf, awaits_work=True, restarts_max=restarts_max)
-        if run is None or not run.state.crashes:
+        if run is None or not run.state.crashes or _OWN_LIMIT in parts[name].content:
             return terms
         former = _predecessors.predecessor(name, facts.new, facts.old)
         if unit not in facts.held and not (former and any(one in facts.held for one in facts.seen[former].runs)):

@@ -52,6 +52,10 @@ GUARANTEES = {
     "no visitor notices a release, even if it fails": (
         "real/apps/test_starting_first.py::test_no_visitor_notices_a_good_or_a_failed_release"
     ),
+    "no request fails in a release behind nginx": (
+        "real/apps/test_whole_site.py::test_no_request_fails_in_a_release_of_any_service"
+    ),
+    "a migration is not cut off": "real/apps/test_whole_site.py::test_a_migration_is_not_cut_off_by_the_health_check",
     "no visitor notices a drain": (
         "real/apps/test_starting_first.py::test_a_drain_keeps_the_old_container_until_the_new_one_works"
     ),

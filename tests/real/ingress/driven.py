@@ -53,6 +53,7 @@ class Ingress:
         self.shares_checks = False
         self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
+        self.guarded: set[str] = set()
         self.paused: set[str] = set()
         self.exempt: set[tuple[str, str]] = set()
         self.stopping: set[str] = set()
@@ -143,6 +144,7 @@ class Ingress:
             signaled=frozenset(self.signaled),
             exempt=frozenset(self.exempt),
             logins=dict(self.logins),
+            guarded=frozenset(self.guarded),
         )
 
     @staticmethod

@@ -87,6 +87,21 @@ def test_it_also_waits_until_that_instance_listens(ingress: Ingress) -> None:
     assert reply.result(PATIENCE_S).seen["name"] == "slow"
 
 
+def test_a_post_waits_if_the_only_instance_vanishes_before_anybody_has_announced_that(ingress: Ingress) -> None:
+    ingress.guarded.add("cut.test")
+    ingress.route("cut.test", "cut")
+    assert get(ingress.http, "cut.test/").seen["name"] == "cut"
+    ingress.backend("cut").shutdown()
+    ingress.backend("cut").server_close()
+    wait_until("the checks to fail", lambda: ingress.statistics().routes["cut.test"].servers_up == 0)
+    with ThreadPoolExecutor(1) as threads:
+        reply = threads.submit(post, ingress, "cut.test")
+        await_room(ingress, "cut.test", 1)
+        ingress.route("cut.test", "successor")
+        assert reply.result(PATIENCE_S).seen["name"] == "successor"
+    assert ingress.backend("successor").bodies == [b"order"]
+
+
 def test_a_held_request_outlives_reloads(ingress: Ingress) -> None:
     reply = waiting_post(ingress, "reloaded.test", ORDER)
     for number in range(3):

@@ -45,6 +45,7 @@ def test_an_operation_passes_its_deadline(name, tmp_path):
     """Nobody reacts for two hours. Only the deadline of a person's drain may stop the site, and the status says so."""
     with open_trial(TABLE[name], tmp_path) as trial:
         operation = trial.case.operation
+        trial.begin()
         operation.run(trial)
         trial.world.run(30)
         trial.cluster.skip(2 * 3600)

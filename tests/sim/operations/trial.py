@@ -79,16 +79,20 @@ class Trial:
         self.visitors = Visitors(self.world, self.programs, self.cluster.entrance)
         self.world.run(_SETTLED_S)
 
+    def begin(self) -> None:
+        """Bring the condition about."""
+        self.case.condition.begin(self)
+        self.old_programs = self.programs.running()
+        self.programs.observers.append(self._note_start)
+        self.began = self.world.now
+
     def carry_out(self, is_brief: bool = False) -> Report:
         """Run the operation until it has ended or waits for a person, and watch what follows.
 
         ``is_brief`` leaves out the long time after a move, for quick runs during a repair.
         """
         operation = self.case.operation
-        self.case.condition.begin(self)
-        self.old_programs = self.programs.running()
-        self.programs.observers.append(self._note_start)
-        self.began = self.world.now
+        self.begin()
         report = operation.run(self)
         self.reported_at = self.world.now
         if self.is_client_lost or not operation.is_followed:

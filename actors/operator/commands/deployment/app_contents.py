@@ -12,7 +12,7 @@ from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, Ap
 from fleet.apps.restart_with import as_submitted, stamped
 from fleet.unitfile import first_versions, names, parser
 from fleet.version import HAS_APPLICATIONS, VERSION
-from fleet.volumes import host_paths
+from fleet.volumes import databases, host_paths
 from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed
 
@@ -97,7 +97,9 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
     )
     for unit, spec in files.services.items():
         part = new.parts[unit]
-        files.warnings.extend(second_writers(spec, part.content, len(part.units), part.policy.order))
+        # A note of the plan says what the overlap of a single service means for data other than a database.
+        order = part.policy.order if spec.name.is_template or databases.written(spec) else ""
+        files.warnings.extend(second_writers(spec, part.content, len(part.units), order))
     return files, new
 
 

@@ -12,12 +12,14 @@ from fleet.apps.maintenance import services_to_stop
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePlan, Part
 from fleet.apps.release_edits import needs_rollout
+from fleet.apps.replicas import instance_spec
 from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
 from fleet.container._start_checks import served_by
 from fleet.deploy._overlap import in_front
 from fleet.records import key_of
 from fleet.records.units import Served
+from fleet.scheduling.dependencies import SERVES_WITHOUT
 from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
 from fleet.troubles import _engine_settings
@@ -247,12 +249,28 @@ def _name_engine_settings(call: Call, files: CheckedFiles, data: Adoption) -> No
 
 async def _start_order(call: Call, name: str, new: Contents, seen: Mapping[str, Seen], has_window: bool) -> StartOrder:
     """Choose the order in which each running service that the release changes is replaced."""
-    replaced = {
-        file: Replacement([unit for unit, run in seen[file].runs.items() if run.is_launched], part.content)
-        for file, part in new.parts.items()
-        if needs_rollout(file, part, seen[file])
-    }
+    behind = _behind_routes(new)
+    replaced = {}
+    for file, part in new.parts.items():
+        if needs_rollout(file, part, seen[file]):
+            runs = {unit: run for unit, run in seen[file].runs.items() if run.is_launched}
+            is_only_instance = len(runs) == 1 and not part.is_job and all(one.state.may_listen for one in runs.values())
+            replaced[file] = Replacement(list(runs), part.content, is_only_instance and file in behind)
     return await choose(call, name, replaced, has_window)
+
+
+def _behind_routes(new: Contents) -> set[str]:
+    """Return the parts that the services with routes depend on, directly or not."""
+    found: set[str] = set()
+    queue = [file for file, part in new.parts.items() if "\nRoute=" in part.content]
+    while queue:
+        client = queue.pop()
+        part = new.parts[client]
+        dispensable = instance_spec(client, part.content).related.get(SERVES_WITHOUT, ()) if part.after else ()
+        added = set(part.after).difference(found, dispensable)
+        found |= added
+        queue += added
+    return found
 
 
 async def _is_in_maintenance(call: Call, name: str, record: AppRecord | None) -> bool:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from msgspec.structs import replace
 
-from fleet.apps import differences, parts
+from fleet.apps import _order_notes, differences, parts
 from fleet.apps._start_first import START_FIRST
 from fleet.apps.data_search import Search
 from fleet.apps.notes import HAS_ROUTES, digest_of, facts_of, parse_note
 from fleet.apps.project import Note
 from fleet.apps.records import Change, Provenance, Reading
+from fleet.apps.replicas import instance_spec
 from fleet.troubles.costs import ONE_SERVER
 from fleet.unitfile import diff, parser
 from fleet.unitfile.dialect import unmarked
@@ -82,7 +85,6 @@ async def plan_of(
     warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
-    notes += _about_order(draft)
     if draft.maintenance is not None:
         stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
         notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")
@@ -118,13 +120,17 @@ async def plan_of(
     )
 
 
-def _about_order(draft: Draft) -> list[str]:
-    """Return a note for each service that stops first although it has visitors, unless it gets surge instances."""
-    return [
-        f"note: {differences.service_of(draft.name, name)} stops first, because {why}"
-        for name, why in draft.order.obstacles.items()
-        if not ("@." in name and _asks_to_start_first(draft, name))
-    ]
+def _about_order(draft: Draft, is_compose: bool) -> Iterator[str]:
+    """Yield a note for each changed service that visitors need, unless it gets surge instances."""
+    order = draft.order
+    for name in sorted((*order.starts_first, *order.obstacles)):
+        service = differences.service_of(draft.name, name)
+        spec = instance_spec(name, draft.new.parts[name].content)
+        if name in order.starts_first:
+            yield _order_notes.about_starting_first(service, spec, is_compose)
+        elif not ("@." in name and _asks_to_start_first(draft, name)):
+            why = order.obstacles[name]
+            yield _order_notes.about_stopping_first(service, spec, why, name in order.may_overlap, is_compose)
 
 
 def _asks_to_start_first(draft: Draft, name: str) -> bool:
@@ -157,9 +163,9 @@ async def with_summary(
         summary.append(replace(change, service=written.get(change.service, change.service)))
         if row.change == Change.UPDATE:
             await pace.spend(2 * len(draft.new.parts[row.unit].content))
-    return replace(
-        plan, summary=summary, known_notes=await _known_notes(call, draft), facts=facts_of(draft.new.texts())
-    )
+    notes = [*plan.notes, *_about_order(draft, is_compose)]
+    known_notes = await _known_notes(call, draft)
+    return replace(plan, summary=summary, notes=notes, known_notes=known_notes, facts=facts_of(draft.new.texts()))
 
 
 def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool, is_rollback: bool) -> ServiceChange:

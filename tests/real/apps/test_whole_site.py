@@ -1,0 +1,103 @@
+"""With Docker, nginx, Django and PostgreSQL: what the visitors of a whole site get while its services are replaced."""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing, contextmanager
+from itertools import groupby
+
+import pytest
+
+from fleet.deploy._replacement import CALM_S
+
+from ...waiting import PATIENCE_S, wait_until
+from ..network import clients
+from ..network.site import missing, running_site
+from . import stock_images
+from .project import Project
+
+pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory):
+    with running_site(tmp_path_factory.mktemp("gallery"), voters=1, agents=0) as site:
+        stock_images.load(site[1].engine(), stock_images.NGINX, stock_images.DJANGO, stock_images.POSTGRES)
+        site.ok("--timeout", "150", "ingress", "enable")
+        project = Project(site, "gallery")
+        project.deploy()
+        wait_until("the site", lambda: visit(project, "/read"))
+        yield project
+
+
+def connect(project):
+    connection = clients.connect(project.site.client.process, project.site[1].address, "gallery.test")
+    connection.sock.settimeout(PATIENCE_S)
+    return connection
+
+
+def visit(project, path):
+    with closing(connect(project)) as connection:
+        return clients.post(connection, path)
+
+
+def sql(project, statement):
+    return project.read("db", f'psql -U postgres -Atc "{statement}"').split()
+
+
+@contextmanager
+def uploads_to(project, visitors=1):
+    """Keep uploading. Afterwards, each acknowledged upload must have its file and exactly one row."""
+    with clients.Steady(lambda: connect(project), visitors, pause_s=0.5, path="/upload") as steady:
+        yield steady
+        wait_until("another answer", lambda known=len(steady.answers): len(steady.answers) > known)
+    names = {answer.split()[1] for answer in steady.answers}
+    rows = sql(project, "select name from pictures")
+    assert names <= set(rows) and len(rows) == len(set(rows))
+    assert names <= set(project.read("web", "ls /uploads").split())
+
+
+def editions(steady):
+    return [edition for edition, _ in groupby(answer.split()[0] for answer in steady.answers)]
+
+
+def test_no_request_fails_in_a_release_of_any_service(project) -> None:
+    with uploads_to(project) as steady:
+        output = project.deploy(EDITION="second")
+        assert "web stops first" in output and "refused" not in output
+        project.deploy(NGINX_EDITION="second")
+        project.deploy(DB_EDITION="second")
+    assert not steady.failures
+    assert editions(steady) == ["first", "second"]
+
+
+def test_a_release_that_crashes_is_rolled_back_while_visitors_wait(project) -> None:
+    calm_at = time.monotonic() + CALM_S
+    wait_until("the other services to have run for a while", lambda: time.monotonic() > calm_at, CALM_S + PATIENCE_S)
+    with uploads_to(project) as steady:
+        output = project.run(1, "deploy", MIGRATION="select 1/0")
+    assert not steady.failures, output
+    assert "division by zero" in output and "had to wait" in output
+
+
+def test_a_migration_is_not_cut_off_by_the_health_check(project) -> None:
+    migration = "select pg_sleep(25); create table if not exists albums (name text)"
+    with uploads_to(project) as steady:
+        project.deploy(MIGRATION=migration, INTERVAL="2s", ORDER="start-first")
+    assert not steady.failures
+    assert sql(project, "select count(*) from albums") == ["0"]
+    project.variables.pop("INTERVAL")
+
+
+def test_the_old_version_is_stopped_if_a_migration_waits_for_its_lock(project) -> None:
+    visit(project, "/forget")
+    with uploads_to(project, visitors=4):
+        project.deploy(MIGRATION="alter table pictures add if not exists title text", ORDER="start-first")
+    assert sql(project, "select count(title) from pictures") == ["0"]
+
+
+def test_a_version_that_passes_its_check_on_another_port_gets_no_visitors(project) -> None:
+    with uploads_to(project) as steady:
+        output = project.run(1, "deploy", EDITION="elsewhere", PORT="9000", ORDER="start-first")
+    assert not steady.failures and "elsewhere" not in editions(steady)
+    assert "nothing listens at port 8000, but at 9000" in output

@@ -1,0 +1,44 @@
+"""What ``/proc`` shows of a start. A process beside it, as a health check is, leaves no trace."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+import sys
+from contextlib import contextmanager
+
+from runners.containers._activity import measure
+
+from ...waiting import wait_until
+
+PROGRAM = """
+import socket, sys
+server = socket.create_server(("127.0.0.1", 0))
+database = socket.create_connection(("127.0.0.1", int(sys.argv[1])))
+print(server.getsockname()[1], flush=True)
+sys.stdin.read()
+"""
+
+
+@contextmanager
+def starting_program(database):
+    """Yield the id of a process that has a connection, and the port on which it listens without accepting."""
+    argv = [sys.executable, "-c", PROGRAM, str(database.getsockname()[1])]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        yield process.pid, int(process.stdout.readline())
+
+
+def test_only_the_programs_own_processes_and_connections_count() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as database, starting_program(database) as (pid, _):
+        before = measure(pid)
+        with socket.create_connection(database.getsockname()):
+            during = measure(pid)
+    assert len(before.connections) == 1 and during.connections == before.connections
+    assert during.cpu_s.keys() == {pid}
+
+
+def test_a_port_on_which_connections_queue_up_does_not_accept_them() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as database, starting_program(database) as (pid, port):
+        assert measure(pid).accepting == (port,)
+        with socket.create_connection(("127.0.0.1", port)):
+            wait_until("the queue to show", lambda: not measure(pid).accepting)

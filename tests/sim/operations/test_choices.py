@@ -1,0 +1,132 @@
+"""What a person is told about a replacement, and how they can decide otherwise."""
+
+from __future__ import annotations
+
+import json
+import math
+
+import pytest
+
+from .conditions import MIGRATION_S
+from .project import NEW, OLD
+from .sites import APP
+from .table import TABLE
+from .trial import open_trial
+from .visitors import Result
+
+
+@pytest.fixture
+def trial(request, tmp_path):
+    """A site with the condition of a combination, whose operation the test carries out itself."""
+    with open_trial(TABLE[request.param], tmp_path) as trial:
+        trial.begin()
+        yield trial
+
+
+def given(*names):
+    return pytest.mark.parametrize("trial", names, indirect=True)
+
+
+def release(trial, *options):
+    trial.project.set_variable(trial.subject.name, "VERSION", NEW)
+    return trial.deploy(*options)
+
+
+def versions(trial):
+    return [program.version for program in trial.programs.running(trial.subject.name) if program.is_up]
+
+
+def has_failed_a_request(trial):
+    return any(request.result is Result.FAILED for request in trial.visitors.requests)
+
+
+@given("release-readme-migrates")
+def test_one_alert_names_a_start_that_outlasts_its_deadline_and_a_rollback_ends_it(trial):
+    def alerts():
+        problems = json.loads(trial.command("doctor", "--json").output)["problems"]
+        return [problem for problem in problems if "deadline" in json.dumps(problem)]
+
+    release(trial, "--no-block").require_success()
+    trial.world.run(MIGRATION_S / 3)
+    assert not alerts()
+    trial.world.run(MIGRATION_S / 3)
+    [alert] = alerts()
+    assert "app rollback" in json.dumps(alert)
+    assert "still at work" in trial.command("app", "status", APP).output
+    trial.project.set_variable("web", "FIX", 1)
+    assert trial.deploy().status, "the next push must not end the migration"
+    assert "the data may be half changed" in trial.command("app", "rollback", APP).output
+    trial.world.run(30)
+    assert versions(trial) == [OLD] and not alerts() and not has_failed_a_request(trial)
+
+
+@given("release-proxy-sick_dependency")
+def test_a_release_that_repairs_its_obstacle_goes_ahead(trial):
+    trial.project.set_variable("db", "VERSION", NEW)
+    release(trial).require_success()
+    assert versions(trial) == [NEW] and not has_failed_a_request(trial)
+
+
+@given("new_constraint-exclusive-no_fault")
+def test_a_person_may_leave_a_written_file_behind(trial):
+    refusal = trial.case.operation.run(trial)
+    assert refusal.status and "--ignore-obstacles" in refusal.output and versions(trial) == [OLD]
+    trial.deploy("--ignore-obstacles").require_success()
+    assert [program.machine for program in trial.programs.running("web")] == [trial.cluster.spare]
+
+
+@given("restart-readme-no_fault")
+def test_a_restart_can_stop_first(trial):
+    [old] = trial.programs.running("web")
+    output = trial.command("app", "restart", APP, "web", "--stop-first").output
+    [new] = trial.programs.running("web")
+    assert old.ended <= new.began and "had to wait" in output and not has_failed_a_request(trial)
+
+
+@given("release-fragile-old_fails_check")
+def test_an_unhealthy_instance_that_serves_survives_a_release_that_is_no_better(trial):
+    [old] = trial.programs.running("app")
+    trial.programs.observers.append(lambda program: setattr(program, "ready_at", math.inf))
+    assert release(trial).status
+    assert trial.programs.running("app") == [old] and not has_failed_a_request(trial)
+
+
+@given("release-proxy-no_fault")
+@pytest.mark.parametrize(("attempts", "version"), [(0, OLD), (4, NEW)])
+def test_a_file_can_allow_more_exits_than_two(trial, attempts, version):
+    def exit_three_times(program):
+        if program in trial.new_programs[:3]:
+            trial.world.call_later(1.0, program.exit)
+
+    trial.programs.observers.append(exit_three_times)
+    if attempts:
+        trial.project.services["web"]["deploy"]["restart_policy"] = {"max_attempts": attempts, "window": "2m"}
+    release(trial)
+    assert versions(trial) == [version] and not has_failed_a_request(trial)
+
+
+@given("release-proxy-no_fault")
+def test_the_plan_has_one_line_for_each_changed_service_that_visitors_need(trial):
+    def notes():
+        trial.project.write()
+        lines = trial.command("app", "plan", APP).output.splitlines()
+        return {line.split()[1]: line for line in lines if " first" in line}
+
+    for service in trial.site.services:
+        trial.project.set_variable(service.name, "VERSION", NEW)
+    found = notes()
+    assert found.keys() == {"nginx", "web", "db"}
+    assert "starts first: both versions run together" in found["nginx"] and "order: stop-first" in found["nginx"]
+    assert "because it can write to /uploads; visitors wait" in found["web"] and "never a database" in found["web"]
+    assert found["db"].endswith("stops first, because it is a database; visitors wait")
+
+    trial.project.services["web"]["deploy"]["update_config"] = {"order": "start-first"}
+    assert "both versions write to /uploads" in notes()["web"]
+    assert "corrupts" not in trial.command("app", "plan", APP).output
+
+
+@given("release-proxy-no_fault")
+def test_nobody_waits_for_a_service_behind_a_proxy_that_starts_first(trial):
+    trial.project.services["web"]["deploy"]["update_config"] = {"order": "start-first"}
+    release(trial).require_success()
+    assert max(request.waited_s for request in trial.visitors.requests) < 1 and not has_failed_a_request(trial)
