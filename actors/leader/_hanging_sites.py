@@ -1,4 +1,4 @@
-"""Asks the ingresses whether the old run of a service still answers, while its new run is at work."""
+"""Asks the ingresses whether the old run of a service still answers, while its new run is starting."""
 
 from __future__ import annotations
 
@@ -36,16 +36,21 @@ class HangingSites:
             return
         self._due_at = self._actor.now() + _POLL_S
         machines = (await serving_machines(self._actor))[:BATCH_MAX]
+        applications = sorted({spec.application for spec in suspects.values()})
+        loads = {application: await self._ask(machines, application) for application in applications}
         for unit, spec in suspects.items():
-            command = verbs.LOAD_HERE(spec.application)
-            answers = await ask_ingresses(self._actor, self._router, self._here, machines, command)
             own = {route.name for route in spec.routes}
-            loads: dict[tuple[str, str], Load] = {}
-            for machine, answer in zip(machines, answers, strict=True):
-                with suppress(msgspec.ValidationError):  # The answer is an error.
-                    routes = msgspec.convert(answer, verbs.Loads).routes
-                    loads |= {(machine, route): load for route, load in routes.items() if route in own or not own}
-            self._silences[unit].note(loads, self._actor.now())
+            found = {key: load for key, load in loads[spec.application].items() if key[1] in own or not own}
+            self._silences[unit].note(found, self._actor.now())
+
+    async def _ask(self, machines: list[str], application: str) -> dict[tuple[str, str], Load]:
+        """Return the counters of an application, by machine and route."""
+        answers = await ask_ingresses(self._actor, self._router, self._here, machines, verbs.LOAD_HERE(application))
+        loads: dict[tuple[str, str], Load] = {}
+        for machine, answer in zip(machines, answers, strict=True):
+            with suppress(msgspec.ValidationError):  # The answer is an error.
+                loads |= {(machine, route): load for route, load in msgspec.convert(answer, verbs.Loads).routes.items()}
+        return loads
 
     def hanging(self) -> set[str]:
         """Return the units whose old runs have stopped answering."""

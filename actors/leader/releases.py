@@ -136,7 +136,7 @@ class Releases(IndexedActor):
         self._confirmations: dict[tuple[str, float, bool], set[str]] = {}
         # The routed ports of the releases that wait for nothing else, by application and the release's start time.
         self._open_ports: dict[tuple[str, float], OpenPorts] = {}
-        # The units whose new runs are at work beside their previous ones, by application, and what the ingresses say.
+        # The units whose new runs are starting beside their previous ones, by application, and what the ingresses say.
         self._overlaps: dict[str, dict[str, UnitSpec]] = {}
         self._hanging_sites = HangingSites(self, self._router, self._machine)
         # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
@@ -331,7 +331,7 @@ class Releases(IndexedActor):
         may_rename = Change.DESTROY in newest.changes.values()
         stops_units = restore_items or record.deployment.maintenance is not None or may_rename
         busy = self._still_running(seen) if stops_units else []
-        self._overlaps[name] = self._at_work_beside_previous(seen)
+        self._overlaps[name] = self._starting_beside_previous(seen)
         shows_page = self._page_confirmed.get(name) == newest.began
         ports = self._open_ports.get((name, newest.began))
         closed = ports.closed if ports is not None else lambda units: None
@@ -391,10 +391,11 @@ class Releases(IndexedActor):
             logger.warning("release %d of %s has failed: %s", newest.number, name, updated.releases[-1].failure)
         return [commands.modified_at(app_key, self.items(APPS)[app_key].mod), *guards], writes
 
-    def _at_work_beside_previous(self, seen: dict[str, Seen]) -> dict[str, UnitSpec]:
-        """Return the units whose new runs may be waiting for a lock that their previous runs hold."""
+    def _starting_beside_previous(self, seen: dict[str, Seen]) -> dict[str, UnitSpec]:
+        """Return the units whose new runs may come to wait for a lock that their previous runs hold."""
         found = {}
-        for unit in (unit for part in seen.values() for unit, run in part.runs.items() if run.state.is_at_work):
+        runs = ((unit, run) for part in seen.values() for unit, run in part.runs.items())
+        for unit in (unit for unit, run in runs if run.is_launched and not run.state.well):
             previous = self.stored[unit].record.previous
             renamed = seen.get(other_form(names.parse(unit).template or unit), Seen()).runs.values()
             is_overlapping = any(run.is_launched and run.is_superseded for run in renamed)

@@ -23,6 +23,11 @@ class Load(Struct, frozen=True):
     #: Its responses often take long, as those of long polls do.
     is_slow: bool = False
 
+    @property
+    def unanswered(self) -> int:
+        """The requests that are waiting, and those that have been abandoned."""
+        return self.requests - self.responses
+
 
 def is_slow(times: ResponseTimes | None) -> bool:
     """Return whether a route's responses have often exceeded the last bound of their histogram."""
@@ -30,26 +35,28 @@ def is_slow(times: ResponseTimes | None) -> bool:
 
 
 class Silence:
-    """Follows the routes of one service. The counters are given by ingress and route."""
+    """Follows the routes of one service from before its new run starts. Counters are given by ingress and route."""
 
     def __init__(self) -> None:
         self._loads: Mapping[tuple[str, str], Load] = {}
+        # The counters of routes that were slow at first. A hang itself causes slow errors later.
+        self._slow: set[tuple[str, str]] = set()
         self._unanswered = 0
         self._since = 0.0
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
-        """Take the counters. One that is missing or has been reset may hide an answer, so the silence begins anew."""
-        pairs = [(load, self._loads[key]) for key, load in loads.items() if key in self._loads]
-        is_complete = len(pairs) == len(loads) == len(self._loads)
-        has_answered = any(load.responses != last.responses or load.requests < last.requests for load, last in pairs)
+        """Take the counters. One that is missing or has been reset may hide an answer, so the count begins anew."""
+        before = self._loads
         self._loads = loads
-        if has_answered or not is_complete:
+        self._slow.update(key for key, load in loads.items() if load.is_slow and key not in before)
+        if loads.keys() != before.keys() or any(load.requests < before[key].requests for key, load in loads.items()):
             self._unanswered = 0
             return
-        if not self._unanswered:
+        if not self._unanswered or any(load.responses != before[key].responses for key, load in loads.items()):
             self._since = now
-        self._unanswered += sum(load.requests - last.requests for load, last in pairs if not load.is_slow)
+        growth = sum(loads[key].unanswered - before[key].unanswered for key in loads.keys() - self._slow)
+        self._unanswered = max(0, self._unanswered + growth)
 
     def is_hanging(self, now: float) -> bool:
-        """Return whether several requests, and all others since, have gone unanswered for :data:`HANG_S`."""
+        """Return whether several requests are waiting, and none at all has been answered for :data:`HANG_S`."""
         return self._unanswered >= _REQUESTS_MIN and now - self._since >= HANG_S

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 FURTHER_SEED = pytest.mark.thorough("The first seeds of this scenario run before each merge.")
+PLANTED = pytest.mark.thorough("It tests the journeys or the simulator, rather than the product.")
 
 
 def first_of_soak() -> int:

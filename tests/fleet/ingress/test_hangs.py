@@ -12,6 +12,7 @@ SITES = {
     "other pages answer": lambda now: {"m1": Load(now, now // 10)},
     "another ingress gets answers": lambda now: {"m1": Load(now, 0), "m2": Load(now, now)},
     "a quiet site": lambda now: {"m1": Load(min(now, 2), 0)},
+    "polls that were open before": lambda now: {"m1": Load(5 + now // 30, now // 30)},
     "long polls": lambda now: {"m1": Load(now, 0, is_slow=True)},
     "an ingress keeps reloading": lambda now: {"m1": Load(now % 10, 0)},
     "an ingress keeps falling silent": lambda now: {"m1": Load(now, 0)} | ({"m2": Load(0, 0)} if now % 10 else {}),
@@ -29,6 +30,14 @@ def hangs_at(loads):
 
 def test_a_site_hangs_when_its_requests_have_had_no_answer_for_a_while() -> None:
     assert hangs_at(lambda now: {"m1": Load(now, min(now, 20))}) == 21 + HANG_S
+
+
+def test_a_few_clients_are_enough_even_if_all_get_stuck_between_two_looks() -> None:
+    assert hangs_at(lambda now: {"m1": Load(0, 0) if now < 5 else Load(9, 5)}) == 5 + HANG_S
+
+
+def test_the_errors_of_a_proxy_that_gives_up_do_not_make_a_route_slow() -> None:
+    assert hangs_at(lambda now: {"m1": Load(now, min(now // 10, 1), is_slow=now >= 10)}) == 10 + HANG_S
 
 
 @pytest.mark.parametrize("site", SITES)

@@ -15,7 +15,7 @@ from kernel.sim import World
 from ...compiled import needs_interpreter
 from .. import progress
 from ..fleet import FleetFailure
-from ..seeds import few_of, first_of_soak
+from ..seeds import PLANTED, few_of, first_of_soak
 
 
 @pytest.mark.parametrize("seed", few_of(range(12), 2))
@@ -85,6 +85,7 @@ NARROWED = {a_unit_without_a_machine_has_failed: ("move",), long_turns_extend_le
         (lost_units_are_not_moved, "every unit runs"),
     ],
 )
+@PLANTED
 def test_a_planted_defect_is_found(plant, symptom, monkeypatch):
     plant(monkeypatch)
     kinds = progress.FAULTS if first_of_soak() else NARROWED.get(plant, progress.FAULTS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ..seeds import few_of
+from ..seeds import PLANTED, few_of
 from .journey import LENGTH, replay, shorten, travel
 from .mutants import MUTANTS, planted
 from .rules import Rule
@@ -15,7 +15,7 @@ from .visitors import OFFICES
 
 
 @pytest.mark.parametrize(
-    "seed", few_of(range(1, 33), 3, found=[31, *sorted(mutant.seed for mutant in MUTANTS.values())])
+    "seed", few_of(range(1, 33), 1, found=[31, *sorted(mutant.seed for mutant in MUTANTS.values())])
 )
 def test_a_random_journey_keeps_every_rule(seed):
     journey = travel(seed)
@@ -23,6 +23,7 @@ def test_a_random_journey_keeps_every_rule(seed):
     assert journey.counts["steps"] == LENGTH
 
 
+@PLANTED
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_random_journey_catches_a_planted_defect(name):
     """The test above shows that the same journey passes without the defect."""

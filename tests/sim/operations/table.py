@@ -8,7 +8,7 @@ from itertools import combinations, product
 
 from .cluster import Layout
 from .conditions import CONDITIONS, Condition
-from .operations import OPERATIONS, Operation
+from .operations import OPERATIONS, Novelty, Operation
 from .sites import SITES, Service, Site
 
 
@@ -41,6 +41,10 @@ class Combination:
         return self.operation.leaves_machine and self.site.has_written_file
 
     @property
+    def may_fail_to_move(self) -> bool:
+        return self.operation.novelty is Novelty.MACHINE and (bool(self.condition.cause) or self.leaves_data)
+
+    @property
     def pairs(self) -> set[tuple[str, ...]]:
         return set(combinations(self.name.split("-"), 2))
 
@@ -55,12 +59,15 @@ TABLE = _cross()
 
 
 def covering(required: Iterable[str]) -> set[str]:
-    """Return the required combinations, and as few others as it takes for every applicable pair of values to occur."""
+    """Return the required combinations, and as few others as it takes for every applicable pair of values to occur.
+
+    Among equals, the smallest site is the cheapest.
+    """
     chosen = set(required)
     pairs = {name: case.pairs for name, case in TABLE.items()}
     missing = set().union(*pairs.values()).difference(*(pairs[name] for name in chosen))
     while missing:
-        best = max(pairs, key=lambda name: len(pairs[name] & missing))
+        best = max(pairs, key=lambda name: (len(pairs[name] & missing), -len(TABLE[name].site.services)))
         chosen.add(best)
         missing -= pairs[best]
     return chosen

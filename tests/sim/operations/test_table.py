@@ -26,11 +26,25 @@ def _parameter(name, is_selected):
     return pytest.param(name, marks=expected + ([] if is_selected else [_FURTHER]))
 
 
-@pytest.mark.parametrize("name", [_parameter(name, name in _SELECTED) for name in TABLE])
-def test_combination(name, tmp_path):
-    with open_trial(TABLE[name], tmp_path) as trial:
-        if violations := Judge(trial, trial.carry_out()).violations():
+def _is_shortened(name):
+    """Return whether the merge check leaves out the long time after a move, which takes most of a test's time."""
+    return name in _SELECTED and name not in CASES.values() and TABLE[name].may_fail_to_move
+
+
+def _require_outcome(name, folder, is_brief=False):
+    with open_trial(TABLE[name], folder) as trial:
+        if violations := Judge(trial, trial.carry_out(is_brief)).violations():
             raise RuleBroken("\n".join([*map(str, violations), trial.describe()]))
+
+
+@pytest.mark.parametrize("name", [_parameter(name, name in _SELECTED and not _is_shortened(name)) for name in TABLE])
+def test_combination(name, tmp_path):
+    _require_outcome(name, tmp_path)
+
+
+@pytest.mark.parametrize("name", [_parameter(name, True) for name in TABLE if _is_shortened(name)])
+def test_the_first_minutes_of_a_combination(name, tmp_path):
+    _require_outcome(name, tmp_path, is_brief=True)
 
 
 def _past_deadline(operation):

@@ -160,11 +160,12 @@ def test_an_operation_needs_no_client(kind: str) -> None:
         assert len(here.starts) == 1
 
 
+_FURTHER = pytest.mark.thorough("Each kind meets each phase and most faults before each merge.")
 CASES = [
-    (kind, phase, fault)
-    for kind in KINDS
-    for phase in PHASES
-    for fault in FAULTS
+    pytest.param(kind, phase, fault, marks=[_FURTHER] * bool((first + second + third) % len(KINDS)))
+    for first, kind in enumerate(KINDS)
+    for second, phase in enumerate(PHASES)
+    for third, fault in enumerate(FAULTS)
     if kind != "restore" or not fault.startswith("target")
 ]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ....compiled import needs_interpreter
-from ...seeds import few_of
+from ...seeds import PLANTED, few_of
 from ..journey import POOL_LENGTH, replay, shorten, travel_in_pool
 from ..mutants import POOL_MUTANTS, planted
 from .layouts import ordinary
@@ -117,6 +117,7 @@ def test_a_random_journey_keeps_every_rule(seed):
     assert journey.counts["steps"] == POOL_LENGTH
 
 
+@PLANTED
 @pytest.mark.parametrize(
     "name",
     [pytest.param(name, marks=needs_interpreter) if name == "ranking_counts_units" else name for name in POOL_MUTANTS],
