@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePath
+from types import MappingProxyType
 from typing import Any, NamedTuple, Protocol
 
 import msgspec
@@ -257,6 +258,9 @@ class Activity(NamedTuple):
     connections: frozenset[str] = frozenset()
     #: The ports, at any address, on which they have accepted every connection so far.
     accepting: tuple[int, ...] = ()
+    #: The connections on which they wait for an answer, and the seconds for which others have been idle, if known.
+    awaiting: frozenset[str] = frozenset()
+    idle_s: Mapping[str, float] = MappingProxyType({})
 
 
 class Handle(Protocol):

@@ -15,7 +15,7 @@ from fleet.records import MOVES, UNITS, Desired, Move, PlaceRecord, key_of, name
 from fleet.records.units import Sequel
 from fleet.scheduling.placement import lasting_refusal
 from fleet.unitfile.spec import UnitSpec
-from fleet.updates.second_test import BROKEN_S, Arrival, Condition, arrival_of
+from fleet.updates.second_test import BROKEN_S, STEADY_S, Arrival, Condition, arrival_of
 from fleet.volumes import databases
 
 from ..replica.window import scan
@@ -85,7 +85,7 @@ def describe_arrival(view: View, unit: str) -> Arrival:
     is_urgent = bool(spec.application) and (is_looping or view.kept(PAUSES, unit) is not None)
     is_down = place.relief is None and not view.is_well(unit)
     calm = _calm_since(view, spec) if is_urgent and is_down else math.inf
-    replacement = Replacement(since, spec.update.monitor, limit_s, monitored_from=since, calm_since=calm)
+    replacement = Replacement(since, max(spec.update.monitor, STEADY_S), limit_s, monitored_from=since, calm_since=calm)
     return arrival_of(unit, machine, view.units[unit], state, limit_s, replacement, view.now, spec.is_checked)
 
 

@@ -216,8 +216,8 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
     if _is_back(view, spec, pause):
         return [commands.put(key, resumed.dump())]
     arrived = {machine: state for machine, state in view.states(unit).items() if not pause.is_about(state)}
-    is_blocked = bool(pause.routes) and not _is_deploying(view, spec) and any(map(_may_be_blocked, arrived.values()))
-    if abs(view.now - pause.since) >= HOLD_S or is_blocked:
+    is_blocked = any(_may_be_blocked(spec, state) for state in arrived.values() if pause.routes)
+    if abs(view.now - pause.since) >= HOLD_S or (is_blocked and not _is_deploying(view, spec)):
         return [commands.put(key, replace(resumed, failing=pause.routes, is_spent=True).dump())]
     exempt = tuple(sorted({one for machine, state in arrived.items() for one in _sources(view, machine, state)}))
     if pause.routes and exempt != pause.exempt:
@@ -238,10 +238,11 @@ def _after_resuming(view: View, key: bytes, spec: UnitSpec, pause: Pause) -> lis
     return [commands.delete(key)] if age_s >= _FAILING_S_MAX else []
 
 
-def _may_be_blocked(state: StateRecord) -> bool:
+def _may_be_blocked(spec: UnitSpec, state: StateRecord) -> bool:
     """Return whether the pause may have made a start fail, because its requests arrive from an unknown address."""
     has_failed = state.sub == "auto-restart" or state.active == "failed"
-    return has_failed and state.is_unproven and any(run.ended - run.began >= _BLOCKED_S for run in state.runs[-1:])
+    may_have_been_starting = state.is_unproven or spec.container is None
+    return has_failed and may_have_been_starting and any(run.ended - run.began >= _BLOCKED_S for run in state.runs[-1:])
 
 
 def _sources(view: View, machine: str, state: StateRecord) -> Iterator[str]:
@@ -288,6 +289,8 @@ def _listens(view: View, spec: UnitSpec, pause: Pause, state: StateRecord) -> bo
         return is_settled
     if state.open_ports and set(pause.ports).issubset(state.open_ports):
         return True
+    if state.open_ports and set(pause.ports).issuperset(state.open_ports):
+        return is_settled  # It has only dropped a port.
     return is_settled and (state.health == "passing" or bool(state.open_ports)) and not _is_deploying(view, spec)
 
 

@@ -11,6 +11,7 @@ from fleet.records.units import Relief
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import Hold, Phase
 from fleet.scheduling.start_order import Instance
+from fleet.updates.second_test import STEADY_S
 from fleet.volumes import partitions
 from fleet.volumes.writes import beyond, written, written_by
 
@@ -107,7 +108,7 @@ def place_value(
         host_name=wanted.host_name,
         held_since=held_since,
         side=wanted.side,
-        trial=wanted.trial if relief is None or spec is None else spec.update.monitor,
+        trial=wanted.trial if relief is None or spec is None else max(spec.update.monitor, STEADY_S),
         previous=wanted.previous if handover is None else None,
         relief=relief,
         served=served_before(view, unit, machine, stored),

@@ -13,6 +13,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
 from fleet.apps.backups.tasks import is_backup
+from fleet.deploy._overlap import in_front
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import (
     DONE,
@@ -249,8 +250,8 @@ class View(ViewIndex):
 
     def is_worth_keeping(self, unit: str) -> bool:
         """Whether a unit is well, or gets requests although it is not."""
-        states = self.states(unit).items()
-        return self.is_well(unit) or any(state.gets_requests and machine in self.alive for machine, state in states)
+        states = (state for machine, state in self.states(unit).items() if machine in self.alive)
+        return self.is_well(unit) or any(in_front(state).gets_requests for state in states)
 
     def unavailable(self, template: str) -> Collection[str] | None:
         """The launched instances of a template that are not well; None if further passes must check them first."""

@@ -52,10 +52,6 @@ class PortWatch:
         place = Place(here.id, here.host, 0, self._workload.notes.ports, exposed=self._workload.exposed)
         return rules.expected_ports(spec, place, self._served())
 
-    def missing(self, spec: UnitSpec) -> list[int]:
-        """Return the required ports that are still closed."""
-        return [port for port in self.expected(spec).required if port not in self.open]
-
     async def _watch(self, spec: UnitSpec, round_: int) -> None:
         turns = self._context.turns
         began = self._workload.notes.began

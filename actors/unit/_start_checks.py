@@ -74,7 +74,8 @@ class StartChecks:
         notes = self._workload.notes
         if is_starting and not notes.was_ready and rules.may_migrate(spec):
             self._workload.note(replace(notes, is_unproven=True))
-            self._work.begin(self._ports.expected(spec).all, is_adopted)
+            expected = self._ports.expected(spec)
+            self._work.begin(expected.required or expected.routed, is_adopted)
 
     def on_engine_check(self, spec: UnitSpec, status: str) -> bool:
         """Take a status of the engine, and return whether it counts. "starting" is outdated once a check has passed."""
@@ -84,7 +85,7 @@ class StartChecks:
             if awaited not in (Awaited.CHECK, Awaited.ENGINE) and has_extra_checks:
                 self._begin(spec, Awaited.CHECK)
             return awaited != Awaited.ENGINE
-        if status == "healthy" and awaited in (Awaited.PORT, Awaited.CHECK) and self._ports.missing(spec):
+        if status == "healthy" and awaited in (Awaited.PORT, Awaited.CHECK) and self._missing(spec):
             self._withhold(spec)
             return False
         self._passes_since = None
@@ -102,6 +103,10 @@ class StartChecks:
         self._passes_since = None
         self._ports.cancel()
         self._work.cancel()
+
+    def close(self) -> None:
+        """Break the reference cycle with the watch of the ports."""
+        del self._ports
 
     def shown(self, state: StateRecord) -> StateRecord:
         """Return a state with what is known about the ports and the start of its run."""
@@ -137,10 +142,17 @@ class StartChecks:
 
     # -- ports --------------------------------------------------------------------------------------
 
+    def _missing(self, spec: UnitSpec) -> list[int]:
+        """Return the closed ports without which a run that has finished starting is not ready."""
+        expected = self._ports.expected(spec)
+        if expected.has_only_dropped(self._ports.open, self._work.accepting):
+            return []
+        return [port for port in expected.required if port not in self._ports.open]
+
     def _on_ports(self) -> None:
         spec = self._spec
         assert spec is not None
-        if self._passes_since is not None and not self._ports.missing(spec):
+        if self._passes_since is not None and not self._missing(spec):
             self._passes_since = None
             self._begin(spec, Awaited.ENGINE)
         elif self._workload.notes.awaited == Awaited.PORT and self._ports.expected(spec).is_met(self._ports.open):
@@ -155,9 +167,18 @@ class StartChecks:
         self._on_result(HealthChanged("starting", rules.about_closed(expected.required or expected.routed)))
         if expected.is_met(self._ports.open):
             self._end_wait_for_port()
+        elif len(expected.required) > 1 and expected.former:
+            await self._await_rest(spec, round_)
         elif not expected.required and (notes.was_ready or not notes.is_on_trial):
             await self._context.turns.sleep(rules.port_patience(spec))
             if round_ == self._round:
+                self._end_wait_for_port()
+
+    async def _await_rest(self, spec: UnitSpec, round_: int) -> None:
+        """End the wait of a run that has stopped working on its start, and has opened only some of the former ports."""
+        while round_ == self._round:
+            await self._context.turns.sleep(rules.UNREACHABLE_S)
+            if round_ == self._round and not (self._work.is_at_work or self._missing(spec)):
                 self._end_wait_for_port()
 
     def _end_wait_for_port(self) -> None:
@@ -178,8 +199,8 @@ class StartChecks:
         """Report the run as unhealthy once it is evident that it listens in the wrong place."""
         turns = self._context.turns
         while round_ == self._round and self._passes_since is not None:
-            missing = self._ports.missing(spec)
-            if not missing:  # The placement no longer requires them.
+            missing = self._missing(spec)
+            if not missing:  # It has only dropped them, or the placement no longer requires them.
                 self._on_ports()
                 return
             is_idle = bool(self._work.accepting) and not self._work.is_at_work
@@ -205,7 +226,7 @@ class StartChecks:
             if not (rules.may_check_before_port(spec) or self._ports.open):
                 continue
             if await self._passes(pause_s) and round_ == self._round:
-                if self._ports.missing(spec):
+                if self._missing(spec):
                     self._withhold(spec)
                 else:
                     self._begin(spec, Awaited.ENGINE)

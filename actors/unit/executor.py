@@ -100,6 +100,7 @@ class Executor:
 
         The executor is unusable afterwards.
         """
+        self._start_checks.close()
         self.__dict__ = {}
 
     def report(self) -> None:

@@ -54,6 +54,8 @@ class Expected(NamedTuple):
     routed: tuple[int, ...] = ()
     #: Those that take the place of a port at which visitors reached its predecessor. It is not ready without them.
     required: tuple[int, ...] = ()
+    #: All ports of a predecessor that other services have reached. Argosy does not know which of them those use.
+    former: tuple[int, ...] = ()
 
     @property
     def all(self) -> set[int]:
@@ -65,6 +67,15 @@ class Expected(NamedTuple):
         if self.required:
             return all(port in open_ports for port in self.required)
         return any(port in open_ports for port in self.routed)
+
+    def has_only_dropped(self, open_ports: Collection[int], accepting: Collection[int]) -> bool:
+        """Return whether a run has given up some ports, as for its metrics, and not moved one elsewhere.
+
+        ``accepting`` has the ports at any address, including loopback.
+        """
+        lasting = {port for port in (*open_ports, *accepting) if port < _FIRST_RANDOM_PORT}
+        is_on_loopback = any(port in accepting and port not in open_ports for port in self.required)
+        return not set(self.required).isdisjoint(open_ports) and lasting.issubset(self.former) and not is_on_loopback
 
 
 def has_own_ports(spec: UnitSpec) -> bool:
@@ -101,7 +112,7 @@ def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expec
     declared.update(int(number) for text in container.expose if (number := text.partition("/")[0]).isdigit())
     declared.update(place.exposed if databases.written(spec) else ())
     required = {by_route[name] for name in forwarded if name in served.routes} | declared.intersection(served.ports)
-    return Expected(tuple(sorted(routed)), tuple(sorted(required)))
+    return Expected(tuple(sorted(routed)), tuple(sorted(required)), served.ports)
 
 
 def served_by(state: StateRecord) -> Served | None:

@@ -22,8 +22,15 @@ _LINGER_S_MIN = 10.0
 _LINGER_S_MAX = 120.0
 #: The most different lines that are remembered.
 _LINES_MAX = 1000
-#: What differs between the lines of a retry loop: times, counters, addresses and ids.
-_VARIABLE = re.compile(r"\w*\d\w*")
+#: What differs between the lines of a retry loop: times, counters, addresses and ids. The number in the name of a
+#: migration, such as ``0012_users`` or ``12.sql``, stays.
+_VARIABLE = re.compile(r"\b[^\W_]*\d[^\W_]*\b(?![\w-]*\.sql)")
+#: The seconds for which an idle connection counts: beside repeated lines, and otherwise. A statement that has sent a
+#: notice looks idle too, so the second is almost the usual deadline.
+_IDLE_S_MIN = 4.0
+_IDLE_S_MAX = 180.0
+#: The lines in a row without news after which a program is repeating itself.
+_REPEATS = 3
 _LINE_CHARS_MAX = 200
 
 
@@ -37,6 +44,8 @@ class Work:
         self._cpu_s: dict[int, float] = {}
         self._looks: dict[str, int] = {}  # by connection
         self._lines: dict[str, None] = {}
+        self._repeats = 0
+        self._awaiting: frozenset[str] = frozenset()
 
     def note(self, activity: Activity, lines: Iterable[str], ports: Iterable[int], now: float) -> None:
         """Take a look, with the lines that were printed since the last one.
@@ -44,12 +53,11 @@ class Work:
         ``ports`` are those at which the program is expected, or none if that is unknown.
         """
         computes = self._note_processes(activity, now)
-        is_connected = self._note_connections(activity)
         has_news = self._note_lines(lines)
+        is_connected = self._note_connections(activity)
         expected = set(ports)
-        answers = any(port in expected or not expected for port in activity.accepting)
-        # A program that accepts connections elsewhere keeps its pool open, although it has finished starting.
-        if not answers and (computes or has_news or (is_connected and not activity.accepting)):
+        answers = bool(activity.accepting) and expected.issubset(activity.accepting)
+        if not answers and (computes or has_news or is_connected):
             self._sign_at = now
 
     def is_going_on(self, now: float) -> bool:
@@ -68,14 +76,21 @@ class Work:
         return used_s > _CPU_SHARE * elapsed_s
 
     def _note_connections(self, activity: Activity) -> bool:
+        """A statement that is still unanswered always counts. A mere pool does not, once a program accepts requests."""
         self._looks = {connection: self._looks.get(connection, 0) + 1 for connection in activity.connections}
-        return any(looks >= _LASTING_LOOKS for looks in self._looks.values())
+        has_waited = bool(self._awaiting & activity.awaiting)
+        self._awaiting = activity.awaiting
+        idle_s_max = _IDLE_S_MIN if self._repeats >= _REPEATS else _IDLE_S_MAX
+        lasting = (connection for connection, looks in self._looks.items() if looks >= _LASTING_LOOKS)
+        is_used = any(activity.idle_s.get(connection, 0.0) < idle_s_max for connection in lasting)
+        return has_waited or (is_used and not activity.accepting)
 
     def _note_lines(self, lines: Iterable[str]) -> bool:
         has_news = False
         for line in lines:
             shape = _VARIABLE.sub("", line[:_LINE_CHARS_MAX])
-            has_news |= shape not in self._lines
+            self._repeats = self._repeats + 1 if shape in self._lines else 0
+            has_news |= not self._repeats
             self._lines[shape] = None
             if len(self._lines) > _LINES_MAX:
                 del self._lines[next(iter(self._lines))]

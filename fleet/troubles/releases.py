@@ -69,7 +69,7 @@ def _overdue(name: str, release: Release, part: str) -> Trouble:
             f"release {release.number} of {name} has passed its deadline, and waits for {part}"
         ),
         reason="its start is still at work, and may be changing data",
-        remedy="Let it finish. To end it, and leave the data as it is",
+        remedy="Let it finish, unless it waits for a lock in its database. To end it, and leave the data as it is",
         fix=argosy("app", "rollback", name),
         details=argosy("app", "logs", name),
     )

@@ -13,6 +13,8 @@ from ..deploy import health
 from ..deploy._replacement import Evidence, Replacement, evidence_of, has_failed_visitors
 from ..records import StateRecord, UnitRecord
 
+#: The least seconds for which a moved service must stay ready, whatever its ``monitor`` time is.
+STEADY_S = 3.0
 #: Seconds for which services may be broken after the last one has left.
 BROKEN_S = 20.0
 #: Seconds for which they may be broken after one has become healthy. Its clients may notice only at their next start.
@@ -147,7 +149,7 @@ class SecondTest:
         if broken and all(arrival.is_relief for arrival in starting):
             return broken
         if now - self._progress_at > min(_SLOW_START_S, max(arrival.limit_s for arrival in arrivals)):
-            late = [arrival for arrival in arrivals if not arrival.is_ready]
+            late = [one for one in arrivals if not one.is_ready or one.restarts >= health.LOOP_RESTARTS]
             return broken + [arrival for arrival in starting if arrival in late] or late
         return []
 

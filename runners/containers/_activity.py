@@ -1,8 +1,10 @@
-"""Reads from ``/proc`` what the processes of a container are doing. Everything here blocks, and none of it connects."""
+"""Finds out what the processes of a container are doing. Everything here blocks, and none of it connects."""
 
 from __future__ import annotations
 
 import os
+import re
+import subprocess
 
 from fleet.workloads import Activity
 
@@ -13,6 +15,10 @@ from ..units import listeners
 _TICKS = slice(11, 13)
 #: The ports of caches, brokers and the web. A program keeps such connections open while it waits for something else.
 _NO_DATABASES = frozenset({53, 80, 443, 4222, 4317, 5671, 5672, 6379, 11211})
+#: The figures of a socket that are read from ``ss``, which leaves out those that are 0.
+_FIGURE = re.compile(r"\b(ino|lastsnd|lastrcv):(\d+)")
+_LISTING_S = 5.0
+_PATH = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 
 
 def measure(pid: int) -> Activity:
@@ -24,8 +30,27 @@ def measure(pid: int) -> Activity:
     own = [socket for socket in sockets if socket.inode not in foreign]
     served = {socket.port for socket in sockets if socket.is_listening}
     outgoing = (socket for socket in own if not socket.is_listening and socket.port not in served)
+    connections = frozenset(socket.inode for socket in outgoing if socket.peer_port not in _NO_DATABASES)
+    pauses = {inode: pause for inode, pause in _read_pauses(pid).items() if inode in connections} if connections else {}
     return Activity(
         cpu_s={process: count / os.sysconf("SC_CLK_TCK") for process, count in ticks.items()},
-        connections=frozenset(socket.inode for socket in outgoing if socket.peer_port not in _NO_DATABASES),
+        connections=connections,
         accepting=tuple(sorted({socket.port for socket in own if socket.is_listening and not socket.backlog})),
+        awaiting=frozenset(inode for inode, (sent_ms, received_ms) in pauses.items() if sent_ms < received_ms),
+        idle_s={
+            inode: received_ms / 1000 for inode, (sent_ms, received_ms) in pauses.items() if sent_ms >= received_ms
+        },
     )
+
+
+def _read_pauses(pid: int) -> dict[str, tuple[int, int]]:
+    """Return the milliseconds since each connection has last sent and received data. ``/proc`` does not have those."""
+    argv = ["nsenter", f"--net=/proc/{pid}/ns/net", "ss", "-tieHnO", "state", "established"]
+    try:
+        listing = subprocess.run(
+            argv, capture_output=True, text=True, env=_PATH, timeout=_LISTING_S, check=False
+        ).stdout
+    except (OSError, subprocess.TimeoutExpired):
+        return {}
+    rows = (dict(_FIGURE.findall(line)) for line in listing.splitlines())
+    return {row["ino"]: (int(row.get("lastsnd", 0)), int(row.get("lastrcv", 0))) for row in rows if "ino" in row}

@@ -8,6 +8,7 @@ from fleet.container._work import LOOK_S, Work
 from fleet.workloads import Activity
 
 IDLE = Activity({1: 0.0})
+DB = frozenset({"db"})
 TABLES = ["users", "orders", "talks", "rooms", "votes", "mails", "files", "pages"]
 
 
@@ -18,6 +19,10 @@ def letters(number):
 #: What each kind of start shows at its nth look: its activity, and its new lines.
 AT_WORK = {
     "one long statement": lambda n: (IDLE._replace(connections=frozenset({"db"})), []),
+    "a statement beside a port for metrics": lambda n: (Activity({}, DB, (9100,), awaiting=DB), []),
+    "a statement with a heartbeat": lambda n: (Activity({}, DB, awaiting=DB), [f"still running after {n} s"]),
+    "numbered files": lambda n: (IDLE, [f"Applying {n:04}_shop.sql"]),
+    "files with only numbers": lambda n: (IDLE, [f"psql -f {n}.sql"]),
     "a computation": lambda n: (Activity({1: n * LOOK_S / 2}), []),
     "lines that differ": lambda n: (IDLE, [f"Applying {letters(n)}"]),
 }
@@ -25,6 +30,8 @@ NOT_AT_WORK = {
     "a retry loop": lambda n: (IDLE._replace(connections=frozenset({f"attempt {n}"})), [f"attempt {n} has failed"]),
     "a loop that starts an interpreter": lambda n: (Activity({1: 0.0, 100 + n: LOOK_S}), []),
     "repeated lines": lambda n: (IDLE, [f"2027-01-03T10:00:{n:02}Z id=a{n:x}f3 waiting", "db is not ready"]),
+    "a retry loop beside a pool": lambda n: (Activity({}, DB, idle_s={"db": n * LOOK_S}), ["waiting for the cache"]),
+    "a pool that has long been idle": lambda n: (Activity({}, DB, idle_s={"db": 200 + n * LOOK_S}), []),
     "an idle runtime": lambda n: (Activity({1: n * LOOK_S * 0.03}), []),
     "a pool beside another port": lambda n: (Activity({1: 0.0}, frozenset({"db"}), (9000,)), []),
     "errors for its check": lambda n: (Activity({1: n * LOOK_S}, frozenset({"db"}), (80,)), [f"500 {letters(n)}"]),

@@ -36,7 +36,7 @@ def test_a_client_may_crash_until_its_database_has_been_back_for_a_while():
     healthy = [arrival("db", Condition.HEALTHY), web]
     test.observe(starting, 0)
     assert not test.failures(starting, 200)
-    assert not test.observe(healthy, 200)
+    assert not test.observe([arrival("db", Condition.STARTING)._replace(is_ready=True), web], 200)
     assert test.observe(healthy, 205) == ["db"]
     assert not test.failures([web], 270)
     assert test.failures([web], 285) == [web]
@@ -45,6 +45,6 @@ def test_a_client_may_crash_until_its_database_has_been_back_for_a_while():
 def test_a_service_that_keeps_restarting_fails_although_it_is_always_seen_up():
     test = SecondTest()
     for restarts in range(32):
-        seen = [arrival("web", Condition.HEALTHY, restarts)]
+        seen = [arrival("web", Condition.STARTING, restarts)._replace(is_ready=True)]
         assert not test.observe(seen, restarts * 10)
     assert test.failures(seen, 310) == seen

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
 import sys
 from contextlib import contextmanager
+
+import pytest
 
 from runners.containers._activity import measure
 
 from ...waiting import wait_until
 
 PROGRAM = """
-import socket, sys
+import socket, sys, time
 server = socket.create_server(("127.0.0.1", 0))
 database = socket.create_connection(("127.0.0.1", int(sys.argv[1])))
+time.sleep(0.05)
+database.sendall(b"statement")
 print(server.getsockname()[1], flush=True)
 sys.stdin.read()
 """
@@ -35,6 +40,16 @@ def test_only_the_programs_own_processes_and_connections_count() -> None:
             during = measure(pid)
     assert len(before.connections) == 1 and during.connections == before.connections
     assert during.cpu_s.keys() == {pid}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="it enters a network namespace")
+def test_a_connection_that_awaits_an_answer_is_not_idle() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as database, starting_program(database) as (pid, _):
+        wait_until("the statement", lambda: measure(pid).awaiting)
+        with database.accept()[0] as connection:
+            connection.sendall(b"done")
+            found = wait_until("the answer", lambda: (activity := measure(pid)).idle_s and activity)
+    assert found.idle_s.keys() == found.connections and not found.awaiting
 
 
 def test_a_port_on_which_connections_queue_up_does_not_accept_them() -> None:

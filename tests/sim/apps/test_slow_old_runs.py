@@ -191,7 +191,7 @@ def remove_in_order(site: Visited) -> None:
     """Remove the application, whose other services must outlast the newest web server."""
     run = site.runs[-1]
     job = Job(site, run)
-    dependencies = {unit for unit in running(site) if not unit.startswith(UNIT)}
+    dependencies = {unit for unit in running(site) if not unit.startswith("shop-web")}
     site.run(0, "remove", "--no-block")
     job.await_signal()
     assert site.world.run_until(lambda: not dependencies <= running(site), 2 * JOB_S)

@@ -123,7 +123,11 @@ def test_neither_a_long_request_nor_a_failed_start_prolongs_the_pause(world, mon
     site.failing = {"shop-db.service"}
     world.run(HOLD_S - IN_FLIGHT_S - 2)
     assert site.paused()
-    site.await_resumption()
+    site.wait(lambda: not site.paused(), 5)
+    site.wait(lambda: site.home not in site.where("argosy-ingress"), IN_FLIGHT_S + 9)
+    assert site.stored(PAUSES), "the record tells commands that requests fail"
+    site.failing.clear()
+    site.wait(lambda: not site.stored(PAUSES), 5)
 
 
 def test_a_pause_exempts_the_addresses_of_the_starting_service_and_lasts_no_longer_for_that(world, monkeypatch):

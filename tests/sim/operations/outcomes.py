@@ -176,6 +176,8 @@ class Judge:
         trial = self._trial
         if self.outcome is not Outcome.FAILS or not trial.new_programs:
             return
+        if self._case.starts_first and not trial.losses and any(one.service is trial.subject for one in self._stopped):
+            yield Violation(Rule.RETURN, "the old instance is stopped, although its successor has never worked")
         first = trial.new_programs[0]
         others = (one for one in self._started if one.service is trial.subject and one not in trial.new_programs)
         late_s = min((one.began for one in others if one.began > first.began), default=math.inf) - self._evidence_at()
@@ -211,9 +213,15 @@ class Judge:
             if request.result is Result.MAINTENANCE_PAGE:
                 if self.outcome is Outcome.REFUSES:
                     yield Violation(Rule.REQUESTS, f"visitors get the maintenance page at {request.began:.1f}")
+                elif self.outcome is Outcome.SUCCEEDS and request.began > self._ready_at() + RETURN_S:
+                    yield Violation(Rule.WAITS, f"visitors still get the maintenance page at {request.began:.1f}")
             elif request.waited_s > (allowed_s := self._allowed_wait(request)):
                 detail = f"at {request.began:.1f}, a request waits {request.waited_s:.1f} s instead of {allowed_s:.1f}"
                 yield Violation(Rule.WAITS, detail)
+
+    def _ready_at(self) -> float:
+        """Return when the last program that the operation has started was ready."""
+        return max((min(program.ready_at, program.ended) for program in self._started), default=self._trial.began)
 
     def _is_noticed(self, request: Request) -> bool:
         return request.result is not Result.ANSWERED or request.waited_s > UNNOTICED_S

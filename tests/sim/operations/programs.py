@@ -56,6 +56,8 @@ class Program:
     #: It accepts requests, but answers none while this is true.
     hangs: Callable[[], bool] = lambda: False
     fails_check: bool = False
+    #: The ports that no request needs, as for metrics.
+    other_ports: tuple[int, ...] = ()
     #: What it does until it is ready: "migrates", "awaits a lock", "retries", or nothing.
     activity: str = ""
     #: When it ended, and whether it did so by itself.
@@ -71,14 +73,14 @@ class Program:
         return self.is_alive and self.shim.workloads.world.now >= self.ready_at and not self.is_held_up()
 
     def listens_on(self, port: int) -> bool:
-        return self.is_up and port == self.port
+        return port in self.open_ports()
 
     def passes_check(self) -> bool:
         """The check runs inside the container, so it finds the program on whichever port that has."""
         return self.is_up and not self.fails_check
 
     def open_ports(self) -> tuple[int, ...]:
-        return (self.port,) if self.port and self.is_up else ()
+        return (self.port, *self.other_ports) if self.port and self.is_up else ()
 
     def measure(self) -> Activity:
         """A migration shows nothing but its connection. An attempt that is repeated has a new one each time."""
@@ -247,6 +249,7 @@ class Programs:
             main=shim.main,
             began=now,
             ready_at=now + service.start_s,
+            other_ports=tuple(map(int, variables.get("OTHER_PORTS", "").split())),
         )
         for source in _sources(command).values():
             if not REPLICATED.match(source) and not source.startswith("/"):

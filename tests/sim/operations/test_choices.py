@@ -130,3 +130,18 @@ def test_nobody_waits_for_a_service_behind_a_proxy_that_starts_first(trial):
     trial.project.services["web"]["deploy"]["update_config"] = {"order": "start-first"}
     release(trial).require_success()
     assert max(request.waited_s for request in trial.visitors.requests) < 1 and not has_failed_a_request(trial)
+
+
+@given("release-proxy-no_fault")
+@pytest.mark.parametrize(("has_check", "wait_s"), [(True, 10), (False, 30)])
+def test_a_service_behind_a_proxy_may_drop_a_port_that_its_file_still_exposes(trial, has_check, wait_s):
+    web = trial.project.services["web"]
+    web["expose"].append(9100)
+    if not has_check:
+        del web["healthcheck"]
+    trial.project.set_variable("web", "OTHER_PORTS", 9100)
+    trial.deploy().require_success()
+    trial.project.set_variable("web", "OTHER_PORTS", "")
+    report = release(trial)
+    assert report.status == 0 and "refused" not in report.output, report.output
+    assert max(request.waited_s for request in trial.visitors.requests) < wait_s and not has_failed_a_request(trial)

@@ -129,7 +129,8 @@ def test_a_client_stays_until_its_image_has_arrived(start, monkeypatch):
     sites.deploy("shop", web=WEB, db=DB)
     sites.world.run(FOLLOW_S)
     (bare,) = (name for name in sites.servers if not sites.engines[name].pulled)
-    sites.ok("volume", "move", "shop.rows", bare)
+    sites.ok("volume", "move", "shop.rows", bare, "--no-block")
+    sites.wait(lambda: sites.hosts("shop-db") == {bare})
     sites.registry.refusal = "toomanyrequests"
     sites.engines[bare].pulled[:] = [image for image in sites.engines[bare].pulled if "/app" not in image]
     before = sites.hosts("shop-web")
