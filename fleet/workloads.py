@@ -258,7 +258,7 @@ class Activity(NamedTuple):
     connections: frozenset[str] = frozenset()
     #: The ports, at any address, on which they have accepted every connection so far.
     accepting: tuple[int, ...] = ()
-    #: The connections on which they wait for an answer, and the seconds for which others have been idle, if known.
+    #: The connections on which they wait for an answer, and the seconds since each has carried data, if known.
     awaiting: frozenset[str] = frozenset()
     idle_s: Mapping[str, float] = MappingProxyType({})
 

@@ -5,6 +5,7 @@ See docs/decisions/releases.md#a-start-at-work-is-not-cut-off.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable
 
@@ -25,10 +26,9 @@ _LINES_MAX = 1000
 #: What differs between the lines of a retry loop: times, counters, addresses and ids. The number in the name of a
 #: migration, such as ``0012_users`` or ``12.sql``, stays.
 _VARIABLE = re.compile(r"\b[^\W_]*\d[^\W_]*\b(?![\w-]*\.sql)")
-#: The seconds for which an idle connection counts: beside repeated lines, and otherwise. A statement that has sent a
-#: notice looks idle too, so the second is almost the usual deadline.
-_IDLE_S_MIN = 4.0
-_IDLE_S_MAX = 180.0
+#: The seconds for which an idle connection counts beside repeated lines. Without those it always counts, because a
+#: long statement can look the same.
+_IDLE_S_MAX = 4.0
 #: The lines in a row without news after which a program is repeating itself.
 _REPEATS = 3
 _LINE_CHARS_MAX = 200
@@ -80,7 +80,7 @@ class Work:
         self._looks = {connection: self._looks.get(connection, 0) + 1 for connection in activity.connections}
         has_waited = bool(self._awaiting & activity.awaiting)
         self._awaiting = activity.awaiting
-        idle_s_max = _IDLE_S_MIN if self._repeats >= _REPEATS else _IDLE_S_MAX
+        idle_s_max = _IDLE_S_MAX if self._repeats >= _REPEATS else math.inf
         lasting = (connection for connection, looks in self._looks.items() if looks >= _LASTING_LOOKS)
         is_used = any(activity.idle_s.get(connection, 0.0) < idle_s_max for connection in lasting)
         return has_waited or (is_used and not activity.accepting)

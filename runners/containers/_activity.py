@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+from typing import NamedTuple
 
 from fleet.workloads import Activity
 
@@ -16,9 +17,25 @@ _TICKS = slice(11, 13)
 #: The ports of caches, brokers and the web. A program keeps such connections open while it waits for something else.
 _NO_DATABASES = frozenset({53, 80, 443, 4222, 4317, 5671, 5672, 6379, 11211})
 #: The figures of a socket that are read from ``ss``, which leaves out those that are 0.
-_FIGURE = re.compile(r"\b(ino|lastsnd|lastrcv):(\d+)")
+_FIGURE = re.compile(r"\b(ino|lastsnd|lastrcv|lastack):(\d+)")
 _LISTING_S = 5.0
+#: The longest delay of an acknowledgment. A later one answers a keepalive probe.
+_DELAYED_ACK_MS = 500
 _PATH = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+
+
+class _Pauses(NamedTuple):
+    """The milliseconds since a connection has last sent data, received data, and received an acknowledgment."""
+
+    sent: int
+    received: int
+    acknowledged: int
+
+    @property
+    def awaits_answer(self) -> bool:
+        """A statement often follows an answer within one tick. Then only a later acknowledgment shows the order."""
+        is_acknowledged_later = 0 < self.sent - self.acknowledged <= _DELAYED_ACK_MS
+        return self.sent < self.received or (self.sent == self.received and is_acknowledged_later)
 
 
 def measure(pid: int) -> Activity:
@@ -36,15 +53,13 @@ def measure(pid: int) -> Activity:
         cpu_s={process: count / os.sysconf("SC_CLK_TCK") for process, count in ticks.items()},
         connections=connections,
         accepting=tuple(sorted({socket.port for socket in own if socket.is_listening and not socket.backlog})),
-        awaiting=frozenset(inode for inode, (sent_ms, received_ms) in pauses.items() if sent_ms < received_ms),
-        idle_s={
-            inode: received_ms / 1000 for inode, (sent_ms, received_ms) in pauses.items() if sent_ms >= received_ms
-        },
+        awaiting=frozenset(inode for inode, pause in pauses.items() if pause.awaits_answer),
+        idle_s={inode: min(pause.sent, pause.received) / 1000 for inode, pause in pauses.items()},
     )
 
 
-def _read_pauses(pid: int) -> dict[str, tuple[int, int]]:
-    """Return the milliseconds since each connection has last sent and received data. ``/proc`` does not have those."""
+def _read_pauses(pid: int) -> dict[str, _Pauses]:
+    """Return the pauses of each connection in a process's network, by inode. ``/proc`` does not have those."""
     argv = ["nsenter", f"--net=/proc/{pid}/ns/net", "ss", "-tieHnO", "state", "established"]
     try:
         listing = subprocess.run(
@@ -53,4 +68,5 @@ def _read_pauses(pid: int) -> dict[str, tuple[int, int]]:
     except (OSError, subprocess.TimeoutExpired):
         return {}
     rows = (dict(_FIGURE.findall(line)) for line in listing.splitlines())
-    return {row["ino"]: (int(row.get("lastsnd", 0)), int(row.get("lastrcv", 0))) for row in rows if "ino" in row}
+    names = ("lastsnd", "lastrcv", "lastack")
+    return {row["ino"]: _Pauses(*(int(row.get(name, 0)) for name in names)) for row in rows if "ino" in row}

@@ -48,8 +48,8 @@ def test_a_connection_that_awaits_an_answer_is_not_idle() -> None:
         wait_until("the statement", lambda: measure(pid).awaiting)
         with database.accept()[0] as connection:
             connection.sendall(b"done")
-            found = wait_until("the answer", lambda: (activity := measure(pid)).idle_s and activity)
-    assert found.idle_s.keys() == found.connections and not found.awaiting
+            found = wait_until("the answer", lambda: not (activity := measure(pid)).awaiting and activity)
+    assert found.idle_s.keys() == found.connections
 
 
 def test_a_port_on_which_connections_queue_up_does_not_accept_them() -> None:

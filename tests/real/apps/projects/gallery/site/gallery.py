@@ -1,6 +1,7 @@
 """A site that stores each upload as a file and a row, and answers with its edition."""
 
 import os
+import socket
 import sys
 import time
 import uuid
@@ -47,8 +48,10 @@ def forget(request):
 
 
 def migrate():
+    metrics = socket.create_server(("", 9100))
     execute("create table if not exists pictures (name text)")
     execute(os.environ["MIGRATION"])
+    metrics.close()
 
 
 def work():
