@@ -145,7 +145,7 @@ class StartChecks:
     def _missing(self, spec: UnitSpec) -> list[int]:
         """Return the closed ports without which a run that has finished starting is not ready."""
         expected = self._ports.expected(spec)
-        if expected.has_only_dropped(self._ports.open, self._work.accepting):
+        if expected.is_met(self._ports.open) or expected.has_only_dropped(self._ports.open, self._work.accepting):
             return []
         return [port for port in expected.required if port not in self._ports.open]
 

@@ -56,6 +56,8 @@ class Expected(NamedTuple):
     required: tuple[int, ...] = ()
     #: All ports of a predecessor that other services have reached. Argosy does not know which of them those use.
     former: tuple[int, ...] = ()
+    #: Any one of the required ports is enough.
+    needs_one: bool = False
 
     @property
     def all(self) -> set[int]:
@@ -65,7 +67,7 @@ class Expected(NamedTuple):
     def is_met(self, open_ports: Collection[int]) -> bool:
         """Return whether a run is ready. A route that has never led anywhere must not take the others down."""
         if self.required:
-            return all(port in open_ports for port in self.required)
+            return (any if self.needs_one else all)(port in open_ports for port in self.required)
         return any(port in open_ports for port in self.routed)
 
     def has_only_dropped(self, open_ports: Collection[int], accepting: Collection[int]) -> bool:
@@ -96,7 +98,8 @@ def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expec
     """Return the ports of a run, given what visitors got from its predecessor.
 
     Behind another service, a release may change its port without telling Argosy. So the predecessor's port is required
-    there only if the file still declares it, or if the service is a known database.
+    there only if the file still declares it, or if the service is a known database. A file that declares only other
+    ports may be right or outdated, so then a port of either kind will do.
     """
     container = spec.container
     if container is None or not has_own_ports(spec):
@@ -112,6 +115,8 @@ def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expec
     declared.update(int(number) for text in container.expose if (number := text.partition("/")[0]).isdigit())
     declared.update(place.exposed if databases.written(spec) else ())
     required = {by_route[name] for name in forwarded if name in served.routes} | declared.intersection(served.ports)
+    if served.ports and container.expose and declared and not required:
+        return Expected(tuple(sorted(routed)), tuple(sorted(declared.union(served.ports))), needs_one=True)
     return Expected(tuple(sorted(routed)), tuple(sorted(required)), served.ports)
 
 

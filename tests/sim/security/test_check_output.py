@@ -135,6 +135,7 @@ def test_a_halted_round_keeps_the_output_out_of_its_alert(bank: Bank) -> None:
     bank.is_broken = lambda machine: machine in estate.updated()
     estate.update()
     estate.wait(lambda: any(f"{UNIT} does not work on" in message.body for message in estate.notified), 400)
+    estate.wait(lambda: "'halted'" in bank.listings("")["machine.updates"], 60)
     assert not any("hunter2" in message.body for message in estate.notified)
     assert "machine.updates" in bank.disclosing("")
     assert bank.disclosing(bank.token("operator", "kiosk")) == set()
