@@ -73,6 +73,7 @@ from .cores import rows as cores
 from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .deploy.daily import failover as daily_failover
 from .deploy.daily import rows as daily
+from .deploy.daily import whole_site
 from .held import rows as held
 from .lab import BRIEF, FULL, QUICK, Effort, Lab, MissingError
 from .storage import (
@@ -116,6 +117,8 @@ WORKS: dict[str, Work] = {
     "deploy-daily-distance": daily.distance,
     "deploy-daily-cpu": daily.cpu,
     "deploy-daily-failover": daily_failover.failovers,
+    "deploy-site-releases": whole_site.releases,
+    "deploy-site-machines": whole_site.machines,
     "deploy-code": code.one_line,
     "deploy-first": releases.first,
     "deploy-update": releases.update,

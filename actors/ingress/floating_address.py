@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from brain.store import Item
-from fleet.ingress.floating import FLOATING, Announcer, Floating, Holding, Share
+from fleet.ingress.floating import FAREWELL_S, FLOATING, Announcer, Floating, Holding, Share
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.proxy import ProxyError
 from fleet.ingress.records import SERVING
@@ -15,7 +15,7 @@ from kernel.actor import Ref, handles
 
 from ..local.identity import Identity
 from ..store_client import Mirror, StoreClient
-from .messages import PrepareProxy, ReadHolding, ReleaseProxy
+from .messages import INGRESS, FinishRequests, PrepareProxy, ReadHolding, ReleaseProxy, ReloadProxy
 
 #: Seconds between two looks at keepalived.  A new machine must hear from the holder within 3 s.
 LOOK_S = 1.0
@@ -72,6 +72,17 @@ class FloatingAddress(StoreClient):
             await self.sleep(POLL_S)
         await self.outcome(partial(self._announcer.prepare, self._share()))
         return self._announcer.directory
+
+    @handles(FinishRequests)
+    async def _on_finish_requests(self, _: FinishRequests) -> None:
+        """A reload makes HAProxy close each persistent connection after its next response."""
+        deadline = self.now() + FAREWELL_S
+        if not await self.outcome(self._announcer.close_entrance):
+            return
+        if (ingress := self.system.find(INGRESS)) is not None:
+            ingress.offer(ReloadProxy())
+        while self.now() < deadline and await self.outcome(self._announcer.has_visitors):
+            await self.sleep(POLL_S)
 
     @handles(ReleaseProxy)
     def _on_release(self, _: ReleaseProxy) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -17,6 +18,7 @@ from fleet.figures._requests import RequestMeter
 from fleet.figures.series import Row
 from fleet.ingress._hangs import Load, is_slow
 from fleet.ingress._interruptions import Interruption
+from fleet.ingress._silent_routes import SilentRoutes
 from fleet.ingress.front import Front
 from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics, Traffic
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
@@ -104,6 +106,7 @@ class Ingress(StoreClient):
         self._in_maintenance: frozenset[str] = frozenset()  # the routes for which HAProxy serves the page
         self._statistics: Statistics | None = None
         self._history = AnswerHistory()
+        self._silences = SilentRoutes()
         self._requests = RequestMeter()
 
     def on_start(self) -> None:
@@ -176,6 +179,7 @@ class Ingress(StoreClient):
             self._steered.stop()
         self._sources = self._stalled = self._steered = self._statistics = None
         self._history = AnswerHistory()
+        self._silences = SilentRoutes()
         self._requests = RequestMeter()
         self._proxy.remove()
         self._report("")
@@ -303,7 +307,11 @@ class Ingress(StoreClient):
 
     @handles(ShowAnswers)
     def _on_show_answers(self, _: ShowAnswers) -> dict[str, Answers]:
-        return self._history.answers(self.now())
+        answers = self._history.answers(self.now())
+        for route in self._silences.silent(self.now()):
+            known = answers.get(route) or Answers(None, ())
+            answers[route] = Answers(known.success_s, known.errors_s, is_silent=True)
+        return answers
 
     @handles(ShowInterruptions)
     def _on_show_interruptions(self, message: ShowInterruptions) -> list[Interruption]:
@@ -346,7 +354,15 @@ class Ingress(StoreClient):
                 sources.note_reached({route for route, counts in self._statistics.routes.items() if counts.servers_up})
                 self._history.observe(self._statistics.routes, self._in_maintenance, self.now())
             self._requests.observe(self._statistics, self._application_of, self.now())
+            await self._read_silences(self._statistics or Statistics({}, 0, 0))
             await self.sleep(STATISTICS_S if self._statistics is not None else STATISTICS_S / 10)
+
+    async def _read_silences(self, statistics: Statistics) -> None:
+        traffic: dict[tuple[str, str], Traffic] = {}
+        if routes := self._silences.choose(statistics):
+            with suppress(ProxyError):  # It is being reloaded, which resets the counters.
+                traffic = await self.outcome(partial(self._proxy.traffic, routes))
+        self._silences.note(statistics, traffic, self.now())
 
     def _application_of(self, route: str) -> str:
         record = self._sources.table.routes.get(route) if self._sources is not None else None

@@ -83,6 +83,11 @@ class AnnounceStop:
 
 
 @dataclass(frozen=True, slots=True)
+class FinishRequests:
+    """keepalived is about to be stopped. The answer comes when the requests at its addresses have had time to end."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReadHolding:
     """Answer: :class:`~fleet.ingress.floating.Holding`, with the settings of this revision or later."""
 

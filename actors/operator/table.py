@@ -230,7 +230,7 @@ _ROWS = (
     _define(app_verbs.DATA_ROLLBACK, ADMINISTER, _app_rollbacks.begin),
     _define(app_verbs.RESTART, OPERATE, apps.restart),
     _define(app_verbs.REMOVE, OPERATE, clones.remove),
-    _define(app_verbs.LIST, LOOK, apps.list_apps),
+    _define(app_verbs.LIST, LOOK, app_findings.list_apps),
     _define(app_verbs.STATUS, READ, app_findings.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
     _define(app_verbs.MAINTENANCE, OPERATE, app_maintenance.set_maintenance),

@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable
 
 from fleet import withdrawal
+from fleet.ingress.floating import FAREWELL_S, FLOATING_UNIT
 from fleet.ingress.front import Front
 from fleet.ingress.pauses import IN_FLIGHT_S
 from fleet.ingress.records import UNIT as INGRESS_UNIT
@@ -19,7 +20,7 @@ from fleet.records import EndpointRecord
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.values import WITHDRAW_DELAY_S_MAX
 
-from ..ingress.messages import INGRESS, AnnounceStop
+from ..ingress.messages import FLOATING_ADDRESS, INGRESS, AnnounceStop, FinishRequests
 from .context import UnitContext
 from .messages import AwaitConfirmed, AwaitPaused, AwaitPod, AwaitWithdrawn, WithdrawsInPod
 from .status import Status
@@ -61,7 +62,7 @@ class Withdrawal:
         has_traffic = withdrawal.is_needed(spec, has_network) and self._status.is_reachable(spec)
         pod = withdrawal.pod_of(spec)
         gives_notice = is_final and self._context.unit == INGRESS_UNIT  # a restart is shorter than its notice
-        if not (has_traffic or pod or is_awaited or gives_notice):
+        if not (has_traffic or pod or is_awaited or gives_notice or self._context.unit == FLOATING_UNIT):
             return False
         number = self._status.withdrawal = int(self._context.ports.rng.token()[:12], 16) + 1
         endpoint = self._status.endpoint(spec) if has_traffic else None
@@ -90,6 +91,8 @@ class Withdrawal:
             await self._await_pause(endpoint)
         if gives_notice:
             await self._await_balancers(number)
+        if unit == FLOATING_UNIT:
+            await self._await_visitors()
         missing = ""
         if endpoint is not None and self._number == number:
             missing = await self._await_requests(endpoint, delay, began + limit_s)
@@ -121,6 +124,14 @@ class Withdrawal:
             if turns.now() >= began + seconds:
                 return
             await turns.sleep(ANNOUNCE_S)
+
+    async def _await_visitors(self) -> None:
+        if (holder := self._context.system.find(FLOATING_ADDRESS)) is None:
+            return
+        try:
+            await self._turns.ask(holder, FinishRequests(), FAREWELL_S + ANSWER_S)
+        except Exception as error:
+            logger.warning("the floating address leaves without waiting for its requests: %s", error)
 
     async def _await_requests(self, endpoint: EndpointRecord, delay: float, deadline: float) -> str:
         turns = self._turns

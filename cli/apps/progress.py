@@ -21,6 +21,7 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app import AppProgress, ReleaseRow, ServiceRow
 from fleet.causes import Cause, cause_of_old_message
+from fleet.ingress._hangs import HANG_S
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -86,6 +87,12 @@ class Followed(NamedTuple):
             warn(
                 f"warning: {service} was stopped while it was still starting. If it migrates at its start, the data "
                 "may be half changed; to allow more time, give it a healthcheck with a longer start_period"
+            )
+        for service in release.hung:
+            warn(
+                f"warning: the old version of {service} answered nothing for {HANG_S:.0f} s while the new one started, "
+                "so it was stopped, and its open requests failed. If a migration needs a lock that the old version "
+                "holds, set deploy.update_config.order: stop-first"
             )
         for row in self.status.services:
             if row.warning:

@@ -36,7 +36,7 @@ _SCHEDULE_COLUMNS: ColumnsOf[ScheduleRow] = [
 
 def read_status(session: ClientSession, name: str, verbose: bool = False) -> Answer:
     """Return the status of an application. Unless it is ``verbose``, it only counts the advice."""
-    reply = session.fetch_reply(app_verbs.STATUS.query(name, sites=True, findings=True, requests=True))
+    reply = session.fetch_reply(app_verbs.STATUS.query(name, sites=True, findings=True, requests=True, routes=True))
     status = reply.value
     site_list = sites.checked(session, status.sites)
     sites.note_visitors(session, site_list)

@@ -342,7 +342,7 @@ def app_rollback(
 @pass_session
 def app_list(session: ClientSession) -> Answer:
     """List the applications."""
-    reply = session.fetch_reply(app_verbs.LIST.query())
+    reply = session.fetch_reply(app_verbs.LIST.query(routes=True))
     rows = reply.value
     return Answer(reply.plain, Table.of(rows, APP_TABLE))
 

@@ -201,6 +201,8 @@ class Release(Record, frozen=True, omit_defaults=True):
     log_span: LogSpan | None = None
     #: The parts whose new versions it has stopped while they were still starting.  Hosts before 0.10.0 drop them.
     cut_starts: tuple[str, ...] = ()
+    #: The parts whose old runs it has stopped early, because they had stopped answering.  Those hosts drop them, too.
+    hung: tuple[str, ...] = ()
 
     @property
     def commit(self) -> Commit | None:

@@ -558,12 +558,18 @@ class _Turn(RollbackTurn):
         if action is Action.GO_BACK:
             raise ReleaseFailure(unit, reason, run.state.cause)
         if action is Action.STOP_OLD:
-            former = _predecessors.predecessor(names.parse(unit).template or unit, self._facts.new, self._facts.old)
-            if former:
-                self._stop_predecessor(former)
-            else:
-                self._add_edits([Unblock(unit)])
+            self._end_hang(unit)
         return evidence_of(terms, run.state, self._now)
+
+    def _end_hang(self, unit: str) -> None:
+        """Stop the old run of a unit early, and record that for the command's report."""
+        name = names.parse(unit).template or unit
+        if former := _predecessors.predecessor(name, self._facts.new, self._facts.old):
+            self._stop_predecessor(former)
+        else:
+            self._add_edits([Unblock(unit)])
+        if name not in self._release.hung:
+            self._amend_release(replace(self._release, hung=(*self._release.hung, name)))
 
     def _require_owned(self, name: str) -> Seen:
         """Return the state of a part. Raise :class:`ReleaseFailure` if a unit of another owner has its name."""

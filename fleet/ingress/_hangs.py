@@ -57,6 +57,6 @@ class Silence:
         growth = sum(loads[key].unanswered - before[key].unanswered for key in loads.keys() - self._slow)
         self._unanswered = max(0, self._unanswered + growth)
 
-    def is_hanging(self, now: float) -> bool:
-        """Return whether several requests are waiting, and none at all has been answered for :data:`HANG_S`."""
-        return self._unanswered >= _REQUESTS_MIN and now - self._since >= HANG_S
+    def is_hanging(self, now: float, seconds: float = HANG_S) -> bool:
+        """Return whether several requests are waiting, and none at all has been answered for some seconds."""
+        return self._unanswered >= _REQUESTS_MIN and now - self._since >= seconds

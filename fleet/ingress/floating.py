@@ -25,6 +25,8 @@ FLOATING = INGRESS + b"floating"
 ADDRESSES_MAX = 8
 PEERS_MAX = 32
 COMMAND_CHARS_MAX = 4096
+#: The seconds that requests get before a planned move. Clients repeat an unanswered connection after 1 and 3 s.
+FAREWELL_S = 2.0
 
 
 class Floating(Record, frozen=True):
@@ -67,6 +69,14 @@ class Announcer(Protocol):
 
     def apply(self, share: Share | None, done: Done) -> None:
         """Change the running process, unless the settings are unknown; the result is :class:`Holding`."""
+
+    def close_entrance(self, done: Done) -> None:
+        """Ignore new connections to the addresses for some seconds. The result is whether this machine holds any."""
+        done(False, None)
+
+    def has_visitors(self, done: Done) -> None:
+        """Find out whether any client is still connected to the addresses since :meth:`close_entrance`."""
+        done(False, None)
 
     def repeat_command(self) -> None:
         """Run the command again if this machine is the holder."""

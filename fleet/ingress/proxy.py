@@ -127,6 +127,7 @@ class RouteCounts(NamedTuple):
 
     responses: tuple[int, ...]  # with a status of 1xx to 5xx
     servers_up: int
+    open_requests: int = 0
 
 
 class Traffic(NamedTuple):

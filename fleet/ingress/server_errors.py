@@ -1,4 +1,4 @@
-"""Finds the routes that answer only with server errors, from HAProxy's counters.  Pure.
+"""Finds the routes that answer only with server errors or not at all, from HAProxy's counters.  Pure.
 
 Client errors count neither way: scanners cause them, and HAProxy refuses some requests without asking an instance.
 """
@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
+from ._silent_routes import SILENT_S
 from .proxy import RouteCounts
 
 #: The fewest readings with errors that make an outage.
@@ -29,6 +30,8 @@ class Answers(Struct, frozen=True):
 
     success_s: float | None
     errors_s: tuple[float, ...]
+    #: Its requests are waiting, and none has been answered for a long time.
+    is_silent: bool = False
 
 
 @dataclass(slots=True)
@@ -69,6 +72,12 @@ class AnswerHistory:
             if success_s is not None or route.errors_at:
                 found[name] = Answers(success_s, tuple(now - at for at in route.errors_at))
         return found
+
+
+def answers_nothing(answers: Sequence[Answers]) -> bool:
+    """Return whether a route is silent for one ingress, and no other has seen it succeed meanwhile."""
+    has_succeeded = any(one.success_s is not None and one.success_s < SILENT_S for one in answers)
+    return any(one.is_silent for one in answers) and not has_succeeded
 
 
 def has_only_errors(answers: Sequence[Answers], release_s: float = math.inf) -> bool:

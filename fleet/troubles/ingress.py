@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from ..apps.records import AppRecord
+from ..ingress._silent_routes import SILENT_S
 from ..ingress.certificate_plan import Inventory
 from ..ingress.certificate_status import CertificateRow, State
 from ..ingress.certificates import Source
@@ -87,6 +88,17 @@ def only_errors(route: str, copy: Copy) -> Trouble:
         remedy="Fix the error in the unit's log, and check the services that it needs",
         fix=argosy("unit", "logs", copy.unit),
         details=argosy("ingress", "logs", "--route", route, "--status", "5xx"),
+    )
+
+
+def no_answers(route: str, copy: Copy) -> Trouble:
+    """A route has instances that accept its requests, and answer none."""
+    return replace(
+        route_down(route, copy),
+        summary=f"the route {route} answers nothing",
+        reason=f"{copy.unit} accepts requests, but has answered none for {SILENT_S:.0f} s",
+        remedy="Find out what it waits for, such as a lock in its database. If it hangs by itself, restart it",
+        details=argosy("unit", "logs", copy.unit),
     )
 
 

@@ -6,6 +6,7 @@ import os
 import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 from fleet.ingress import keepalived
@@ -17,6 +18,7 @@ from kernel.atomic_file import write_atomically
 
 from ..fence import LeaseFile
 from ..units.credentials import Credentials
+from . import _farewell
 from .floating_place import find_place
 
 #: Its name among the directories with the secrets of units, whose names all have a suffix.
@@ -36,6 +38,8 @@ class KeepalivedPort(Announcer):
         self._thread = ThreadPoolExecutor(1, "floating-address")
         self._rendered: tuple[Share, dict[str, str]] | None = None
         self._loaded: dict[str, str] = {}  # the files that keepalived is known to have read
+        self._floating: tuple[str, ...] = ()  # the addresses in those files
+        self._is_closed = False  # new connections to them are ignored
 
     @property
     def directory(self) -> str:
@@ -53,17 +57,37 @@ class KeepalivedPort(Announcer):
     def apply(self, share: Share | None, done: Done) -> None:
         self._thread.submit(_run, lambda: self._apply(share), done)
 
+    def close_entrance(self, done: Done) -> None:
+        self._thread.submit(_run, self._close_entrance, done)
+
+    def has_visitors(self, done: Done) -> None:
+        self._thread.submit(_run, lambda: self._is_closed and _farewell.has_connections(self._floating), done)
+
     def repeat_command(self) -> None:
         self._thread.submit((self._folder / keepalived.DUE).touch)
 
     def remove(self) -> None:
+        self._thread.submit(self._open_entrance)
         self._thread.submit(self._credentials.drop, NAME)
 
     def close(self) -> None:
         """End the thread; keepalived keeps running."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
+    def _close_entrance(self) -> bool:
+        if self._floating and self._read(keepalived.STATE).strip() == "MASTER":
+            _farewell.ignore_new_connections(self._floating)
+            self._is_closed = True
+        return self._is_closed
+
+    def _open_entrance(self) -> None:
+        if self._is_closed:
+            self._is_closed = False
+            with suppress(NetworkError):  # The rules expire by themselves.
+                _farewell.admit_new_connections()
+
     def _files(self, share: Share) -> dict[str, str]:
+        self._floating = share.floating.addresses
         if self._rendered is not None and self._rendered[0] == share:
             return self._rendered[1]
         place = self._place(share)
@@ -76,6 +100,7 @@ class KeepalivedPort(Announcer):
         return find_place(share, self.directory, *self._addresses)
 
     def _prepare(self, share: Share | None) -> None:
+        self._open_entrance()
         if not self.is_set_up():
             if share is None:
                 raise ProxyError("this machine cannot read its settings until the cluster has a quorum")

@@ -153,11 +153,11 @@ class HaproxyPort(Proxy):
 
 def _route_counts(backend: list[int], hold: list[int]) -> RouteCounts:
     """A held request passes its backend twice, unless the waiting room answers it with 503."""
-    _, _, up, backups, *responses = backend
+    open_requests, _, up, backups, *responses = backend
     if not hold:  # The backups of a TCP route are its distant instances.
         up += backups
     repeated = zip_longest(responses, hold[4:-1], fillvalue=0)
-    return RouteCounts(tuple(max(0, count - twice) for count, twice in repeated), up)
+    return RouteCounts(tuple(max(0, count - twice) for count, twice in repeated), up, open_requests)
 
 
 def _run(work: Callable[[], object], done: Done) -> None:

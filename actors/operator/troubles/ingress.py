@@ -20,7 +20,7 @@ from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import rows
 from fleet.ingress.certificates import Source
 from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING, RouteRecord
-from fleet.ingress.server_errors import Answers, has_only_errors
+from fleet.ingress.server_errors import Answers, answers_nothing, has_only_errors
 from fleet.ingress.servers import target
 from fleet.records import ALIVE, EndpointRecord, endpoints_prefix, key_of, name_in
 from fleet.troubles import ingress
@@ -139,7 +139,9 @@ async def _find(call: Call, examiner: Examiner, seen: _Seen) -> list[Trouble]:
     while some := list(islice(routes, TURN_ROUTES)):
         unserved = await call.read(partial(_unserved, some), linearizable=False)
         for route in some:
-            is_suspect = route in unserved or route in seen.unconnected or has_only_errors(seen.answers.get(route, ()))
+            answers = seen.answers.get(route, ())
+            is_failing = has_only_errors(answers) or answers_nothing(answers)
+            is_suspect = route in unserved or route in seen.unconnected or is_failing
             if is_suspect and (unit := next(iter(examiner.routed.get(route, ())), "")):
                 found += _of_route(call, route, examiner.copy(unit), unserved.get(route), seen)
     return found
@@ -160,6 +162,8 @@ def _of_route(call: Call, route: str, server: Copy, lacking: str | None, seen: _
         down = _unreachable(call.fleet, route, server, seen.unconnected[route])
     elif has_only_errors(seen.answers[route], release_s):
         down = ingress.only_errors(route, server)
+    elif answers_nothing(seen.answers[route]):
+        down = ingress.no_answers(route, server)
     else:
         return []
     return [ingress.during_deployment(down, record, call.wall())]

@@ -94,6 +94,13 @@ class StatusArguments(AppArguments, frozen=True):
     sites: bool = False  # whether the answer lists them
     findings: bool = False  # likewise
     requests: bool = False  # likewise, and only together with ``sites``
+    routes: bool = False  # whether the state counts routes that are down, for which the ingresses are asked
+
+
+class ListArguments(Arguments, frozen=True):
+    """``routes``: whether the states count routes that are down, for which the ingresses are asked."""
+
+    routes: bool = False
 
 
 class Site(Struct):
@@ -210,6 +217,7 @@ class ReleaseRow(Struct):
     commit: Commit | None = None
     summary: tuple[str, ...] = ()  # its changes in the words of the project's files, unless it is older than 0.8.0
     cut_starts: tuple[str, ...] = ()  # the services whose new versions it has stopped while they were still starting
+    hung: tuple[str, ...] = ()  # the services whose old versions it has stopped early, because they answered nothing
 
 
 class InstanceProgress(Struct):
@@ -353,7 +361,7 @@ PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments).answe
 DATA_ROLLBACK = Verb("app.data-rollback", DataRollbackArguments).answering(AppPlan)
 RESTART = Verb("app.restart", WaitArguments).answering(list[UnitRow])
 REMOVE = Verb("app.remove", RemoveArguments).answering(Removed)
-LIST = Verb("app.list", Arguments).answering(list[AppRow])
+LIST = Verb("app.list", ListArguments).answering(list[AppRow])
 STATUS = Verb("app.status", StatusArguments).answering(AppStatus)
 RELEASES = Verb("app.releases", AppArguments).answering(list[ReleaseRow])
 MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(MaintenanceState)

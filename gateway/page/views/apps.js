@@ -29,7 +29,7 @@ export function apps() {
   return [
     heading("Applications"),
     toolbar(searchField("Find an application")),
-    panel("", loaded(ask("app.list"), (rows) => pagedTable(byUrgency(searched(rows, (row) => row.app)), (row) => row.app, APP_COLUMNS,
+    panel("", loaded(ask("app.list", { routes: true }), (rows) => pagedTable(byUrgency(searched(rows, (row) => row.app)), (row) => row.app, APP_COLUMNS,
       rows.length ? "No application has that name." : "No applications. 'argosy app deploy' deploys a Compose file."))),
   ];
 }
@@ -103,7 +103,7 @@ function summary(status) {
 
 export function app({ name, query }) {
   const mayRead = refusal("app.status", { name }) === "", range = rangeOf(query, "1h");
-  const asked = mayRead ? askIfAllowed("app.status", { name }) : ask("app.list");
+  const asked = mayRead ? askIfAllowed("app.status", { name, routes: true }) : ask("app.list", { routes: true });
   const status = mayRead ? asked.value : asked.value?.find((row) => row.app === name);
   const newest = status?.releases?.at(-1), earlier = status?.releases?.findLast(({ state, release }) => state === "superseded" && release < status.release);
   const units = () => serverListing("unit.page", { app: name }, "Find a unit", (rows) => unitTable(rows, ["Application"]));

@@ -97,7 +97,7 @@ function applications(rows) {
 
 export function overview() {
   const troubles = askTroubles(), cluster = askCluster(), findings = askFindings();
-  const apps = ask("app.list", {}, 5000), machines = ask("machine.page", { limit: ROWS }), units = ask("unit.page", { limit: 1 }, 5000);
+  const apps = ask("app.list", { routes: true }, 5000), machines = ask("machine.page", { limit: ROWS }), units = ask("unit.page", { limit: 1 }, 5000);
   const current = troubles.value?.troubles ?? [];
   const isPast = (event) => !current.some(({ unit, name, since, reason }) =>
     [unit, name].includes(event.unit || event.app || event.machine)

@@ -6,12 +6,13 @@ import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 
 import pytest
 
 from fleet.ingress.listeners import READY_PATH
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 from ..network import clients
 from ..network.site import Site, missing, running_site
 from .test_keepalived import needs_keepalived
@@ -28,6 +29,14 @@ Global=true
 Route=shop.test,tls=none
 OnPartition=keep
 """
+_SLOW_SERVER = (
+    "import sys, time; from http.server import *; "
+    "answer = lambda self: (self.rfile.read(7), time.sleep(0.1), self.send_response(200), self.end_headers(), "
+    "self.wfile.write(b'ok')); "
+    "ThreadingHTTPServer(('', int(sys.argv[1])), type('Slow', (BaseHTTPRequestHandler,), dict(do_POST=answer)))"
+    ".serve_forever()"
+)
+SLOW = WEB.replace("-m http.server --directory /mnt", f'-c "{_SLOW_SERVER}"').replace("shop.test", "slow.test")
 
 
 @pytest.fixture(scope="module")
@@ -83,6 +92,29 @@ def test_a_drained_machine_hands_the_address_over_and_warns_balancers(site: Site
     site.ok("machine", "undrain", machine.name)
     site.ok("ingress", "enable")
     assert holders(site) == [successor]
+
+
+def test_no_short_request_fails_when_the_address_is_handed_over(site: Site) -> None:
+    """Visitors use both new and persistent connections, and each request is in flight for a while."""
+    site.submit({"slow.service": SLOW})
+    site.ok("unit", "start", "slow")
+    connect = partial(clients.connect, site.client.process, ADDRESS, "slow.test", seconds=PATIENCE_S)
+    holder = site[serving_holder(site)]
+
+    def answer() -> str:
+        with closing(connect()) as connection:
+            return clients.post(connection)
+
+    wait_until("the route", answer)
+    with clients.Steady(connect, 8, pause_s=0.01) as steady:
+        steady.await_more(20)
+        site.ok("machine", "drain", holder.name)
+        steady.await_more(20)
+    assert not steady.failures
+    assert "argosy-farewell" not in holder.ok("nft", "list", "tables")
+    site.ok("machine", "undrain", holder.name)
+    site.ok("unit", "destroy", "slow")
+    site.ok("ingress", "enable")
 
 
 def test_a_killed_keepalived_leaves_no_second_holder(site: Site) -> None:

@@ -12,7 +12,7 @@ from actors.operator.command import Command
 from actors.operator.commands.traffic import ingress
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.coalescing import OwnProxy
-from fleet.ingress.floating import FLOATING_UNIT, Holding, Share
+from fleet.ingress.floating import FLOATING_UNIT, Announcer, Holding, Share
 from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Server, Statistics, Traffic, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.ingress.request_log import Request, Search
@@ -24,7 +24,7 @@ from ..fleet import Fleet
 from ..stage import Stage
 
 
-class SimAnnouncer:
+class SimAnnouncer(Announcer):
     """A keepalived whose state the test sets."""
 
     directory = "/run/floating-address"
@@ -101,7 +101,10 @@ class SimProxy:
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         servers = self.wanted.servers if self.wanted is not None else {}
         responses = tuple(self.responses)
-        counts = {route: RouteCounts(responses, len(found) * self.can_connect) for route, found in servers.items()}
+        waiting = sum(one.requests - one.responses for one in self.counted.values())
+        counts = {
+            route: RouteCounts(responses, len(some) * self.can_connect, waiting) for route, some in servers.items()
+        }
         done(Statistics(counts, 0, 0, self.health_checks), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from actors.replica.messages import Propose
 from brain import commands
+from fleet.ingress.proxy import Traffic
 from fleet.notify import delivery
 from fleet.notify.records import TARGETS, WAITING, Target
 
@@ -39,6 +40,30 @@ def test_a_site_that_answers_only_errors_is_down_until_it_answers_again(monkeypa
         assert len(site.titles) == 1, "a lack of visitors resolves nothing"
         answer(site, 45, m1=200)
         assert site.titles[1:] == [f"resolved: outage of {SITE}"]
+
+
+def test_a_site_that_accepts_requests_and_answers_none_is_down(monkeypatch):
+    with watched(monkeypatch) as site:
+        proxy = site.proxies["m1"]
+        [instance] = proxy.instances(SITE)
+        site.pager.note_problem()
+        for requests in range(1, 14):
+            proxy.counted = {(SITE, instance): Traffic(requests, 0)}
+            site.world.run(10)
+        assert site.titles == [f"outage of {SITE}"] and "has answered none" in site.text
+        proxy.counted = {(SITE, instance): Traffic(13, 1)}
+        site.world.run(45)
+        assert site.titles[1:] == [f"resolved: outage of {SITE}"]
+
+
+def test_long_polls_raise_no_alarm(monkeypatch):
+    with watched(monkeypatch) as site:
+        proxy = site.proxies["m1"]
+        [instance] = proxy.instances(SITE)
+        for polls in range(1, 5):
+            proxy.counted = {(SITE, instance): Traffic(5 * polls + polls**2, 5 * polls - 5)}
+            site.world.run(50)
+        assert site.titles == []
 
 
 @pytest.mark.parametrize("work", ["window", "deployment"])

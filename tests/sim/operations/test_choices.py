@@ -145,3 +145,34 @@ def test_a_service_behind_a_proxy_may_drop_a_port_that_its_file_still_exposes(tr
     report = release(trial)
     assert report.status == 0 and "refused" not in report.output, report.output
     assert max(request.waited_s for request in trial.visitors.requests) < wait_s and not has_failed_a_request(trial)
+
+
+@given("release-readme-awaits_lock")
+def test_a_release_says_that_the_site_has_hung(trial):
+    report = release(trial)
+    assert report.status == 0 and "answered nothing" in report.output and "order: stop-first" in report.output
+
+
+def hang(trial):
+    for program in trial.programs.running("web"):
+        program.hangs = lambda: True
+
+
+def close_port(trial):
+    for program in trial.programs.running("nginx"):
+        program.port += 1000
+
+
+@given("release-proxy-no_fault")
+@pytest.mark.parametrize(("fault", "words"), [(hang, "answers nothing"), (close_port, "answers 503")])
+def test_a_route_that_is_down_degrades_an_application_whose_units_are_healthy(trial, fault, words):
+    def states():
+        status = json.loads(trial.command("app", "status", APP, "--json").output)
+        [listed] = json.loads(trial.command("app", "list", "--json").output)
+        assert status["healthy"] == status["units"]
+        return {(row["state"], words in row["detail"]) for row in (status, listed)}
+
+    assert states() == {("running", False)}
+    fault(trial)
+    trial.world.run(70)
+    assert states() == {("degraded", True)}

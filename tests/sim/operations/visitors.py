@@ -88,7 +88,8 @@ class Proxy(SimProxy):
         done({(HOST, server.instance) for server, _ in self.servers()}, None)
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
-        done(Statistics(dict.fromkeys(routes, RouteCounts(tuple(self.responses), len(self.servers()))), 0, 0), None)
+        counts = RouteCounts(tuple(self.responses), len(self.servers()), len(self.open))
+        done(Statistics(dict.fromkeys(routes, counts), 0, 0), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         done({(HOST, one): Traffic(self.sent[one], self.answered[one]) for one in self.sent}, None)

@@ -262,6 +262,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             commit=one.commit,
             summary=one.summary,
             cut_starts=one.cut_starts,
+            hung=one.hung,
         )
         for one in record.releases
     ]

@@ -1,24 +1,38 @@
-"""The command that gives an application's status together with its requests and the findings of ``doctor``."""
+"""The commands that give the state of applications together with their requests and the findings of ``doctor``."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from fleet.troubles._incidents import with_common_remedies
+from fleet.troubles.trouble import Kind, Subject
 from kernel.errors import ArgosyError
 
 from ...arguments import Arguments
 from ...call import Call
-from ...verbs.app import AppStatus, StatusArguments
+from ...verbs.app import AppRow, AppStatus, ListArguments, StatusArguments
+from ...verbs.trouble import LIMIT_MAX, TroublesArguments
 from ..app import apps
 from ..machine import _name
 from .doctor import check_application
 from .figures import recent_requests
+from .troubles import list_troubles
+
+
+async def list_apps(call: Call, args: ListArguments) -> list[AppRow]:
+    """All applications."""
+    rows = await apps.list_apps(call, args)
+    if args.routes:
+        await _note_routes(call, rows)
+    return rows
 
 
 async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     """An application; with ``since``, as soon as something has changed."""
     status = await apps.show_status(call, args)
+    if args.routes:
+        await _note_routes(call, [status])
     if not args.since:
         with suppress(ArgosyError):  # The rest of the status is useful even if this host cannot read its store.
             status.cluster = (await _name.show(call, Arguments())).name
@@ -30,3 +44,15 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
             status.findings = with_common_remedies(report)
             status.unchecked = list(dict.fromkeys(gap.reason for gap in report.unchecked))
     return status
+
+
+async def _note_routes(call: Call, rows: Sequence[AppRow]) -> None:
+    """Let an application whose units are all healthy count as degraded while one of its routes is down."""
+    running = {row.app: row for row in rows if row.state == "running"}
+    if not running:
+        return
+    found = await list_troubles(call, TroublesArguments((Kind.ROUTE_DOWN,), LIMIT_MAX))
+    for trouble in found.troubles:
+        if trouble.subject is Subject.ROUTE and (row := running.pop(trouble.app, None)):
+            row.state = "degraded"
+            row.detail = "; ".join(filter(None, (f"{trouble.summary}: {trouble.reason}", row.detail)))

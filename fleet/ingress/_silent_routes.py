@@ -1,0 +1,42 @@
+"""Finds the routes whose instances accept requests and answer none.  Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping
+
+from ._hangs import Load, Silence, is_slow
+from .proxy import RouteCounts, Statistics, Traffic
+
+#: The seconds without any answer after which a route is down. Long polls are answered sooner.
+SILENT_S = 60.0
+#: The most routes that are followed at a time. Each costs a question to the proxy at every reading.
+_FOLLOWED_MAX = 32
+
+
+class SilentRoutes:
+    """Follows the routes that have visitors, on one ingress."""
+
+    def __init__(self) -> None:
+        self._counts: Mapping[str, RouteCounts] = {}
+        self._silences: dict[str, Silence] = {}
+
+    def choose(self, statistics: Statistics) -> tuple[str, ...]:
+        """Return the routes whose traffic must be read. Those with the most open requests are preferred."""
+        before = self._counts
+        counts = self._counts = statistics.routes
+        visited = (route for route, own in counts.items() if own.open_requests or own != before.get(route, own))
+        return tuple(sorted(visited, key=lambda route: -counts[route].open_requests)[:_FOLLOWED_MAX])
+
+    def note(self, statistics: Statistics, traffic: Mapping[tuple[str, str], Traffic], now: float) -> None:
+        """Take the traffic of the chosen routes, by route and instance. The other routes are forgotten."""
+        loads = defaultdict[str, dict[tuple[str, str], Load]](dict)
+        for (route, instance), counts in traffic.items():
+            loads[route][route, instance] = Load(*counts, is_slow(statistics.times.get(route)))
+        self._silences = {route: self._silences.get(route) or Silence() for route in loads}
+        for route, silence in self._silences.items():
+            silence.note(loads[route], now)
+
+    def silent(self, now: float) -> list[str]:
+        """Return the routes on which several requests are waiting, and none has been answered for a long time."""
+        return [route for route, silence in self._silences.items() if silence.is_hanging(now, SILENT_S)]
