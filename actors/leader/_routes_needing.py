@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from fleet.apps.differences import other_form
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.ingress.routes import is_stream
 from fleet.records import Desired, name_in
@@ -35,10 +36,18 @@ def need_of(view: View, spec: UnitSpec) -> Need:
 
 def clients_of(view: View, unit: str) -> Iterator[str]:
     """Yield the started units that start after a unit, as ``depends_on`` is translated, and cannot serve without it."""
-    for service in view.dependencies.services_of(unit):
+    for service in (*view.dependencies.services_of(unit), *_former_name(view, unit)):
         for client in view.dependencies.clients(service):
             if view.units[client].desired is Desired.LAUNCHED and not _serves_without(view, client, service):
                 yield client
+
+
+def _former_name(view: View, unit: str) -> list[str]:
+    """Return the name that a service had before it gained or lost its replicas. Its clients are updated after it."""
+    spec = view.specs.get(unit)
+    if spec is None or not spec.is_compose_service:
+        return []
+    return [other_form(spec.name.template or unit)]
 
 
 def _serves_without(view: View, client: str, service: str) -> bool:

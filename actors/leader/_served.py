@@ -65,13 +65,11 @@ def _remembered(view: View, spec: UnitSpec, stored: PlaceRecord | None) -> Serve
     move = view.placements.ties.open_moves.get(spec.name.full)
     if stored is None and move is not None and move.served is not None:
         return move.served
-    if stored is None and (paused := view.kept(PAUSES, spec.name.full)) is not None:
-        return Served(ports=Pause.load(paused.value).ports)
     item = view.kept(APPS, spec.application) if spec.application else None
     deployment = AppRecord.load(item.value).deployment if item is not None and b'"replaces"' in item.value else None
-    if deployment is None:
-        return None
-    served = deployment.replaces.get(spec.name.template or spec.name.full)
-    if served is not None and deployment.phase is Phase.RETURNING:
-        return Served()  # The failed version may have broken it, so nothing is required.
-    return served
+    served = deployment.replaces.get(spec.name.template or spec.name.full) if deployment is not None else None
+    if deployment is not None and served is not None and deployment.phase is not Phase.RETURNING:
+        return served
+    if stored is None and (paused := view.kept(PAUSES, spec.name.full)) is not None:
+        return Served(ports=Pause.load(paused.value).ports)
+    return Served() if served is not None else None  # The failed version may have broken it, so nothing is required.

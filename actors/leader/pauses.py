@@ -11,13 +11,12 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Operation
 from fleet.apps.differences import other_form
-from fleet.apps.records import APPS, AppRecord
+from fleet.apps.records import APPS, AppRecord, Phase
 from fleet.deploy._overlap import in_front
 from fleet.ingress.floating import peer_host
 from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause
 from fleet.ingress.proxy import HOLD_S
 from fleet.ingress.records import ROUTES
-from fleet.ingress.routes import is_stream
 from fleet.records import MACHINES, ORDERS, Desired, MachineRecord, PlaceRecord, StateRecord, key_of, name_in
 from fleet.steering.dns import public_addresses
 from fleet.steering.records import HOLDER, Holder
@@ -26,7 +25,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.version import JUDGES_UPDATES, lacking
 from fleet.withdrawal import DELAY_S
 
-from ._routes_needing import Need, clients_of, need_of, other_routes_of_application, routed_clients, service_name
+from ._routes_needing import Need, clients_of, need_of, routed_clients, service_name
 from .inventory import orders
 from .leader_actor import Transaction
 from .view import View
@@ -75,16 +74,17 @@ def begin_renamed(view: View, unit: str, machine: str) -> list[Operation]:
     state = view.states(unit).get(machine) if view.items(ROUTES) and unit.endswith(".service") else None
     if state is None or not state.gets_requests or state.open_ports == ():
         return []
-    successor = other_form(names.parse(unit).template or unit).replace("@.", "@1.")
+    successor = _under_other_name(unit)
     spec = view.specs.get(successor)
     if spec is None or spec.routes or view.kept(PAUSES, successor) or view.is_well(successor):
         return []
-    routes = sorted(route for route in other_routes_of_application(view, spec) if not is_stream(route))
-    is_needed = bool(view.dependencies.clients(names.parse(unit).template or unit)) or bool(need_of(view, spec).routes)
-    if not (routes and is_needed and _is_due_back(view, spec)):
-        return []
-    pause = Pause(spec.service, machine, state.fence, round(view.now, 3), tuple(routes), ports=state.open_ports or ())
-    return [commands.put(key_of(PAUSES, successor), pause.dump())]
+    pause = Pause(spec.service, machine, state.fence, 0.0, (), ports=state.open_ports or ())
+    return _put(view, spec, pause, need_of(view, spec)) if _is_due_back(view, spec) else []
+
+
+def _under_other_name(unit: str) -> str:
+    """Return the first unit of the same service, if that gains or loses its replicas."""
+    return other_form(names.parse(unit).template or unit).replace("@.", "@1.")
 
 
 def begin_after_loss(view: View, unit: str, machine: str) -> list[Operation]:
@@ -204,7 +204,9 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
     """Return the write that resumes the routes of a pause, holds them again or deletes its record, if one is due."""
     unit = name_in(PAUSES, key)
     spec = view.specs.get(unit)
-    if spec is None or (view.units[unit].desired is not Desired.LAUNCHED and not _is_due_back(view, spec)):
+    if spec is None:
+        return _pass_on(view, key, pause)
+    if view.units[unit].desired is not Desired.LAUNCHED and not _is_due_back(view, spec):
         return [commands.delete(key)]
     if pause.machine in view.shutting_down and _runs_on(view, unit, pause.machine):
         return []  # The pause must not begin a second time.  The ingresses keep the limit themselves.
@@ -223,6 +225,19 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
     if pause.routes and exempt != pause.exempt:
         return [commands.put(key, replace(pause, exempt=exempt).dump())]
     return []
+
+
+def _pass_on(view: View, key: bytes, pause: Pause) -> list[Operation]:
+    """End the pause of a destroyed unit, unless a rollback gives its service the former name again."""
+    item = view.kept(APPS, pause.service.partition(".")[2])
+    deployment = AppRecord.load(item.value).deployment if item is not None else None
+    is_returning = deployment is not None and deployment.phase is Phase.RETURNING
+    successor = _under_other_name(name_in(PAUSES, key))
+    if not is_returning or pause.has_resumed or view.kept(PAUSES, successor) or abs(view.now - pause.since) >= HOLD_S:
+        return [commands.delete(key)]
+    return (
+        [commands.put(key_of(PAUSES, successor), pause.dump()), commands.delete(key)] if successor in view.specs else []
+    )
 
 
 def _after_resuming(view: View, key: bytes, spec: UnitSpec, pause: Pause) -> list[Operation]:
