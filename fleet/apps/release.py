@@ -516,7 +516,7 @@ class _Turn(RollbackTurn):
         parts = facts.new.parts
         run = facts.seen[name].runs.get(unit)
         monitor_s = parts[name].policy.monitor
-        if name not in self._deployment.replaces or (run is not None and run.is_recycling):
+        if name not in self._deployment.replaces or (run is not None and run.is_recycling and run.restarts):
             monitor_s = settling_time(run is not None and run.is_checked, monitor_s)
         terms = Replacement(self._now, monitor_s, math.inf, awaits_work=True, restarts_max=restarts_max)
         if run is None or not run.state.crashes or _OWN_LIMIT in parts[name].content:

@@ -165,6 +165,8 @@ async def _why_not(call: Call, record: RestartRecord) -> str:
             now = f"{unit} has been restarted {seen.runs[unit].restarts} times, and has exited with {ending}"
         elif unit in seen.runs and seen.runs[unit].is_held:
             now += " (repair that; 'argosy unit list' shows its state)"
+        elif unit in seen.runs and seen.runs[unit].state.is_unproven:
+            now = f"{unit}: {seen.runs[unit].state.reason}"
     return f"not done in time, and the cluster goes on with it: {now}; still to be restarted: {_some(record)}"
 
 
