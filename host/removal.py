@@ -25,7 +25,7 @@ from runners.ceph.lazy import MOUNTS, folder_of_mounts
 from runners.ceph.servers.config import RUN_DIRECTORY
 from runners.containers import anchors
 from runners.containers.record import MACHINE
-from runners.network import engine_network, links
+from runners.network import _direct_routing, engine_network, links
 from runners.network.programs import find_program, run_program
 from runners.storage.lineage import read_lineage
 from runners.systemd import paths
@@ -123,6 +123,7 @@ class Removal:
                 if words[0] == "table" and words[2].partition("-")[0] == "argosy":
                     run_program(["nft", "delete", *words])
         if self._membership and find_program("iptables"):
+            _direct_routing.remove()
             rules = [line.split() for line in run_program(["iptables", "--wait", "-S"]).splitlines()]
             own = [words for words in rules if words[-1].startswith("ARGOSY-")]
             for listed, action in (("-A", "-D"), ("-N", "-F"), ("-N", "-X")):

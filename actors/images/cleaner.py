@@ -6,6 +6,7 @@ Nothing is removed on the strength of an outdated copy of the store, so without 
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
@@ -38,6 +39,8 @@ CHECK_S = 30.0
 CLEAN_S = 600.0
 #: Seconds between looks at a cleaning that another has to wait for.
 TURN_S = 0.1
+#: Seconds for which an unused image of a registry stays. It may have been pulled for a coming deployment.
+_GRACE_S = 24 * 3600.0
 
 
 class ImageCleaner(StoreClient):
@@ -50,8 +53,9 @@ class ImageCleaner(StoreClient):
         self._clock = clock
         self._router = router
         self._is_cleaning = False
-        self._due = 0.0
+        self._cleaned_at = -math.inf
         self._spares: set[str] = set()  # by their canonical names in the engine
+        self._unused_since: dict[str, float] = {}  # likewise
 
     def on_start(self) -> None:
         """Check regularly, and when a pull makes space short."""
@@ -72,9 +76,9 @@ class ImageCleaner(StoreClient):
         while self._is_cleaning:  # one at a time: ``Layers.remove`` refers to the last listing
             await self.sleep(TURN_S)
         self._is_cleaning = True
-        is_due = message.everything or self.now() >= self._due
+        is_due = message.everything or abs(self._clock.wall() - self._cleaned_at) >= CLEAN_S
         if is_due:
-            self._due = self.now() + CLEAN_S
+            self._cleaned_at = self._clock.wall()
         try:
             return await self._clean(message, is_due)
         finally:
@@ -137,29 +141,34 @@ class ImageCleaner(StoreClient):
     # -- the engine's images -----------------------------------------------------------------------
 
     async def _clean_engine(self, is_due: bool, message: Clean) -> list[str]:
-        """Images of registries stay while there is space: unlike pushed ones, they may be hard to get again."""
+        """Remove the images that nothing needs, and then others while space is short."""
         engine = self._images.engine
         brought = await self._work(engine.brought)
         if not brought:
             return []
 
         async def is_short() -> bool:
-            return message.everything or await self._work(partial(engine.is_short_of_space, message.needed))
+            return message.everything or await self._is_crowded(message.needed)
 
-        candidates = [name for name in brought if is_due and names.local_digest(name)]
-        if await is_short():
-            await self._work(engine.remove_replaced)
-            candidates = brought
-        unused = await self._unused(candidates[: image_verbs.NAMES_MAX]) if candidates else []
+        if not (is_due or await is_short()):
+            return []
+        await self._work(engine.remove_replaced)
+        unused = await self._unused(brought[: image_verbs.NAMES_MAX])
+        now = self._clock.wall()
+        self._unused_since = {name: self._unused_since.get(name, now) for name in unused}
         kept = set(brought).difference(unused)
         removed = []
         for name in sorted(unused, key=lambda name: not names.local_digest(name)):
-            may_go = names.local_digest(name) or await is_short()
+            may_go = names.local_digest(name) or now - self._unused_since[name] >= _GRACE_S or await is_short()
             if may_go and await self._work(partial(engine.remove, name, kept)):
                 logger.info("removed the unused image %s from the engine", names.shortened(name))
                 removed.append(name)
         removed += await self._remove_superseded([name for name in brought if name in kept], message.needed)
         return removed + await self._remove_spares(kept.difference(removed), message.needed)
+
+    async def _is_crowded(self, needed: int) -> bool:
+        engine = self._images.engine
+        return await self._work(lambda: engine.is_crowded() or engine.is_short_of_space(needed))
 
     async def _remove_spares(self, used: set[str], needed: int) -> list[str]:
         """While space is still short, remove the images that are here only for a failover."""
@@ -181,9 +190,7 @@ class ImageCleaner(StoreClient):
         engine = self._images.engine
         removed = list[str]()
 
-        async def is_short() -> bool:
-            return await self._work(partial(engine.is_short_of_space, needed))
-
+        is_short = partial(self._is_crowded, needed)
         pushed = [name for name in used if names.local_digest(name)]
         for recent, images in ((1, pushed), (2, [name for name in used if not names.local_digest(name)])):
             if images and await is_short():

@@ -7,7 +7,7 @@ the next machine, and records the cause. See docs/decisions/failover.md#one-func
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from enum import Enum, auto
@@ -312,7 +312,7 @@ def _move_with_block_volumes(turn: Pass, request: Eviction, group: Group, leavin
         is_down = user.name.full != request.spec.name.full and _is_down(view, user, machine)
         if not is_down and not is_replicated(view, user, machine):
             return Stay(f"{user.name.full} uses its block volume, and has data that is not replicated")
-    with _closed(state, machine):
+    with closed(state, [machine]):
         target = homes.choose(group, state)
     if not target or not request.is_better(state.machines[target]):
         return Stay(f"{_NOWHERE} for its block volumes and all their units")
@@ -343,13 +343,13 @@ def is_replicated(view: View, spec: UnitSpec, machine: str) -> bool:
 
 
 @contextmanager
-def _closed(state: Placements, machine: str) -> Iterator[None]:
-    """Pretend that a machine is drained, because volumes never leave a home that accepts their units."""
-    known = state.machines[machine]
-    if not known.draining:
+def closed(state: Placements, machines: Iterable[str]) -> Iterator[None]:
+    """Pretend that some machines are drained. Volumes, for one, never leave a home that accepts their units."""
+    accepting = [known for machine in machines if (known := state.machines.get(machine)) and not known.draining]
+    for known in accepting:
         state.set_machine(replace(known, draining=True))
     try:
         yield
     finally:
-        if not known.draining:
+        for known in accepting:
             state.set_machine(known)

@@ -6,6 +6,7 @@ from fleet.records import MACHINES, REBALANCE, MachineRecord
 from fleet.version import KEEPS_VOLUMES, lacking
 
 from ._arrivals import follow_moves
+from ._canaries import serve_soak
 from ._reliefs import follow_reliefs
 from ._trials import end_trials
 from .clearances import Clearances, divert_jobs
@@ -66,6 +67,7 @@ class Phases:
         leave_stalled(turn)
         leave_engineless(turn)
         leave_quarantined(turn)
+        serve_soak(turn)
         leave_split(turn)
         rebalance(turn, view.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)

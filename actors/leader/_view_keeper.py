@@ -38,14 +38,18 @@ from fleet.storage.cluster import CLUSTER
 from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import parser
+from fleet.updates._soak import ServiceSighting
 from fleet.updates.order import Standing
+from fleet.updates.rounds import ROUND
 from fleet.updates.second_test import Findings, SecondTest
 from kernel.actor import Ref, handles
 
 from ..ports import Ports
 from ._arrivals import arrivals_from
+from ._canaries import CanaryServices, sightings
 from .forecasts import Forecasts
 from .leader_actor import LeaderActor
+from .new_jobs import DelayingReboot, delaying_reboot
 from .running_work import InterruptedWork, RunningWork
 from .standings import Standings, standings
 from .successors import UrgentMachines
@@ -98,6 +102,7 @@ class ViewKeeper(LeaderActor):
         PAUSES,
         steering.HOLDER,
         SECRETS,
+        ROUND,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -160,12 +165,28 @@ class ViewKeeper(LeaderActor):
             return work.awaited_by(message.machine)
         return work.jobs_of(message.units) if message.units else work.interrupted_by(message.machine)
 
+    @handles(DelayingReboot)
+    def _on_delaying_reboot(self, message: DelayingReboot) -> str | None:
+        """Reply with the machine for which a backup should wait, or with None while the view is being loaded."""
+        if self._view is None or self._is_reading:
+            return None
+        self._view.begin(self._ports.clock.wall())
+        return delaying_reboot(self._view, message.unit)
+
     @handles(Standings)
     def _on_standings(self, _: Standings) -> dict[str, Standing] | None:
         """Reply with what decides the order of a round, or with None while the view is being loaded."""
         if self._view is None or self._is_reading:
             return None
         return standings(self._view)
+
+    @handles(CanaryServices)
+    def _on_canary_services(self, message: CanaryServices) -> dict[str, ServiceSighting] | None:
+        """Reply with the services that a soak has to judge, or with None while the view is being loaded."""
+        if self._view is None or self._is_reading:
+            return None
+        self._view.begin(self._ports.clock.wall())
+        return sightings(self._view, message.round)
 
     @handles(Arrivals)
     def _on_arrivals(self, message: Arrivals) -> Findings | None:

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from brain.store import Item
+from fleet.apps.backups import activity
 from fleet.apps.backups.tasks import is_backup
 from fleet.apps.records import APPS, AppRecord
-from fleet.records import PlaceRecord
+from fleet.records import MACHINES, ORDERS, VOLUMES, MachineRecord, PlaceRecord, key_of, name_in, names_in
 from fleet.scheduling.dependencies import Hold
 from fleet.unitfile.spec import UnitSpec
 
+from ..replica.window import scan
 from .view import View
 
 #: The longest time, in seconds, that a new job waits for reboots.
 JOB_WAIT_S = 600.0
+#: What the stored orders of a machine contain if it may be on its way to a reboot.
+_DEPARTURES = (b'"request":{', b'"drain":{', b'"rebooting":"')
 
 
 def is_job(view: View, unit: str) -> bool:
@@ -48,6 +54,41 @@ def awaited_reboot(view: View, unit: str, machine: str) -> str:
         machines.update(view.departures.endangered.get(need, ()))
     known = (view.placements.machines.get(other) for other in machines)
     return min((other.name for other in known if other is not None and other.awaits_reboot), default="")
+
+
+@dataclass(frozen=True, slots=True)
+class DelayingReboot:
+    """Ask the local scheduler for a machine whose imminent or running reboot a backup should wait for.
+
+    The reply is its name, or an empty string.
+    """
+
+    unit: str
+
+
+def delaying_reboot(view: View, unit: str) -> str:
+    """Return the name of a departing machine that has data of a backup, or may have to run its service."""
+    task = activity.of_task(unit, view.units[unit].content, "", "") if unit in view.units else None
+    if task is None:
+        return ""
+    for key, item in view.items(ORDERS).items():
+        machine = name_in(ORDERS, key)
+        stored = view.kept(MACHINES, machine) if any(mark in item.value for mark in _DEPARTURES) else None
+        if stored is None or not _is_departing(view, machine):
+            continue
+        about = MachineRecord.load(stored.value)
+        volumes = (names_in(VOLUMES, one)[1] for one in scan(view.items(VOLUMES), key_of(VOLUMES, machine, "")))
+        has_data = any(volume in task.volumes or volume.startswith(f"{task.application}.") for volume in volumes)
+        if has_data or about.role != "agent" or machine in view.departures.endangered.get(task.application, ()):
+            return about.name
+    return ""
+
+
+def _is_departing(view: View, machine: str) -> bool:
+    order = view.order(machine)
+    if machine not in view.alive:  # One that has not returned in time is not waited for.
+        return order.is_updating and (order.turn is None or order.turn.is_over or view.now < order.turn.deadline)
+    return order.is_updating or (order.request is not None and order.request.waits_for_work)
 
 
 def reboot_hold(view: View, unit: str, machine: str, item: Item | None) -> tuple[Hold | None, float]:

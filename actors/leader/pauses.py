@@ -103,7 +103,9 @@ def _before_stop(view: View, spec: UnitSpec, machine: str, stays: bool) -> list[
     unit = spec.name.full
     state = view.states(unit).get(machine)
     state = in_front(state) if state is not None else None
-    if state is None or not spec.is_service or not state.gets_requests or _is_paused(view, unit, state):
+    if state is None or not spec.is_service or _is_paused(view, unit, state):
+        return []
+    if not state.gets_requests and (spec.routes or not state.open_ports):  # Clients need not wait for its check.
         return []
     if (state.open_ports == () and not spec.routes) or _has_stand_in(view, spec):
         return []

@@ -12,6 +12,7 @@ from brain import commands
 from brain.store import Item
 from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, Orders, Turn, key_of, name_in
 from fleet.updates import quarantines, rounds
+from fleet.updates._soak import ServiceSighting
 from fleet.updates.order import canary_first
 from fleet.updates.policy import Policy
 from fleet.updates.rounds import ROUND, Cluster, RebootRound
@@ -19,6 +20,7 @@ from fleet.version import REBOOTS_MACHINES, lacking
 
 from ..images.messages import UNAVAILABLE
 from ..operator.verbs.machine import REBOOT_OUTAGE_HERE
+from ._canaries import CanaryServices
 from .inventory import orders
 from .leader_actor import LeaderActor, Round
 from .running_work import InterruptedWork
@@ -60,6 +62,7 @@ def cluster_of(items: Callable[[bytes], Mapping[bytes, Item]], policy: Policy, n
         now=now,
         quarantined=[machine for machine, order in stored.items() if order.quarantine and machine in machines],
         waiting=[machine for machine, order in stored.items() if _has_waited(order, now)],
+        revision=max((item.mod for item in items(ORDERS).values()), default=0),
     )
 
 
@@ -95,6 +98,9 @@ class Reboots(LeaderActor):
         if substitute is not None:
             cluster = self._cluster()
         item = self.items(ROUND).get(ROUND)
+        if round_of(item).canary:
+            services = await self._canary_services(round_of(item))
+            cluster = self._cluster()._replace(services=services)
         current = round_of(item)
         if substitute and substitute in rounds.substitutes(current, cluster):
             following, turns = rounds.give_way(current, substitute, cluster)
@@ -141,6 +147,15 @@ class Reboots(LeaderActor):
                 if await self.ask(scheduler, InterruptedWork(machine, is_automatic=True), _SCHEDULER_S) == []:
                     return machine
         return ""
+
+    async def _canary_services(self, current: RebootRound) -> dict[str, ServiceSighting] | None:
+        if (scheduler := self.system.find("scheduler")) is None:
+            return None
+        try:
+            found: dict[str, ServiceSighting] | None = await self.ask(scheduler, CanaryServices(current), _SCHEDULER_S)
+        except UNAVAILABLE:
+            return None
+        return found
 
     def _awaits_machines(self, cluster: Cluster) -> bool:
         """Just after updates are enabled, a round would leave out the slower machines, and so have no second test."""

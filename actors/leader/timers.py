@@ -16,20 +16,25 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
 from fleet.records import STATES, TIMERS, UNITS, Desired, StateRecord, TimerRecord, UnitRecord, key_of, name_in
+from fleet.troubles.overdue_backups import REBOOT_WAIT_S, is_backup
 from fleet.unitfile import parser, timer
 from fleet.unitfile.timer import Target, TimerSpec
 from kernel._aliases import keep_old_names
 
+from ..images.messages import UNAVAILABLE
 from ..ports import Ports
 from ..stored_units import start
 from .held_jobs import stopped_dependency
 from .indexed import IndexedActor
 from .leader_actor import Round
+from .new_jobs import DelayingReboot
 
 logger = logging.getLogger("argosy.timers")
 
 #: The longest time between two polls, in seconds: the wall clock may be set.
 POLL_S_MAX = 30.0
+#: The same while a backup waits for a reboot.
+_REBOOT_POLL_S = 5.0
 
 
 class Timers(IndexedActor):
@@ -73,6 +78,9 @@ class Timers(IndexedActor):
             if elapse is not None and elapse <= now and (stopped := stopped_dependency(self.stored, spec.unit)):
                 self._targets.add(stopped)  # nothing is recorded, so the turn is made up like any missed one
                 continue
+            if elapse is not None and elapse <= now and await self._awaits_reboot(spec, now - elapse):
+                wait = min(wait, _REBOOT_POLL_S)  # Likewise.
+                continue
             if elapse is not None and elapse <= now:
                 late = max(elapse, now) if spec.persistent else elapse
                 return self._store(name, replace(record, last=late, fired=now), *self._start(name, spec.unit))
@@ -82,6 +90,22 @@ class Timers(IndexedActor):
             if name_in(TIMERS, key) not in wanted:  # its record is created again when it is restarted
                 return Round([([commands.modified_at(key, item.mod)], [commands.delete(key)])])
         return Round(again_s=wait) if wanted else Round()
+
+    async def _awaits_reboot(self, spec: TimerSpec, late_s: float) -> bool:
+        """Return whether a backup should wait. It would fail during a reboot, and could prevent an imminent one."""
+        unit = spec.unit
+        if late_s >= REBOOT_WAIT_S or not (spec.persistent and unit in self.stored):
+            return False
+        if (
+            not is_backup(unit, self.stored[unit].record.content)
+            or (scheduler := self.system.find("scheduler")) is None
+        ):
+            return False
+        try:
+            machine: str | None = await self.ask(scheduler, DelayingReboot(unit), _REBOOT_POLL_S)
+        except UNAVAILABLE:
+            return True
+        return machine != ""
 
     def _wanted(self) -> dict[str, tuple[UnitRecord, TimerSpec]]:
         found = {}

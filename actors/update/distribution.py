@@ -26,6 +26,9 @@ SEARCH_S = 6 * 3600.0
 SEARCH_AGAIN_S = 900.0
 #: The first failed searches are repeated at the next look, so that a mirror's short outage raises no alarm.
 _QUICK_RETRIES = 3
+#: Seconds after which a search that has not ended is reported. Each of its programs has a shorter limit.
+_OVERDUE_S = 4 * 3600.0
+_OVERDUE = "apt has not answered for hours; 'systemctl list-units \"run-*\"' shows what is still running"
 #: Seconds to wait for a reload of the ingress.
 _RELOAD_S = 300.0
 
@@ -33,23 +36,37 @@ _RELOAD_S = 300.0
 class DistributionWatch:
     """A part of the updater."""
 
-    def __init__(self, actor: StoreClient, port: Distribution) -> None:
+    def __init__(
+        self, actor: StoreClient, port: Distribution, boot_id: str = "", wall: Callable[[], float] | None = None
+    ) -> None:
         self.port = port
         self.state = DistributionState()
         self.is_ready = False  # the state has been read
         self.searched_at = -math.inf
         self._actor = actor
+        self._boot_id = boot_id
+        self._wall = wall or actor.now
+        self._searched_at_wall = -math.inf
+        self._looking_since = 0.0  # by the wall clock
         self._problem = ""
         self._failures = 0  # consecutive searches
         self._searched_digest = ""
         self._is_looking = False
         self._policy = actor.mirror(UPDATE_POLICY, self._look_soon, self._look_soon)
-        actor.every(LOOK_S, self._look_soon)
+        actor.every(LOOK_S, self._on_timer)
 
     def _look_soon(self, *_: object) -> None:
         if self._policy.ready and not self._is_looking:
             self._is_looking = True
+            self._looking_since = self._wall()
             self._actor.start_task(self._look())
+
+    def _on_timer(self) -> None:
+        """A look that hangs could not report that itself."""
+        if self._is_looking and self._wall() - self._looking_since >= _OVERDUE_S and self.state.problem != _OVERDUE:
+            self.state = replace(self.state, problem=_OVERDUE)
+            self._actor.system.publish(self.state)
+        self._look_soon()
 
     async def _look(self) -> None:
         item = self._policy.items.get(UPDATE_POLICY)
@@ -59,7 +76,9 @@ class DistributionWatch:
             self.searched_at = -math.inf
         self._problem = await self._run(lambda: self.port.manage(is_enabled)) or self._problem
         await self._refresh()
-        if self.state.is_managed and self._actor.now() >= self.searched_at + self._pause_s():
+        # The monotonic clock stands still while a virtual machine is suspended.
+        age_s = max(self._actor.now() - self.searched_at, self._wall() - self._searched_at_wall)
+        if self.state.is_managed and age_s >= self._pause_s():
             await self.search()
         self._is_looking = False
 
@@ -75,6 +94,7 @@ class DistributionWatch:
         self._problem = await self._run(self.port.search)
         await self._refresh()
         self.searched_at = self._actor.now()
+        self._searched_at_wall = self._wall()
         self._searched_digest = self.state.digest
         self._failures = self._failures + 1 if self.state.problem else 0
 
@@ -134,6 +154,6 @@ class DistributionWatch:
             state = await self._actor.outcome(lambda done: self.port.call(self.port.state, done))
         except OSError as error:
             state, self._problem = self.state, str(error)
-        self.state = replace(state, problem=self._problem or state.problem)
+        self.state = replace(state, problem=self._problem or state.problem, boot_id=self._boot_id)
         self.is_ready = True
         self._actor.system.publish(self.state)

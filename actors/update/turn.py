@@ -103,9 +103,10 @@ class OwnTurn:
     async def install(self, facts: Facts) -> None:
         """Install the selected updates."""
         turn = self.record  # An interrupted attempt may have installed some.
+        selected = versions.listed(self._selection.versions, versions.INSTALLED_MAX)
         await self.change(
             deadline=_deadline(facts, INSTALL_S),
-            packages=tuple(dict.fromkeys(turn.packages + versions.listed(self._selection.versions)))[-TESTED_MAX:],
+            packages=tuple(dict.fromkeys(turn.packages + selected))[-TESTED_MAX:],
             way_back=self._selection.way_back.after(turn.way_back),
             has_stopped_units=facts.has_stopped_units,
         )

@@ -128,7 +128,8 @@ class Updater(StoreClient):
     def on_start(self) -> None:
         """Without slots, only wait for a turn."""
         if self._ports.distribution is not None:
-            self._watch = DistributionWatch(self, self._ports.distribution)
+            boot_id = self._ports.processes.boot_id
+            self._watch = DistributionWatch(self, self._ports.distribution, boot_id, self._ports.clock.wall)
             self._orders = self.mirror(key_of(ORDERS, self.identity.id), self._on_orders, self._on_orders)
         if self.has_slots:
             self._begin()

@@ -334,6 +334,8 @@ class _TaskFollower(Follower[Task]):
         if task.state == "waiting":
             self._waits_for = task.reason
             return Pulse.STALLED
+        if self._task.replaces and task.since:  # The run before it has written to the same log meanwhile.
+            self._task = replace(self._task, since=task.since, replaces=False)
         _print_news(self.session, self._task, self._shown)
         return Pulse.FINISHED if task.is_over else Pulse.ACTIVE
 

@@ -88,6 +88,10 @@ class EngineImages(Protocol):
     def is_short_of_space(self, needed: int = 0) -> bool:
         """Whether space should be freed on the engine's disk, if ``needed`` more bytes were written to it."""
 
+    def is_crowded(self) -> bool:
+        """Whether the engine's disk is so full that the images of older releases should go."""
+        return False
+
     def find(self, image: str) -> LocalImage | None:
         """The image with this tag, if the engine has one."""
 

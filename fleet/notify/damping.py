@@ -21,7 +21,7 @@ from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
 from ..troubles.planned import OUTAGES
 from ..troubles.trouble import Incident, Kind, Subject, Trouble, Troubles, by_consequence
 from ..version import REPORTS_OUTAGES, lacking
-from .messages import INCIDENT, NOUNS, SITE_DOWN, one_line
+from .messages import INCIDENT, NOUNS, SITE_DOWN, TEXT_CHARS_MAX, one_line, whole_or_none
 from .records import Entry, Group, Notice, Open, Reported, Waiting
 
 #: Seconds that a trouble must last before it is reported, unless its kind has a longer delay.
@@ -223,17 +223,24 @@ def _below(incident: Incident | None, trouble: Trouble) -> _Seen:
     return seen._replace(trouble=opened, incident=incident, is_urgent=is_urgent)
 
 
+def _remedy(sentence: str, fix: str) -> str:
+    """The steps of a remedy depend on each other, so all of them are shown, or none."""
+    if max(len(sentence), len(fix)) > TEXT_CHARS_MAX:
+        return "It is too long for a message. To see all of it: argosy doctor"
+    return ": ".join(filter(None, (one_line(sentence).rstrip(".:"), one_line(fix))))
+
+
 def _seen(trouble: Trouble) -> _Seen:
     summary = one_line(trouble.summary)
     name = one_line(trouble.name)
     machine = name if trouble.subject is Subject.MACHINE else one_line(trouble.machine)
     fix = f"{trouble.fix} (on {trouble.fix_on})" if trouble.fix_on else trouble.fix
-    remedy = ": ".join(filter(None, (one_line(trouble.remedy).rstrip(".:"), one_line(fix))))
+    remedy = _remedy(trouble.remedy, fix)
     full_reason = trouble.alert_reason or trouble.reason
     reason = withheld(full_reason)
     if reason != full_reason:
         reason += "; 'argosy doctor' shows it"
-    details = one_line(trouble.details) or "argosy doctor"
+    details = whole_or_none(trouble.details) or "argosy doctor"
     entry = Entry(summary, one_line(reason), remedy, details, sites=one_line(", ".join(trouble.sites)))
     unit = one_line(trouble.unit) if trouble.kind is Kind.BACKUP_FAILED else ""
     is_site = trouble.kind is Kind.ROUTE_DOWN and trouble.subject in (Subject.ROUTE, Subject.APP)
@@ -301,17 +308,20 @@ def _incident_groups(begun: dict[str, _Seen], told: Collection[str]) -> list[Gro
     return groups
 
 
+def _with_remedy(entry: Entry) -> str:
+    return whole_or_none(f"{entry.summary}: {entry.reason}. {entry.remedy}") or f"{entry.summary}; see 'argosy doctor'"
+
+
 def _entry_of(incident: Incident, members: dict[str, _Seen]) -> Entry:
     consequences = [
-        f"{seen.entry.summary}: {seen.entry.reason}. {seen.entry.remedy}" if has_own_remedy(key) else seen.entry.summary
-        for key, seen in members.items()
+        _with_remedy(seen.entry) if has_own_remedy(key) else seen.entry.summary for key, seen in members.items()
     ]
     sites = dict.fromkeys(seen.trouble.name if seen.trouble.is_site else seen.entry.sites for seen in members.values())
     return Entry(
         summary=one_line(incident.summary),
         reason=one_line(incident.reason),
-        remedy=one_line(f"{incident.remedy}: {incident.fix}"),
-        details=one_line(incident.details) or "argosy doctor",
+        remedy=_remedy(incident.remedy, incident.fix),
+        details=whole_or_none(incident.details) or "argosy doctor",
         is_flapping=all(seen.entry.is_flapping for seen in members.values()),
         sites=one_line(", ".join(filter(None, sites))),
         consequences=_first(consequences),

@@ -47,6 +47,11 @@ def one_line(text: str) -> str:
     return _cut(line, TEXT_CHARS_MAX, "...")
 
 
+def whole_or_none(text: str) -> str:
+    """Return a text with commands as one line, or nothing if it would be cut. Part of a command could do harm."""
+    return one_line(text) if len(text) <= TEXT_CHARS_MAX else ""
+
+
 def compose(
     notices: Sequence[Notice], service: Service, cluster: str, dropped: int = 0, may_repeat: bool = False
 ) -> tuple[Message, int]:
@@ -68,7 +73,7 @@ def compose(
     groups = [group for notice in taken for group in notice.groups]
     title = _cut("Argosy: " + "; ".join(_heading(group, cluster) for group in groups), TITLE_CHARS_MAX, "...")
     title = _disarmed(title, service)
-    body = _cut("\n\n".join(parts), service.chars_max, _CUT)
+    body = _whole_lines("\n\n".join(parts), service.chars_max)
     if service.needs_fence:
         body = "```\n" + body.replace("`", "'") + "\n```"
     is_good = all(group.has_ended or group.kind == UPDATE_LIVE for group in groups)
@@ -121,6 +126,11 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
 
 def _disarmed(text: str, service: Service) -> str:
     return _MENTION.sub(rf"\g<0>{_ZERO_WIDTH_SPACE}", text) if service.has_mentions else text
+
+
+def _whole_lines(body: str, limit: int) -> str:
+    """Shorten a message by whole lines, so that it never ends within a command."""
+    return body if len(body) <= limit else body[: limit - len(_CUT) + 1].rpartition("\n")[0] + _CUT
 
 
 def _cut(text: str, limit: int, mark: str) -> str:

@@ -8,7 +8,7 @@ from heapq import nsmallest
 from .base import Record
 
 #: The most packages that are remembered.
-_PACKAGES_MAX = 200
+_PACKAGES_MAX = 5000
 
 
 class WayBack(Record, frozen=True, omit_defaults=True):

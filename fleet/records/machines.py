@@ -32,6 +32,7 @@ class DistributionState(Record, frozen=True):
     oldest_missing: str = ""  # the package of that update
     changed_at: float = 0.0  # when a package was last installed, reinstalled, removed or put on hold
     undone: tuple[str, ...] = ()  # the updates that rounds have installed, and that somebody has downgraded since
+    boot_id: str = ""  # hosts before 0.10.0 do not tell it
 
     @property
     def fingerprint(self) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from .. import _disk_limits
 from ..cluster.stalls import STALL_S_MAX
 from ..figures.values import Disk
 from ..machine_verdict import MachineVerdict
@@ -18,7 +19,7 @@ from .missing_volumes import missing, missing_path
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
 #: The share of a disk, of memory, or of the store's quota, from which it is nearly full.
-NEARLY_FULL = 0.9
+NEARLY_FULL = _disk_limits.NEARLY_FULL
 _MIB = 1024 * 1024
 REGAIN_QUORUM = "Start or reconnect the voters. Use 'argosy cluster recover' only if a majority is permanently lost"
 FREE_SPACE = "Free space on that disk, or enlarge it. To remove all unused images, including recently pushed ones"

@@ -13,6 +13,8 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 GRACE_S_MIN = 60.0
 #: It may never be late by more than this many seconds.
 GRACE_S_MAX = 3600.0
+#: The seconds for which a scheduled backup waits for a planned reboot.
+REBOOT_WAIT_S = 1800.0
 
 
 def is_backup(unit: str, content: str) -> bool:

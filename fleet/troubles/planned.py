@@ -20,6 +20,7 @@ from ..storage.status import Health, StorageStatus
 from ..updates import rounds
 from .excuses import DEGRADED_S, MOVE_S, REGROUP_S, SERVICE_S, WORK_S, Excuse, excused
 from .held_applications import is_held
+from .overdue_backups import REBOOT_WAIT_S
 from .trouble import Kind, Subject, Trouble, id_of
 
 #: Seconds for which a new service may wait for its image.
@@ -138,6 +139,9 @@ class _Judge:
         elif trouble.kind in _CRASHES and trouble.unit in STORAGE_UNITS and trouble.count == 1:
             # If the daemon does not recover, the round halts, and that alert names the update.
             yield from self._of_turn(trouble.machine)
+        elif trouble.kind is Kind.BACKUP_OVERDUE:  # A scheduled backup waits for reboots.
+            for machine, orders in self._away.items():
+                yield from () if _is_by_hand(orders) else self._of_absence(machine, 0.0, REBOOT_WAIT_S)
         elif is_held(trouble):
             yield Excuse(trouble.since or 0.0, WORK_S)
         elif trouble.kind in OUTAGES:

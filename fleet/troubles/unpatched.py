@@ -115,13 +115,15 @@ def way_back(machines: str, previous: WayBack | None) -> str:
     if previous is None:
         return ""
     text = ""
+    hold = ("apt-mark", "hold", *sorted(previous.available | previous.lost))
     if previous.available:
         install = ("apt-get", "install", "--allow-downgrades", *map("=".join, previous.available.items()))
-        hold = ("apt-mark", "hold", *previous.available)
         text += f"To go back, run this on {machines}, and its second half on all others: "
         text += f"{shlex.join(install)} && {shlex.join(hold)} . "
+    elif previous.lost:
+        text += f"To keep the update away, run this on all machines: {shlex.join(hold)} . "
     if previous.lost:
-        lost = some(map("=".join, previous.lost.items()))
+        lost = ", ".join(map("=".join, previous.lost.items()))
         text += f"apt no longer has {lost}; look in /var/cache/apt/archives, or in your distribution's archive. "
     if any(map(_KERNEL_METAPACKAGE.match, previous.available | previous.lost)):
         text += (

@@ -11,10 +11,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ..records import DistributionState, Fitness, MachineRecord, Record, Turn
-from . import restarts
+from . import _soak, restarts
+from ._soak import MachineSighting, ServiceSighting, Soak
 from .fitness import regression
 from .policy import Policy
-from .versions import PACKAGES_MAX, named, platform_of
+from .versions import INSTALLED_MAX, named, platform_of
 
 ROUND = b"/_argosy/reboot-round"  # RebootRound
 #: Seconds that a machine has to return healthy from a reboot, and to install updates.
@@ -26,7 +27,7 @@ VERDICT_S = 240.0
 REST_S = 3600.0
 CANCEL = "argosy machine reboot --cancel"
 #: The most packages that a round remembers for each platform.
-TESTED_MAX = 3 * PACKAGES_MAX
+TESTED_MAX = INSTALLED_MAX + 1
 
 
 class Canary(Record, frozen=True):
@@ -56,7 +57,12 @@ class RebootRound(Record, frozen=True):
     urgent_until: int = 0  # the last round that ignores the windows
     is_forced: bool = False  # its machines get no second test
     interrupted: RebootRound | None = None  # the round of updates that continues after this one of reboots
-    judged_at: float = 0.0  # when the canaries last passed outside a window
+    judged_at: float = 0.0  # only leaders before 0.10.0 use it, and they drop the following fields
+    soak: Soak = Soak()
+    #: When the last soak was due to end that had to start again, in this round or an earlier one.
+    delayed_until: float = 0.0
+    #: Since when the round has waited for a lost machine.
+    stalled_since: float = 0.0
 
     @property
     def subject(self) -> str:
@@ -67,6 +73,11 @@ class RebootRound(Record, frozen=True):
     def state(self) -> str:
         """``running``, ``halted``, ``canceled`` or ``done``."""
         return "halted" if self.failure else "running" if self.left else "canceled" if self.is_canceled else "done"
+
+    @property
+    def canary_machines(self) -> set[str]:
+        """The machines that run versions which are soaking."""
+        return {self.canary, *(canary.machine for canary in self.canaries.values())} if self.canary else set()
 
     def present_turn(self, turns: Mapping[str, Turn]) -> Turn | None:
         """Return the turn of the first machine that is left, if it has been given."""
@@ -84,6 +95,10 @@ class Cluster(NamedTuple):
     now: float
     quarantined: Collection[str] = ()
     waiting: Collection[str] = ()  # those whose drain has waited for work for a while
+    #: The last revision in which the orders of a machine have changed.
+    revision: int = 0
+    #: The services that the soak has to judge. It is None if they are not known.
+    services: Mapping[str, ServiceSighting] | None = {}
 
 
 def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[str, Turn]]:
@@ -105,6 +120,14 @@ def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[s
         return replace(current, left=current.left[1:]), {}
     if (own is None or not (own.is_installed or own.is_over)) and (why := _downgrade(current, cluster)):
         return replace(current, canary="", failure=why), {}
+    if current.canary and (own is None or own.before is None):
+        observed = _watch_canaries(current, cluster)
+        if observed != current:
+            return observed, {}
+    if current.installs and machine not in cluster.alive and not (own is not None and (own.deadline or own.is_over)):
+        return _without_lost(current, own, cluster)
+    if current.stalled_since:
+        return replace(current, stalled_since=0.0), {}
     if own is not None:
         if current.number <= current.urgent_until and not own.ignores_windows and not own.is_over:
             return current, {machine: replace(own, ignores_windows=True)}
@@ -112,7 +135,7 @@ def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[s
     if obstacle(current, cluster):
         return current, {}
     if current.canary and machine not in current.early:
-        return _judge_canaries(current, cluster), {}
+        return replace(current, canary="", early={}, since=cluster.now, soak=Soak()), {}
     return replace(current, again=_without(current.again, machine)), {machine: _next_turn(current, cluster)}
 
 
@@ -128,9 +151,13 @@ def obstacle(current: RebootRound, cluster: Cluster) -> str:
         if is_busy and (machine != current.left[0] or machine in current.again):
             return f"{cluster.machines[machine].name} has not finished: {turn.reason}"
     if _awaits_soak(current, current.left[0], cluster):
-        return f"the canary {cluster.machines[current.canary].name} must run for {cluster.policy.soak:g} s"
-    has_soaked = bool(current.canary) and current.judged_at >= current.since + cluster.policy.soak
-    return _closed(current, cluster) if has_soaked and current.left[0] not in current.early else ""
+        again = f" again, because {current.soak.incident}" if current.soak.incident else ""
+        return f"the canary {cluster.machines[current.canary].name} must run for {cluster.policy.soak:g} s{again}"
+    if not current.canary or current.left[0] in current.early:
+        return ""
+    if cluster.services is None:
+        return "the services of the canary have not been examined yet"
+    return _soak.awaited(current.soak, _sight_canaries(current, cluster)) or _closed(current, cluster)
 
 
 def _closed(current: RebootRound, cluster: Cluster) -> str:
@@ -179,6 +206,7 @@ def of_reboots(last: RebootRound, machines: Iterable[str], cluster: Cluster, *, 
         since=cluster.now,
         urgent_until=last.number + 1 if installs else 0,
         is_forced=is_forced,
+        delayed_until=last.delayed_until,
         interrupted=last if last.left and last.has_canary else last.interrupted,
     )
 
@@ -200,7 +228,8 @@ def _new_round(last: RebootRound, cluster: Cluster) -> RebootRound:
     """All machines take part, since they look for updates at different times; those that know of some go first."""
     due = _due(cluster)
     order = sorted(_managed(cluster), key=lambda one: (one not in due, cluster.machines[one].role != "agent", one))
-    return RebootRound(last.number + 1, tuple(order), installs=True, since=cluster.now, urgent_until=last.urgent_until)
+    following = RebootRound(last.number + 1, tuple(order), installs=True, since=cluster.now)
+    return replace(following, urgent_until=last.urgent_until, delayed_until=last.delayed_until)
 
 
 def _due(cluster: Cluster) -> set[str]:
@@ -248,6 +277,26 @@ def give_way(current: RebootRound, substitute: str, cluster: Cluster) -> tuple[R
         return replace(current, left=left, again=(*current.again, machine)), turns
     early: dict[str, tuple[str, ...]] = dict.fromkeys(current.left, ())
     return replace(_new_round(current, cluster), early=early, earlier=current.canaries), turns
+
+
+# -- machines that are off ------------------------------------------------------------------------------
+
+
+def _without_lost(current: RebootRound, own: Turn | None, cluster: Cluster) -> tuple[RebootRound, dict[str, Turn]]:
+    """Let the live machines go before a lost one. It is left out in the end, unless it was lost during its turn."""
+    machine = current.left[0]
+    has_begun = own is not None and own.before is not None
+    if own is not None and not has_begun:
+        return replace(current, again=(*current.again, machine)), {machine: replace(own, is_canceled=True)}
+    if not has_begun and any(other in cluster.alive for other in current.left):
+        return replace(current, left=tuple(sorted(current.left, key=lambda one: one not in cluster.alive))), {}
+    if not current.stalled_since:
+        return replace(current, stalled_since=cluster.now), {}
+    if cluster.now < current.stalled_since + RETURN_S:
+        return current, {}
+    if has_begun:
+        return replace(current, failure=f"{cluster.machines[machine].name} has not returned"), {}
+    return replace(current, left=(), again=(), early={}, canary="", since=cluster.now, stalled_since=0.0), {}
 
 
 # -- turns ----------------------------------------------------------------------------------------------
@@ -313,7 +362,7 @@ def _after_turn(current: RebootRound, turn: Turn, cluster: Cluster) -> RebootRou
         return following
     own = () if turn.untested else current.early[machine]  # A host of 0.8.0 installs all of its updates, or none.
     following = replace(_offering(following, machine, own, cluster), left=current.left, again=(*current.again, machine))
-    return replace(following, canary=machine, since=cluster.now) if set(own) & set(turn.packages) else following
+    return _begin_soak(following, machine, cluster) if set(own) & set(turn.packages) else following
 
 
 # -- canaries -------------------------------------------------------------------------------------------
@@ -344,25 +393,43 @@ def _after_canary(current: RebootRound, machine: str, turn: Turn, cluster: Clust
         if own := tuple(entry for package, entry in pending.items() if package not in known):
             early[other] = own
             known.update(pending)
-    canary = machine if current.left else ""
-    return replace(current, has_canary=True, canary=canary, since=cluster.now, early=early)
+    return _begin_soak(replace(current, has_canary=True, early=early), machine if current.left else "", cluster)
 
 
-def _judge_canaries(current: RebootRound, cluster: Cluster) -> RebootRound:
-    """End the soak, or halt the round. Outside a window the canaries go on, and are judged again when it opens."""
+def _begin_soak(current: RebootRound, canary: str, cluster: Cluster) -> RebootRound:
+    soak = current.soak if current.canary else Soak(cluster.revision)
+    return replace(current, canary=canary, since=cluster.now, soak=soak)
+
+
+def _sight_canaries(current: RebootRound, cluster: Cluster) -> dict[str, MachineSighting]:
     baselines = {canary.machine: canary.before for canary in current.canaries.values()}
-    for machine in sorted({current.canary, *baselines}):
-        record = cluster.machines.get(machine)
+    found = {}
+    for machine in current.canary_machines.intersection(cluster.machines):
+        record = cluster.machines[machine]
         turn = cluster.turns.get(machine)
         before = baselines.get(machine) or (turn.before if turn is not None else None)
-        if record is not None and before is not None:
-            why = regression(before, record.problems, bool(record.engine_version), {})
-            if why or machine not in cluster.alive:
-                failure = f"the canary {record.name} has failed: {why or 'it is lost'}"
-                return replace(current, canary=machine, failure=failure)
-    if _closed(current, cluster):
-        return replace(current, judged_at=cluster.now)
-    return replace(current, canary="", early={}, since=cluster.now)
+        worse = regression(before, record.problems, bool(record.engine_version), {}) if before is not None else ""
+        boot_id = record.distribution.boot_id if record.distribution is not None else ""
+        left_boot = turn.boot_id if turn is not None else ""
+        is_rebooted = record.shuts_down or (bool(left_boot) and left_boot in (boot_id, current.soak.boots.get(machine)))
+        ailment = worse if machine in cluster.alive else "it is lost"
+        found[machine] = MachineSighting(record.name, boot_id, is_rebooted, ailment)
+    return found
+
+
+def _watch_canaries(current: RebootRound, cluster: Cluster) -> RebootRound:
+    """Follow the canaries until another machine gets their versions. The soak may start again, or the round halt."""
+    if cluster.services is None:
+        return current
+    soak = current.soak if current.soak.revision else replace(current.soak, revision=cluster.revision)
+    is_due = cluster.now >= current.since + cluster.policy.soak
+    verdict = _soak.observe(soak, _sight_canaries(current, cluster), cluster.services, is_due, cluster.now)
+    if verdict.failure and verdict.canary in cluster.machines:
+        failure = f"the canary {cluster.machines[verdict.canary].name} has failed: {verdict.failure}"
+        return replace(current, canary=verdict.canary, failure=failure, again=(*current.again, current.left[0]))
+    if verdict.soak.restarted_at != soak.restarted_at:
+        current = replace(current, since=cluster.now, delayed_until=cluster.now + cluster.policy.soak)
+    return replace(current, soak=verdict.soak)
 
 
 def _downgrade(current: RebootRound, cluster: Cluster) -> str:

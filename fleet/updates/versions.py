@@ -7,8 +7,9 @@ from collections.abc import Collection, Iterable, Mapping
 
 from ..records import DistributionState, MachineRecord, Turn
 
-#: The most packages that a record names.
+#: The most pending packages that a machine's record names, and the most that a turn names of those that it installs.
 PACKAGES_MAX = 100
+INSTALLED_MAX = 5000
 
 
 def digest(lines: Iterable[str]) -> str:
@@ -16,11 +17,11 @@ def digest(lines: Iterable[str]) -> str:
     return hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest()[:8]
 
 
-def listed(versions: Mapping[str, str]) -> tuple[str, ...]:
+def listed(versions: Mapping[str, str], limit: int = PACKAGES_MAX) -> tuple[str, ...]:
     """Return each package as ``NAME VERSION``.  One digest stands for all beyond the limit."""
     packages = sorted(f"{name} {version}".strip() for name, version in versions.items())
-    if rest := packages[PACKAGES_MAX:]:
-        return (*packages[:PACKAGES_MAX], f"{len(rest)} further packages ({digest(rest)})")
+    if rest := packages[limit:]:
+        return (*packages[:limit], f"{len(rest)} further packages ({digest(rest)})")
     return tuple(packages)
 
 
@@ -28,9 +29,10 @@ def select(
     pending: Mapping[str, str], kept: Iterable[tuple[str, str]], allowed: Collection[str] | None
 ) -> dict[str, str]:
     """Return the newest allowed version of each pending package.  ``kept`` has earlier ones too, the oldest first."""
-    if allowed is None or set(listed(pending)) <= set(allowed):
+    soaked = set(allowed or ())
+    if allowed is None or any(soaked.issuperset(listed(pending, limit)) for limit in (INSTALLED_MAX, PACKAGES_MAX)):
         return dict(pending)
-    return {name: version for name, version in kept if name in pending and f"{name} {version}".strip() in allowed}
+    return {name: version for name, version in kept if name in pending and f"{name} {version}".strip() in soaked}
 
 
 def named(packages: Iterable[str]) -> dict[str, str]:

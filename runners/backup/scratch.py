@@ -12,6 +12,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from uuid import uuid4
 
+from fleet import _disk_limits
 from fleet.sizes import format_size
 from fleet.volumes.backup_jobs import NotCaptured, Unsafe
 from fleet.volumes.backups import STAGING_PREFIX
@@ -19,8 +20,8 @@ from fleet.volumes.backups import STAGING_PREFIX
 from ..volumes.paths import VolumeDirectory, open_folder, path_of, remove_entry
 
 #: The share of a disk's bytes and inodes that stays free, and the most bytes that this means.
-RESERVE = 0.1
-RESERVE_BYTES_MAX = 5 * 2**30
+RESERVE = _disk_limits.BACKUP_RESERVE
+RESERVE_BYTES_MAX = _disk_limits.BACKUP_RESERVE_BYTES_MAX
 _NOTES = "backup.copies"
 
 
@@ -62,7 +63,7 @@ def check_room(folder: int, size: int = 0) -> None:
     """As :meth:`Scratch.check_room`, for any open directory."""
     disk = os.fstatvfs(folder)
     free = disk.f_bavail * disk.f_frsize
-    reserve = min(int(disk.f_blocks * disk.f_frsize * RESERVE), RESERVE_BYTES_MAX)
+    reserve = _disk_limits.backup_reserve(disk.f_blocks * disk.f_frsize)
     if free < reserve + size:
         needs = f"the copy needs {format_size(size)}; " if size else ""
         left = f"{format_size(free)} are free, and {format_size(reserve)} must stay free"

@@ -109,6 +109,10 @@ class PulledImages(EngineImages):
         space = self.space()
         return space is not None and (space.shortage + needed > 0 or space.lacks_inodes)
 
+    def is_crowded(self) -> bool:
+        space = self.space()
+        return space is not None and space.is_crowded
+
     def space(self) -> Space | None:
         """The space on the engine's disk, if this host can see it."""
         if not self._engine.base_url.startswith("unix://"):

@@ -6,9 +6,11 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
+from fleet import _disk_limits
+
 #: Images leave a tenth of the file system free, within these limits.
-RESERVE_BYTES_MIN = 256 * 1024**2
-RESERVE_BYTES_MAX = 2 * 1024**3
+RESERVE_BYTES_MIN = _disk_limits.IMAGE_RESERVE_BYTES_MIN
+RESERVE_BYTES_MAX = _disk_limits.IMAGE_RESERVE_BYTES_MAX
 #: Unused images are removed to keep a fifth of the inodes free, within these limits, but never more than half of all.
 FREE_INODES_MIN = 100_000
 FREE_INODES_MAX = 500_000
@@ -23,6 +25,8 @@ class Space(NamedTuple):
     reserve: int
     #: This matters only where images are unpacked.  The cluster's own copy of a layer is a single file.
     lacks_inodes: bool = False
+    #: An alert or a backup without room is near.
+    is_crowded: bool = False
 
     @property
     def room(self) -> int:
@@ -38,6 +42,8 @@ class Space(NamedTuple):
 def space_of(path: Path) -> Space:
     """The space where a path is, or would be created; raises ``OSError``."""
     usage = os.statvfs(next(folder for folder in (path, *path.parents) if folder.exists()))
-    reserve = min(max(usage.f_blocks * usage.f_frsize // 10, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX)
+    size = usage.f_blocks * usage.f_frsize
+    free = usage.f_bavail * usage.f_frsize
     inodes = min(max(usage.f_files // 5, FREE_INODES_MIN), FREE_INODES_MAX, usage.f_files // 2)  # Btrfs counts none.
-    return Space(usage.f_bavail * usage.f_frsize, reserve, lacks_inodes=usage.f_favail < inodes)
+    is_crowded = free < _disk_limits.comfortable_bytes(size)
+    return Space(free, _disk_limits.image_reserve(size), usage.f_favail < inodes, is_crowded)

@@ -1,17 +1,17 @@
 """Keeps the updates that a machine has downloaded, so that it can install them after their source has dropped them.
 
-Each version has a folder with its package and its entry of apt's index. For an installation, the chosen entries become
-a repository, and unattended-upgrades sees only that one. Its holds, exclusions and checks therefore still apply.
+Each version has a folder with its package and its entry of apt's index. For an installation, apt gets a copy of its
+indexes in which the sources offer only the chosen entries, and a cache that has their files. So each version keeps its
+origin, and the machine's pins, holds, exclusions and default release apply as usual.
 """
 
 from __future__ import annotations
 
-import hashlib
 import json
+import re
 import shutil
 import time
 from collections.abc import Iterator, Mapping
-from email.utils import formatdate
 from pathlib import Path
 
 from fleet.updates import _backlog
@@ -41,6 +41,8 @@ for package in cache.get_changes():
     kept = folder / place
     kept.mkdir(parents=True, exist_ok=True)
     os.utime(kept)
+    indexes = (os.path.basename(file.filename) for file, _ in new._cand.file_list if not file.not_source)
+    (kept / "indexes").write_text("\\n".join(indexes))
     if not (kept / "entry").exists():
         file = os.path.basename(new.filename)
         name = "_".join((package.shortname, new.version.replace(":", "%3a"), new.architecture)) + ".deb"
@@ -54,13 +56,15 @@ for package in cache.get_changes():
         (kept / "entry.new").write_text(entry + "\\n\\n")
         os.rename(kept / "entry.new", kept / "entry")
 """
-_SETTINGS = """Dir::Etc::SourceList "{folder}/sources.list";
-Dir::Etc::SourceParts "-";
-Dir::State::Lists "{folder}/lists";
+_SETTINGS = """Dir::State::Lists "{folder}/lists";
+Dir::Cache::Archives "{folder}/archives";
 Dir::Cache::pkgcache "";
 Dir::Cache::srcpkgcache "";
-Unattended-Upgrade::Origins-Pattern {{ "origin=Argosy"; }};
 """
+_RELEASE_FILE = re.compile(r".*Release(\.gpg)?")
+#: The name of an index of packages, without the suffix of its compression.
+_INDEX = re.compile(r"(.*Packages)(\.\w+)?")
+_FIELD = re.compile(r"^(Package|Version|Architecture): (.*)$", re.MULTILINE)
 
 
 class KeptUpdates:
@@ -113,24 +117,42 @@ class KeptUpdates:
         for package, seen in self.backlog.items():
             yield from ((package, version) for version in seen if (self._place(package, version) / "entry").exists())
 
-    def offer(self, versions: Mapping[str, str]) -> Path:
-        """Make a repository of these versions, and return the settings with which apt sees no other."""
-        entries = [self._place(package, version) / "entry" for package, version in versions.items()]
-        index = b"".join(entry.read_bytes() for entry in (*entries, *self.folder.glob(f"{_ADDITIONS}/*/entry")))
-        checksum = f"{hashlib.sha256(index).hexdigest()} {len(index)} Packages"
-        shutil.rmtree(self.folder / "lists", ignore_errors=True)
-        (self.folder / "lists" / "partial").mkdir(parents=True)
-        files = {
-            "Packages": index,
-            "Release": f"Origin: Argosy\nDate: {formatdate(usegmt=True)}\nSHA256:\n {checksum}\n".encode(),
-            # apt has checked the entries against their source's signature, and only root can write here.
-            "sources.list": f"deb [trusted=yes] copy:{self.folder} ./\n".encode(),
-            "apt.conf": _SETTINGS.format(folder=self.folder).encode(),
-        }
-        for name, content in files.items():
-            (self.folder / name).write_bytes(content)
-            (self.folder / name).chmod(0o644)
+    def offer(self, versions: Mapping[str, str], lists: Path = Path("/var/lib/apt/lists")) -> Path:
+        """Return the settings with which apt sees only these versions. ``lists`` has its real indexes."""
+        for name in ("lists", "archives"):
+            shutil.rmtree(self.folder / name, ignore_errors=True)
+            (self.folder / name / "partial").mkdir(parents=True)
+        indexes: dict[str, list[str]] = {}
+        for file in sorted(lists.iterdir()):
+            if _RELEASE_FILE.fullmatch(file.name) and file.exists():
+                shutil.copy(file, self.folder / "lists")
+            elif index := _INDEX.fullmatch(file.name):
+                indexes[index[1]] = []
+        chosen = [self._place(package, version) for package, version in versions.items()]
+        usual = {name for place in chosen for name in self._indexes_of(place)}
+        for place in (*chosen, *(entry.parent for entry in self.folder.glob(f"{_ADDITIONS}/*/entry"))):
+            # apt has checked the entry against its source's signature, and only root can write here.
+            entry = (place / "entry").read_text()
+            (self.folder / "archives" / _file_name(entry)).hardlink_to(place / "package.deb")
+            for name in indexes.keys() & (self._indexes_of(place) or usual):
+                indexes[name].append(entry)
+        for name, entries in indexes.items():
+            (self.folder / "lists" / name).write_text("".join(entries))
+        (self.folder / "apt.conf").write_text(_SETTINGS.format(folder=self.folder))
         return self.folder / "apt.conf"
+
+    def _indexes_of(self, place: Path) -> set[str]:
+        """Return the indexes that have offered a version. One that 0.9.0 has kept takes those of its successors."""
+        package = place.name.partition("_")[0]
+        files = [place / "indexes"] if (place / "indexes").exists() else place.parent.glob(f"{package}_*/indexes")
+        names = (name for file in files for name in file.read_text().splitlines())
+        return {index[1] for name in names if (index := _INDEX.fullmatch(name))}
 
     def _place(self, package: str, version: str) -> Path:
         return self.folder / _UPGRADES / f"{package}_{version}".replace(":", "=")
+
+
+def _file_name(entry: str) -> str:
+    """Return the name under which apt looks for the file of an entry in its cache."""
+    fields = dict(_FIELD.findall(entry))
+    return f"{fields['Package']}_{fields['Version'].replace(':', '%3a')}_{fields['Architecture']}.deb"

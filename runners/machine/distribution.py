@@ -9,6 +9,7 @@ import json
 import math
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import tempfile
@@ -33,6 +34,8 @@ T = TypeVar("T")
 #: Seconds to wait for other users of apt, and between two attempts.
 LOCK_S = 600.0
 AGAIN_S = 10.0
+#: Seconds after which a program is stopped that only searches or downloads. The next search continues a download.
+_SEARCH_S = 3600
 #: Seconds after which outdated programs are looked for again, since somebody may have restarted them.
 _RESCAN_S = 900.0
 #: The most skipped packages that a machine reports.
@@ -155,7 +158,7 @@ class HostDistribution(Distribution):
         self.rescan()
 
     def _scan(self) -> None:
-        done = _run(*needrestart.LIST)
+        done = _run(*needrestart.LIST, limit_s=_SEARCH_S)
         self._scan_problem = _failure(needrestart.PROGRAM, done)
         self._outdated = needrestart.outdated_in(done.stdout)
         self._scan_at = time.monotonic() + _RESCAN_S if self._outdated or self._scan_problem else math.inf
@@ -185,7 +188,7 @@ class HostDistribution(Distribution):
 
     def search(self) -> None:
         self._pending = None
-        refresh = _run("apt-get", "update", "-q", "--error-on=any")
+        refresh = _run("apt-get", "update", "-q", "--error-on=any", limit_s=_SEARCH_S)
         try:
             self._search_lists()
         finally:  # apt has refreshed the sources that work.
@@ -223,14 +226,16 @@ class HostDistribution(Distribution):
 
     def _seeing_only(self, chosen: Mapping[str, str]) -> tuple[str, ...]:
         """Return the beginning of a command for which apt has no other versions than these."""
-        prefix = ("env", f"APT_CONFIG={self._kept.offer(chosen)}")
-        _check("reading the kept updates", _run(*prefix, "apt-get", "update", "-q", "--error-on=any"))
+        prefix = ("env", f"APT_CONFIG={self._kept.offer(chosen, _lists_folder())}")
+        if not _lists_folder(prefix).is_relative_to(self._kept.folder):
+            raise OSError("soaked updates cannot be selected, because apt's configuration sets Dir::State::Lists")
         return prefix
 
     def _find_updates(self) -> None:
         names, edited = _dry_run()
         self._pending = dict.fromkeys(names, "")
-        listing = _run("/usr/bin/python3", "-I", "-c", _LIST_UPDATES + KEEP, str(self._kept.folder), *names)
+        script = ("/usr/bin/python3", "-I", "-c", _LIST_UPDATES + KEEP)
+        listing = _run(*script, str(self._kept.folder), *names, limit_s=_SEARCH_S)
         self._listing_problem = _failure("the search for skipped updates", listing)
         skipped = {}
         self._replaced = WayBack()
@@ -250,11 +255,18 @@ class HostDistribution(Distribution):
 
 def _dry_run(prefix: Sequence[str] = ()) -> tuple[list[str], list[str]]:
     """Download the updates.  Return their packages, and those that are left out for an edited configuration file."""
-    trial = _run(*prefix, _PROGRAM, "--dry-run", "--verbose", "--no-minimal-upgrade-steps")
+    trial = _run(*prefix, _PROGRAM, "--dry-run", "--verbose", "--no-minimal-upgrade-steps", limit_s=_SEARCH_S)
     found = _PENDING.search(trial.stdout)
     if found is None:
         _check(_PROGRAM, trial)
     return found[1].split() if found else [], _EDITED.findall(trial.stdout)
+
+
+def _lists_folder(prefix: Sequence[str] = ()) -> Path:
+    """Return where apt keeps the indexes of its sources."""
+    query = [*prefix, "apt-config", "shell", "FOLDER", "Dir::State::Lists/d"]
+    answer = subprocess.run(query, capture_output=True, text=True, check=False).stdout
+    return Path("".join(shlex.split(answer)).removeprefix("FOLDER="))
 
 
 def _packages_date() -> int:
@@ -304,17 +316,26 @@ def _check(what: str, done: subprocess.CompletedProcess[str]) -> None:
         raise OSError(failure)
 
 
-def _run(*command: str) -> subprocess.CompletedProcess[str]:
-    """Run a program as a service of its own: it outlives the host, and lacks its priority."""
+def _run(*command: str, limit_s: int = 0) -> subprocess.CompletedProcess[str]:
+    """Run a program as a service of its own: it outlives the host, and lacks its priority.
+
+    Only a program that never starts dpkg may have a limit. It is then stopped together with its hooks.
+    """
     until = time.monotonic() + LOCK_S
     while True:
         with tempfile.NamedTemporaryFile("r", dir="/run", prefix="argosy-apt-", errors="replace") as log:
             service = ["systemd-run", "--wait", "--collect", "--quiet", f"--property=StandardOutput=append:{log.name}"]
-            service += ["--property=KillMode=process", "--property=TimeoutStopSec=900"]  # let dpkg finish
+            if limit_s:
+                service += [f"--property=RuntimeMaxSec={limit_s}", "--property=TimeoutStopSec=10"]
+            else:
+                service += ["--property=KillMode=process", "--property=TimeoutStopSec=900"]  # let dpkg finish
             service += ["--setenv=LC_ALL=C.UTF-8", "--setenv=LANGUAGE=", "--setenv=DEBIAN_FRONTEND=noninteractive"]
             service += ["--setenv=NEEDRESTART_SUSPEND=1"]  # On Ubuntu, apt would let it restart services.
+            began = time.monotonic()
             done = subprocess.run([*service, *command], capture_output=True, text=True, check=False)
             done.stdout = log.read() + done.stderr
+        if limit_s and done.returncode and time.monotonic() - began >= limit_s:
+            done.stdout += f"\nit was stopped after {limit_s} s"
         if not done.returncode or not _LOCKED.search(done.stdout) or time.monotonic() > until:
             return done
         time.sleep(AGAIN_S)

@@ -75,6 +75,11 @@ class EngineNetwork:
         self._request("POST", "/networks/create", body | {"IPAM": {"Config": [addresses]}, "Options": options})
         return True
 
+    def major_version(self) -> int:
+        """Return the first number of the engine's version, or 0 if it has none."""
+        number = str(self._request("GET", "/version").get("Version", "")).partition(".")[0]
+        return int(number) if number.isdigit() else 0
+
     def delete(self) -> None:
         """Delete the network if it exists."""
         if self._inspect() is not None:

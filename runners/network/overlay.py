@@ -28,7 +28,7 @@ from kernel.atomic_file import write_atomically
 
 from ..containers.engine import EngineUnavailable
 from ..machine.interfaces import has_only_ipv6, has_tailscale
-from . import firewall
+from . import _direct_routing, firewall
 from ._kernel_view import KernelView
 from .check import PathCheck, send_ping
 from .engine_network import EngineNetwork
@@ -173,6 +173,8 @@ class HostOverlay(Overlay):
         try:
             changed["engine"] = self._engine.ensure(plan, underlay.name, container_mtu(underlay.mtu))
             changed["engine"] |= firewall.enable_forwarding()
+            if may_differ and plan.peers and self._engine.major_version() >= _direct_routing.GUARDING_SINCE:
+                _direct_routing.admit_peers(plan, tunnel or underlay.name)
             engine_rules = self._engine_rules.problem(bool(plan.peers)) if may_differ else ""
         except EngineUnavailable as error:
             engine_problem = str(error)
@@ -249,6 +251,7 @@ class HostOverlay(Overlay):
         run_batch(f"link delete {name}" for name in read_links() if is_tunnel(name) or name == BRIDGE)
         set_routes(set(), read_routes()[0])
         firewall.delete_chains()
+        _direct_routing.remove()
         self._table.delete()
         self._plan_file.unlink(missing_ok=True)
         self._saved = self._last = None

@@ -20,5 +20,5 @@ def task_of(fleet: FleetMirror, unit: str) -> Task:
         if state.run_id == record.run_id:
             if state.active == "failed":
                 return Task(unit, "failed", state.problem or state.last_exit or state.result)
-            return Task(unit, "waiting", state.problem) if state.problem else Task(unit, "running")
+            return Task(unit, "waiting", state.problem) if state.problem else Task(unit, "running", since=state.since)
     return Task(unit, "waiting")

@@ -24,6 +24,7 @@ from fleet.records import STORAGE_ID, UNITS, VOLUMES, Desired, UnitRecord, Volum
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.troubles import advice, firewalls, host_paths, production, unsafe_backups
+from fleet.troubles.overdue_backups import is_backup
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
@@ -222,7 +223,8 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
     covered = set[str]()
     homes = dict[str, list[str]]()
     for service in services.scheduled:
-        if (record := fleet.unit(service) or fleet.unit(family(service))) is not None:
+        record = fleet.unit(service) or fleet.unit(family(service))
+        if record is not None and is_backup(service, record.content):
             covered.update(volume for line in _WITH_VOLUMES.findall(record.content) for volume in line.split())
             await pace.spend(0)
     apps: dict[str, str] = {}  # by volume

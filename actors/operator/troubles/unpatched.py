@@ -78,8 +78,10 @@ class UnpatchedMachines:
             oldest.append((current.since, current.left[0]))
         missing: dict[str, str] = {}
         for since, machine in sorted(oldest):
-            if call.wall() < late_at(since, policy):
+            if call.wall() < late_at(max(since, current.delayed_until), policy):
                 break
+            if not fleet.is_alive(machine):
+                continue  # Its loss is notified.
             name = fleet.machine_name(machine)
             orders = fleet.orders(machine)
             if not (orders.turn and orders.turn.skipped) and not postponed(name, orders, call.wall()):

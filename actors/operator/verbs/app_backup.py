@@ -64,13 +64,17 @@ class RestorePlan(Struct, frozen=True):
 
 
 class Task(Struct, frozen=True):
-    """The present run of a service that backs up or restores; ``since``: when the command began it."""
+    """The present run of a service that backs up or restores; ``since``: when the command began it.
+
+    In later answers, that is when the service entered its state, if it is running.
+    """
 
     unit: str
     state: Literal["waiting", "running", "done", "failed"]
     reason: str = ""
     since: float = 0.0
     warnings: list[str] = []  # only in the answer that begins it
+    replaces: bool = False  # likewise: a run that had not ended is stopped for this one
 
     @property
     def is_over(self) -> bool:

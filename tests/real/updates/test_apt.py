@@ -40,23 +40,35 @@ for file in *.deb; do
     dpkg-deb --field $file
     printf 'Filename: ./%s\\nSize: %s\\nSHA256: %s\\n\\n' $file $(wc -c <$file) $(sum $file)
 done >Packages
-printf 'Origin: Test\\nDate: %s\\nSHA256:\\n %s %s Packages\\n' "$(date -Ru)" $(sum Packages) $(wc -c <Packages) >Release
+printf 'Origin: Test\\nSuite: stable\\nDate: %s\\nSHA256:\\n %s %s Packages\\n' "$(date -Ru)" $(sum Packages) $(wc -c <Packages) >Release
 rm -f /var/lib/apt/lists/_*
 """
+_OWN_ORIGINS = '#clear Unattended-Upgrade::Origins-Pattern;\nUnattended-Upgrade::Origins-Pattern { "origin=Test"; };\n'
+_PINS = "Package: *\nPin: release a=stable\nPin-Priority: 900\n\nPackage: *\nPin: release o=*\nPin-Priority: -10\n"
+#: Files below /etc/apt that administrators commonly have.
+_SETTINGS = {
+    "none": {},
+    "own origins": {"apt.conf.d/52local": _OWN_ORIGINS + 'APT::Default-Release "stable";\n'},
+    "pins": {"preferences.d/stable": _PINS},
+}
+_FURTHER = pytest.mark.thorough("further settings")
 #: Debian's Python finds the unpacked libraries, although it is started with ``-I``.
 _LIBRARIES = "import sys; sys.path.append({!r})\n"
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("apt-get"), reason="it needs root and apt")
-def test_soaked_versions_are_installed_from_a_source_that_has_moved_on() -> None:
+@pytest.mark.parametrize(
+    "settings", [name if name == "own origins" else pytest.param(name, marks=_FURTHER) for name in _SETTINGS]
+)
+def test_soaked_versions_are_installed_from_a_source_that_has_moved_on(settings: str) -> None:
     suite = subprocess.check_output(["sh", "-c", ". /etc/os-release; echo $VERSION_CODENAME"], text=True).strip()
     root = unpacked(f"unattended-{suite}", "unattended-upgrades", "python3-apt", "python3-distro-info", suite=suite)
     command = ["unshare", "--mount", "--net", "sh", "-ec", _PRIVATE, "-", sys.executable, "-m", __name__, str(root)]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    done = subprocess.run([*command, settings], cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def _run(*command: str) -> subprocess.CompletedProcess[str]:
+def _run(*command: str, limit_s: int = 0) -> subprocess.CompletedProcess[str]:
     """Run a program as the host would, but without systemd."""
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     print(done.stdout)
@@ -94,6 +106,12 @@ def _scenario() -> None:
     assert system.state().packages == ("kernel 1:3", "library 2")
     assert system.state().missing_since == soaked.missing_since
 
+    veto = Path("/etc/apt/preferences.d/0-veto")
+    veto.write_text("Package: kernel\nPin: version 1:2\nPin-Priority: -1\n")
+    assert not system.select(soaked.packages).versions
+    veto.unlink()
+    for index in system._kept.folder.glob("*/kernel*2/indexes"):  # 0.9.0 has not stored them.
+        index.unlink()
     selection = system.select(soaked.packages)
     assert selection == ({"kernel": "1:2"}, WayBack(lost={"kernel": "1"}))
     system.install()
@@ -117,7 +135,9 @@ def _scenario() -> None:
     assert distribution.HostDistribution(lambda: None, may_install=True).state().undone == ("library 2",)
 
 
-def _main(root: Path) -> None:
+def _main(root: Path, settings: str) -> None:
+    for name, text in _SETTINGS[settings].items():
+        Path("/etc/apt", name).write_text(text)
     libraries = root / "usr/lib/python3/dist-packages"
     with tempfile.TemporaryDirectory() as programs, pytest.MonkeyPatch.context() as patch:
         Path(programs, "needrestart").symlink_to("/bin/true")
@@ -131,4 +151,4 @@ def _main(root: Path) -> None:
 
 
 if __name__ == "__main__":
-    _main(Path(sys.argv[1]))
+    _main(Path(sys.argv[1]), sys.argv[2])

@@ -50,6 +50,9 @@ class SimEngine:
     def is_short_of_space(self, needed: int = 0) -> bool:
         return self.is_short
 
+    def is_crowded(self) -> bool:
+        return False
+
     def find(self, image: str) -> LocalImage | None:
         if self.store is None:
             return self.images.get(image)

@@ -80,7 +80,9 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
         refuse_deletions(catalog.takeover(snapshots, name, rules, call.wall()))
     await check_others(call, address, map(fleet.find_machine, inventory.volumes))
     begun = await app_tasks.launch(call, texts, *destination.writes, request=Request(Kind.BACKUP, (name,)))
-    return replace(begun, warnings=[*destination.warnings, *await volatile_paths.warnings(call, texts)])
+    return replace(
+        begun, warnings=[*begun.warnings, *destination.warnings, *await volatile_paths.warnings(call, texts)]
+    )
 
 
 def refuse_deletions(outcome: Takeover) -> None:

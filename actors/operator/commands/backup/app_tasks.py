@@ -74,6 +74,7 @@ async def launch(call: Call, texts: dict[str, str], *more: commands.Operation, r
             record = replace(record, run=record.run + 1)
         writes.append(commands.put(key_of(UNITS, unit), record.dump()))
     job = next(iter(texts))
+    is_replacing = job.startswith("backup.") and task_of(call.fleet, job).state == "running"
     guards = [stored.guard(unit) for unit in texts]
     if request is not None:
         revision = await admit_and_commit(call, request, guards, writes)
@@ -82,4 +83,5 @@ async def launch(call: Call, texts: dict[str, str], *more: commands.Operation, r
     if not revision:
         raise Failed(f"another command is changing {job}; try again")
     await call.fleet.catch_up(UNITS, revision)
-    return Task(job, "waiting", since=since)
+    warnings = ["a backup was running; it has been stopped, and this one replaces it"] if is_replacing else []
+    return Task(job, "waiting", since=since, warnings=warnings, replaces=is_replacing)

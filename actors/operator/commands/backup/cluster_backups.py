@@ -59,7 +59,7 @@ async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
         app_backups.refuse_deletions(await plan_takeover(call, args))
     await app_backups.check_others(call, address, [])
     task = await app_tasks.launch(call, files, *destination.writes)
-    warnings = destination.warnings
+    warnings = [*task.warnings, *destination.warnings]
     warnings += [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]
     unsaved = _applications_without_schedule(fleet)
     if unsaved:

@@ -1,0 +1,179 @@
+"""Judges whether the canaries of a round work with their updates.  Pure.
+
+An unplanned restart of a canary, or a service that begins to fail there, starts the soak again. If that happens a
+second time or lasts, the update stays where it is. A service counts only if it works on a machine without the update.
+
+See docs/decisions/upgrades.md#the-soak-watches-the-canary.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ..records import Record
+
+#: The seconds in which a failing service may recover before it is tried on an unchanged machine.
+RECOVERY_S = 120.0
+#: The seconds for which it must work there, and in which it must get there.
+TRIAL_S = 300.0
+_DEPARTURE_S = 900.0
+#: The seconds for which a canary may be lost or have a new problem, and a service may fail for another reason.
+AILING_S = 900.0
+#: The seconds after an incident in which services may still fail because of it.
+_AFTERMATH_S = 600.0
+#: The most services that are in doubt at a time, and the most that a soak remembers as excused.
+_DOUBTS_MAX = 20
+_EXCUSED_MAX = 200
+
+
+class Doubt(Record, frozen=True, omit_defaults=True):
+    """A service that has begun to fail on a canary. Times are in seconds since 1970."""
+
+    canary: str
+    reason: str
+    since: float
+    #: Something else may have been the cause, so a quick recovery is no evidence.
+    is_ambiguous: bool = False
+    #: The machine that it leaves for its trial, and since when. It is empty while the service may still recover.
+    source: str = ""
+    tried_at: float = 0.0
+
+
+class Soak(Record, frozen=True, omit_defaults=True):
+    """What has happened to the canaries of a round. Machines are given by their ids."""
+
+    #: Units that were written after this revision are not evidence.
+    revision: int = 0
+    #: The boot in which each canary was last seen. It is empty during an orderly reboot.
+    boots: dict[str, str] = {}
+    #: Since when each canary has been lost, or has had a new problem.
+    ailing_since: dict[str, float] = {}
+    #: Why the soak has started again, and when.
+    incident: str = ""
+    restarted_at: float = 0.0
+    doubts: dict[str, Doubt] = {}
+    #: The services that fail without the update too.
+    excused: tuple[str, ...] = ()
+
+
+class MachineSighting(NamedTuple):
+    """How a canary is doing."""
+
+    name: str
+    #: It is empty if its host does not tell, or has yet to.
+    boot_id: str
+    #: It is leaving that boot on purpose, or has left the one in which it was last seen.
+    is_rebooted: bool
+    #: That it is lost, or what no longer works.
+    ailment: str
+
+
+class ServiceSighting(NamedTuple):
+    """How a service is doing that fails on a canary, or has done so."""
+
+    #: Where it runs now, and the canary on which it fails, if it does.
+    machine: str
+    canary: str = ""
+    failure: str = ""
+    #: Since when it has been ready on an unchanged machine.
+    works_since: float = math.inf
+    #: It or one of its replicas fails on an unchanged machine.
+    fails_elsewhere: bool = False
+    #: Another service of its application is down on an unchanged machine.
+    lacks_company: bool = False
+
+
+class Verdict(NamedTuple):
+    """The next state of a soak. If there is a failure, it has happened on ``canary``."""
+
+    soak: Soak
+    canary: str = ""
+    failure: str = ""
+
+
+def observe(
+    soak: Soak,
+    machines: Mapping[str, MachineSighting],
+    services: Mapping[str, ServiceSighting],
+    is_due: bool,
+    now: float,
+) -> Verdict:
+    """Take one look at the canaries. ``is_due`` tells that the time of the soak has passed."""
+    for machine, seen in sorted(machines.items()):
+        verdict = _observe_machine(soak, machine, seen, is_due, now)
+        if verdict.failure:
+            return verdict
+        soak = verdict.soak
+    soak = replace(soak, doubts=_open_doubts(soak, services, now))
+    for unit, doubt in sorted(soak.doubts.items()):
+        verdict = _follow(soak, unit, doubt, services[unit], now)
+        if verdict.failure:
+            return verdict
+        soak = verdict.soak
+    return Verdict(soak)
+
+
+def awaited(soak: Soak, machines: Mapping[str, MachineSighting]) -> str:
+    """Return what keeps a soak from ending although its time has passed, or an empty string."""
+    for _, seen in sorted(machines.items()):
+        if seen.ailment:
+            return f"the canary {seen.name} must recover: {seen.ailment}"
+    for unit, doubt in sorted(soak.doubts.items()):
+        step = "is being tried on a machine without the update" if doubt.source else "must recover"
+        return f"{unit} has failed on the canary, and {step}"
+    return ""
+
+
+def _observe_machine(soak: Soak, machine: str, seen: MachineSighting, is_due: bool, now: float) -> Verdict:
+    ailing_since = {other: since for other, since in soak.ailing_since.items() if other != machine}
+    if seen.ailment:
+        ailing_since[machine] = soak.ailing_since.get(machine, now)
+        if is_due and now - ailing_since[machine] >= AILING_S:
+            return Verdict(soak, machine, seen.ailment)
+    known = soak.boots.get(machine, "")
+    present = "" if seen.is_rebooted else seen.boot_id or known
+    soak = replace(soak, boots=soak.boots | {machine: present}, ailing_since=ailing_since)
+    if not (known and present) or present == known:
+        return Verdict(soak)
+    if soak.incident:
+        return Verdict(soak, machine, f"it has restarted unexpectedly, and before that, {soak.incident}")
+    return Verdict(replace(soak, incident=f"{seen.name} had restarted unexpectedly", restarted_at=now))
+
+
+def _open_doubts(soak: Soak, services: Mapping[str, ServiceSighting], now: float) -> dict[str, Doubt]:
+    """Add the services that have begun to fail, and drop those that somebody has changed or stopped."""
+    doubts = {unit: doubt for unit, doubt in soak.doubts.items() if unit in services}
+    for unit, seen in sorted(services.items()):
+        if seen.failure and unit not in doubts and unit not in soak.excused and len(doubts) < _DOUBTS_MAX:
+            is_aftermath = bool(soak.incident) and now < soak.restarted_at + _AFTERMATH_S
+            doubts[unit] = Doubt(seen.canary, seen.failure, now, is_ambiguous=is_aftermath)
+    return doubts
+
+
+def _follow(soak: Soak, unit: str, doubt: Doubt, seen: ServiceSighting, now: float) -> Verdict:
+    """Wait for a service to recover, or else for the result of its trial."""
+    others = {other: one for other, one in soak.doubts.items() if other != unit}
+    failure = f"{unit} has failed there ({doubt.reason})"
+    if doubt.source:
+        if seen.fails_elsewhere:
+            return Verdict(replace(soak, doubts=others, excused=(*soak.excused, unit)[-_EXCUSED_MAX:]))
+        if seen.machine != doubt.source and now - seen.works_since >= TRIAL_S:
+            return Verdict(soak, doubt.canary, f"{failure}, and works without the update")
+        if now - doubt.tried_at >= _DEPARTURE_S + TRIAL_S:
+            return Verdict(soak, doubt.canary, f"{failure}, and could not be tried without the update")
+        return Verdict(soak)
+    doubt = replace(doubt, is_ambiguous=doubt.is_ambiguous or seen.lacks_company or seen.fails_elsewhere)
+    has_lasted = bool(seen.failure) and now - doubt.since >= (AILING_S if doubt.is_ambiguous else RECOVERY_S)
+    has_left = bool(seen.failure) and seen.machine != doubt.canary
+    is_repeated = bool(soak.incident) and not (doubt.is_ambiguous or now < soak.restarted_at + _AFTERMATH_S)
+    if has_lasted or has_left or is_repeated:
+        doubt = replace(doubt, source=seen.machine or doubt.canary, tried_at=now)
+    elif not seen.failure and (doubt.is_ambiguous or soak.incident):
+        return Verdict(replace(soak, doubts=others))
+    elif not seen.failure:
+        return Verdict(replace(soak, doubts=others, incident=f"{unit} had failed ({doubt.reason})", restarted_at=now))
+    return Verdict(replace(soak, doubts=others | {unit: doubt}))
