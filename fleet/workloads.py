@@ -261,6 +261,8 @@ class Activity(NamedTuple):
     #: The connections on which they wait for an answer, and the seconds since each has carried data, if known.
     awaiting: frozenset[str] = frozenset()
     idle_s: Mapping[str, float] = MappingProxyType({})
+    #: A digest of the command line of each process, by its id.
+    commands: Mapping[int, str] = MappingProxyType({})
 
 
 class Handle(Protocol):
@@ -323,6 +325,10 @@ class Handle(Protocol):
 
     def measure_activity(self, done: Callable[[Activity | None], None]) -> None:
         """Look at the container's processes. The result is None if that is impossible."""
+        done(None)
+
+    def check_busy(self, done: CheckDone) -> None:
+        """Check whether a process of the container is computing or reading its disk at this moment."""
         done(None)
 
     def find_main(self, pid_file: str, guess: bool) -> None:

@@ -77,11 +77,16 @@ class FloatingAddress(StoreClient):
     async def _on_finish_requests(self, _: FinishRequests) -> None:
         """A reload makes HAProxy close each persistent connection after its next response."""
         deadline = self.now() + FAREWELL_S
-        if not await self.outcome(self._announcer.close_entrance):
+        share = self._share()
+        has_successor = share is not None and len(share.floating.peers) > 1
+        if not (has_successor and await self.outcome(self._announcer.close_entrance)):
             return
         if (ingress := self.system.find(INGRESS)) is not None:
             ingress.offer(ReloadProxy())
-        while self.now() < deadline and await self.outcome(self._announcer.has_visitors):
+        while await self.outcome(self._announcer.has_visitors):
+            if self.now() >= deadline:
+                await self.outcome(self._announcer.dismiss_visitors)
+                return
             await self.sleep(POLL_S)
 
     @handles(ReleaseProxy)

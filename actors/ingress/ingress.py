@@ -314,11 +314,13 @@ class Ingress(StoreClient):
         return answers
 
     @handles(ShowInterruptions)
-    def _on_show_interruptions(self, message: ShowInterruptions) -> list[Interruption]:
-        if self._sources is None:
+    async def _on_show_interruptions(self, message: ShowInterruptions) -> list[Interruption]:
+        if (sources := self._sources) is None:
             return []
-        now = self.now()
-        return self._sources.gaps.of_application(message.app, now - message.began_s, now - message.ended_s, now)
+        asked_at = self.now()
+        await self._read_statistics(sources)
+        since = asked_at - message.began_s
+        return sources.gaps.of_application(message.app, since, asked_at - message.ended_s, self.now())
 
     @handles(ShowLoads)
     async def _on_show_loads(self, message: ShowLoads) -> dict[str, Load]:
@@ -344,6 +346,8 @@ class Ingress(StoreClient):
             self._statistics = await self.outcome(partial(self._proxy.statistics, tuple(sources.table.routes)))
         except ProxyError:
             self._statistics = None
+        if self._statistics is not None:
+            sources.gaps.note_responses(self._statistics.routes, self.now())
         if self._statistics is not None and self._statistics.health_checks:
             sources.notice.has_balancer = True
 

@@ -96,7 +96,8 @@ def begin_after_loss(view: View, unit: str, machine: str) -> list[Operation]:
     routed = [client for client in need.clients.values() if client.routes]
     if not routed or any(_is_served(view, _instances(view, client)) for client in routed):
         return []
-    return _put(view, spec, Pause(spec.service, machine, view.places[machine, unit].create, 0.0, ()), need)
+    pause = Pause(spec.service, machine, view.places[machine, unit].create, 0.0, (), was_ailing=unit in view.ailing)
+    return _put(view, spec, pause, need)
 
 
 def _before_stop(view: View, spec: UnitSpec, machine: str, stays: bool) -> list[Operation]:

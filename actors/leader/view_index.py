@@ -149,6 +149,8 @@ class ViewIndex:
         self.handovers = Handovers(self._items)
         #: The machines on which a unit reports a host name that was not generated for it.
         self.foreign_host_names: Members = {}
+        #: The units that failed their checks in their last reports. A lost machine's reports are deleted.
+        self.ailing: set[str] = set()
         #: the units that this pass has found waiting for the storage of another
         self.successors: set[str] = set()
         self._index_places(items)
@@ -277,6 +279,9 @@ class ViewIndex:
             self.handovers.note_record(STATES, pair[0], pair[1], state)
             self.placements.ties.note_state(pair[0], pair[1], state.value if state is not None else None)
             keep(self.foreign_host_names, pair[1], pair[0], _has_foreign_host_name(pair[1], state))
+            if state is not None:
+                is_ailing = b'"health":"failing"' in state.value and b'"starting":true' not in state.value
+                (self.ailing.add if is_ailing else self.ailing.discard)(pair[1])
             if pair in self.places:  # no other index depends on the state of a unit where it is placed
                 self._states.pop(pair[1], None)
                 self._check_again(pair[1])
@@ -326,6 +331,7 @@ class ViewIndex:
             self.outdated.add(unit)
         if record is None:
             self.units.pop(unit, None)
+            self.ailing.discard(unit)
             self._states.pop(unit, None)
             self.dependencies.forget_waits([unit])
             spec = None

@@ -14,6 +14,10 @@ from fleet.unitfile.spec import UnitSpec
 
 from .context import UnitContext
 
+#: The looks in a row at which a program must be idle after it has opened its port, and the seconds between them.
+_IDLE_LOOKS = 3
+_SETTLING_LOOK_S = 0.06
+
 
 class PortWatch:
     """Keeps the open ports of the current run in its notes, and calls ``on_change`` when there are more.
@@ -24,6 +28,8 @@ class PortWatch:
     def __init__(
         self, context: UnitContext, served: Callable[[], Served | None], on_change: Callable[[], None]
     ) -> None:
+        #: The program listens, but is still busy with its start.
+        self.is_settling = False
         self._context = context
         self._workload = context.workload
         self._served = served
@@ -31,15 +37,16 @@ class PortWatch:
         # It grows when a watch begins and ends. The results of an earlier round are ignored.
         self._round = 0
 
-    def begin(self, spec: UnitSpec) -> None:
-        """Watch a container that has just started, or was found running."""
+    def begin(self, spec: UnitSpec, settling_s: float = 0.0) -> None:
+        """Watch a container that has just started, or was found running. See ``settling_limit`` for the seconds."""
         self.cancel()
         if rules.has_own_ports(spec):
-            self._context.turns.start_task(self._watch(spec, self._round))
+            self._context.turns.start_task(self._watch(spec, settling_s, self._round))
 
     def cancel(self) -> None:
         """Look no more."""
         self._round += 1
+        self.is_settling = False
 
     @property
     def open(self) -> tuple[int, ...]:
@@ -52,7 +59,7 @@ class PortWatch:
         place = Place(here.id, here.host, 0, self._workload.notes.ports, exposed=self._workload.exposed)
         return rules.expected_ports(spec, place, self._served())
 
-    async def _watch(self, spec: UnitSpec, round_: int) -> None:
+    async def _watch(self, spec: UnitSpec, settling_s: float, round_: int) -> None:
         turns = self._context.turns
         began = self._workload.notes.began
         while True:
@@ -66,6 +73,13 @@ class PortWatch:
                     found.add(port)
             if round_ != self._round:
                 return
+            if found and settling_s and self._served() is not None:
+                has_waited = await self._settle(settling_s, round_)
+                settling_s = 0.0
+                if has_waited:
+                    continue
+            if round_ != self._round:
+                return
             if listed is not None or expected.all:
                 self._note(rules.noteworthy(found, expected))
             if listed is None and expected.all <= found:
@@ -74,6 +88,25 @@ class PortWatch:
             await turns.sleep(rules.port_pause(expected, self._served(), found, age_s))
             if round_ != self._round:
                 return
+
+    async def _settle(self, limit_s: float, round_: int) -> bool:
+        """Wait until the program is idle at some looks in a row. Return False if that cannot be seen."""
+        turns = self._context.turns
+        until = turns.now() + limit_s
+        idle_looks = 0
+        while round_ == self._round and idle_looks < _IDLE_LOOKS and turns.now() < until:
+            is_busy = await turns.outcome(lambda done: self._workload.handle.check_busy(lambda busy: done(busy, None)))
+            if is_busy is None:
+                break
+            if round_ == self._round:
+                self.is_settling = True
+                self._note(self.open)
+            idle_looks = 0 if is_busy else idle_looks + 1
+            await turns.sleep(_SETTLING_LOOK_S)
+        has_waited = self.is_settling and round_ == self._round
+        if has_waited:
+            self.is_settling = False
+        return has_waited
 
     async def _accepts(self, port: int) -> bool:
         handle = self._workload.handle

@@ -55,6 +55,7 @@ class StartChecks:
         if not (self._workload.notes.awaited or has_check or spec.is_checked) and expected.all:
             self._begin(spec, Awaited.PORT)
         self._watch(spec, is_starting=has_check or spec.is_checked or self.is_starting, is_adopted=False)
+        self._ports.begin(spec, rules.settling_limit(spec, has_check or spec.is_checked))
 
     @property
     def is_starting(self) -> bool:
@@ -67,10 +68,10 @@ class StartChecks:
         if notes.awaited in (Awaited.PORT, Awaited.CHECK, Awaited.ENGINE):
             self._begin(spec, Awaited(notes.awaited))
         self._watch(spec, is_starting=notes.is_unproven, is_adopted=True)
+        self._ports.begin(spec)
 
     def _watch(self, spec: UnitSpec, is_starting: bool, is_adopted: bool) -> None:
         self._spec = spec
-        self._ports.begin(spec)
         notes = self._workload.notes
         if is_starting and not notes.was_ready and rules.may_migrate(spec):
             self._workload.note(replace(notes, is_unproven=True))
@@ -203,7 +204,7 @@ class StartChecks:
             if not missing:  # It has only dropped them, or the placement no longer requires them.
                 self._on_ports()
                 return
-            is_idle = bool(self._work.accepting) and not self._work.is_at_work
+            is_idle = bool(self._work.accepting) and not (self._work.is_at_work or self._ports.is_settling)
             is_wrong = is_idle and turns.now() - self._passes_since >= rules.UNREACHABLE_S
             detail = rules.about_closed(missing, self._work.accepting if is_wrong else ())
             self._on_result(HealthChanged("unreachable" if is_wrong else "starting", detail))

@@ -91,10 +91,10 @@ class DistributionWatch:
 
     async def search(self) -> None:
         """Look for updates; the state names a failure."""
+        self._searched_at_wall = self._wall()
         self._problem = await self._run(self.port.search)
         await self._refresh()
         self.searched_at = self._actor.now()
-        self._searched_at_wall = self._wall()
         self._searched_digest = self.state.digest
         self._failures = self._failures + 1 if self.state.problem else 0
 

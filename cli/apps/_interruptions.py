@@ -38,6 +38,11 @@ def describe(interruptions: Sequence[Interruption]) -> str:
         seconds = max(1.0, *(one.refused_s for one in refused))
         refusal = f"warning: visitors of {some([one.route for one in refused])} were refused for {seconds:.0f} s"
         return f"{refusal}, and {wait}" if wait else refusal
+    if failing := [one for one in interruptions if one.errors]:
+        count = sum(one.errors for one in failing)
+        errors = f"got {count} server error{'' if count == 1 else 's'} (5xx)"
+        warning = f"warning: visitors of {some([one.route for one in failing])} {errors}"
+        return f"{warning}, and {wait}" if wait else warning
     return f"note: visitors of {some([one.route for one in held])} {wait}" if held else ""
 
 

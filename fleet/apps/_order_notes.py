@@ -26,6 +26,7 @@ def about_stopping_first(service: str, spec: UnitSpec, why: str, may_overlap: bo
     if not may_overlap:
         return note
     setting = _setting(START_FIRST, is_compose)
-    return (
-        f"{note}. '{setting}' avoids that, and {_SUITS}" if written_paths(spec) else f"{note}. '{setting}' avoids that"
-    )
+    note += f". '{setting}' avoids that" + (f", and {_SUITS}" if written_paths(spec) else "")
+    if is_compose and not spec.routes:
+        note += ". If its clients work without it, name it in their x-argosy.serves_without"
+    return note

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from kernel._aliases import keep_old_names
 
 from ..causes import Cause, cause_of_pull
-from ..deploy._replacement import Action, Evidence, Old, Replacement, advance, calm_since, evidence_of
+from ..deploy._replacement import HELD_EXITS, Action, Evidence, Old, Replacement, advance, calm_since, evidence_of
 from ..deploy.census import Target, deadline_start
 from ..deploy.health import Run, settling_time
 from ..deploy.stops import long_grace_periods
@@ -527,14 +527,18 @@ class _Turn(RollbackTurn):
         return replace_field(terms, calm_since=calm_since(self._possible_causes(name)))
 
     def _possible_causes(self, name: str) -> Iterator[Target]:
-        """Yield the units that a part may be unable to start without. Its clients and workers are not among them."""
+        """Yield the units that a part may be unable to start without. Its clients and workers are not among them.
+
+        Nor is a changed part that keeps crashing too, or the two would excuse each other.
+        """
         parts = self._facts.new.parts
         for other, part in parts.items():
             is_worker = self._deployment.replaces.get(other) == Served()
             if other == name or part.is_job or is_worker or name in reachable(other, lambda one: parts[one].after):
                 continue
             for unit, run in self._facts.seen[other].runs.items():
-                if run.is_launched and (run.state.may_listen or unit in self._facts.held):
+                is_failing_too = other in self._release.changes and len(run.state.crashes) >= HELD_EXITS
+                if run.is_launched and not is_failing_too and (run.state.may_listen or unit in self._facts.held):
                     yield run.state
 
     def _judge(self, unit: str, run: Run, terms: Replacement) -> Evidence:

@@ -5,6 +5,7 @@ See docs/decisions/releases.md#a-starting-container-is-checked-every-second.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable
 from enum import StrEnum
 from typing import NamedTuple
@@ -29,6 +30,11 @@ _CLOSED_PORT_S = 5.0
 PORT_S_MAX = 60.0
 #: The seconds for which it may pass its check and listen, but not on a required port.
 UNREACHABLE_S = 10.0
+#: The seconds for which a busy program may still be starting behind its open port, and the same for one that is known
+#: to load its data there.
+_BUSY_S_MAX = 10.0
+_LOADING_S_MAX = 40.0
+_LOADS_BEHIND_PORT = re.compile(r"(^|/)(redis|redis-stack(-server)?|valkey|keydb|dragonfly)([:@]|$)")
 #: Linux chooses ports from here on for programs that ask for any, so a successor will have others.
 _FIRST_RANDOM_PORT = 32768
 #: The most open ports in a unit's state, beside the expected ones.
@@ -151,6 +157,16 @@ def port_pause(expected: Expected, served: Served | None, open_ports: set[int], 
     if age_s < PORT_S_MAX:
         return PORT_S
     return ROUTED_S if age_s < ROUTED_S_MAX or expected.required else _CLOSED_PORT_S
+
+
+def settling_limit(spec: UnitSpec, has_check: bool) -> float:
+    """Return the seconds for which the first open port of a replacement does not count while its program is busy.
+
+    gunicorn listens before its workers have booted. Redis does so before it has its data, and passes its usual check.
+    """
+    if spec.container is not None and _LOADS_BEHIND_PORT.search(spec.container.image):
+        return _LOADING_S_MAX
+    return 0.0 if has_check else _BUSY_S_MAX
 
 
 def port_patience(spec: UnitSpec) -> float:

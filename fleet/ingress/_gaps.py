@@ -7,12 +7,15 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from ._interruptions import Interruption
-from .proxy import HOLD_S, Server
+from .proxy import HOLD_S, RouteCounts, Server
 from .records import RouteRecord
 from .routes import is_stream
 
 #: The most gaps that are remembered of a route.
 GAPS_MAX = 32
+#: The most readings with server errors that are remembered of a route, and the seconds by which one may be late.
+_READINGS_MAX = 256
+_LATE_S = 5.0
 
 
 @dataclass(slots=True)
@@ -24,6 +27,8 @@ class _Gap:
     held_s: float = 0.0
     longest_s: float = 0.0
     refused_s: float = 0.0
+    #: Requests have succeeded although they were not held, so the route can do without the missing service.
+    has_served: bool = False
 
     def extend(self, seconds: float, is_held: bool) -> None:
         """Add some time. When the holding ends, the requests that have waited are refused too."""
@@ -45,6 +50,8 @@ class Gaps:
         self._open: dict[str, bool | None] = {}
         self._servers: Mapping[str, frozenset[Server]] = {}
         self._noted_at = 0.0
+        self._responses: dict[str, tuple[int, ...]] = {}
+        self._errors: dict[str, deque[tuple[float, int]]] = {}  # by route: how many were new at each reading
 
     def observe(
         self,
@@ -74,19 +81,43 @@ class Gaps:
             self._open[route] = is_held if self._expects_visitors(route) else None
         self._servers = servers
 
+    def note_responses(self, counts: Mapping[str, RouteCounts], now: float) -> None:
+        """Take a reading of the proxy's counters, which a reload resets."""
+        before = self._responses
+        self._responses = {route: one.responses for route, one in counts.items() if self._has_had_servers(route)}
+        self._errors = {route: errors for route, errors in self._errors.items() if route in counts}
+        for route, responses in self._responses.items():
+            earlier = before.get(route, responses)
+            if earlier == responses:
+                continue
+            is_reset = any(count < last for count, last in zip(responses, earlier, strict=True))
+            *others, errors = (
+                count - (0 if is_reset else last) for count, last in zip(responses, earlier, strict=True)
+            )
+            if errors:
+                self._errors.setdefault(route, deque(maxlen=_READINGS_MAX)).append((now, errors))
+            elif any(others) and self._open.get(route) is False:
+                self._gaps[route][-1].has_served = True
+
+    def _has_had_servers(self, route: str) -> bool:
+        is_known = route in self._routes and (bool(self._servers.get(route)) or route in self._open)
+        return is_known and self._expects_visitors(route)
+
     def of_application(self, application: str, since: float, until: float, now: float) -> list[Interruption]:
         """Sum up the gaps that have begun between two times. The empty name stands for all applications."""
         self._advance(now)
         found = []
-        for route, all_gaps in self._gaps.items():
+        for route in sorted(self._gaps.keys() | self._errors.keys()):
             record = self._routes.get(route)
             if record is None or application not in ("", record.service.partition(".")[2]):
                 continue
-            gaps = [gap for gap in all_gaps if since <= gap.began <= until]
+            gaps = [gap for gap in self._gaps.get(route, ()) if since <= gap.began <= until]
+            errors = sum(count for at, count in self._errors.get(route, ()) if since <= at <= until + _LATE_S)
             waited_s = min(max((gap.longest_s for gap in gaps), default=0.0), HOLD_S)
             refused_s = sum(gap.refused_s + max(0.0, gap.held_s - HOLD_S) for gap in gaps)
-            if waited_s or refused_s:
-                found.append(Interruption(route, round(waited_s, 1), round(refused_s, 1)))
+            if waited_s or refused_s or errors:
+                has_served = any(gap.has_served for gap in gaps)
+                found.append(Interruption(route, round(waited_s, 1), round(refused_s, 1), errors, has_served))
         return found
 
     def _expects_visitors(self, route: str) -> bool:

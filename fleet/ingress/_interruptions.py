@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec import Struct
 
 
@@ -13,3 +15,15 @@ class Interruption(Struct, frozen=True):
     waited_s: float
     #: The time in which arriving requests got the status 503, at once or after their wait.
     refused_s: float
+    #: The requests that got any server error, also from the application itself.
+    errors: int = 0
+    #: Its visitors were served while a service was missing that the route seemed to need.
+    has_served: bool = False
+
+
+def combined(seen: Sequence[Interruption]) -> Interruption:
+    """Sum up what the ingresses have measured of one route. One that had no visitors knows less than the others."""
+    errors = sum(one.errors for one in seen)
+    is_harmless = not errors and any(one.has_served for one in seen)
+    refused_s = 0.0 if is_harmless else max(one.refused_s for one in seen)
+    return Interruption(seen[0].route, max(one.waited_s for one in seen), refused_s, errors)

@@ -12,6 +12,13 @@ from .proxy import RouteCounts, Statistics, Traffic
 SILENT_S = 60.0
 #: The most routes that are followed at a time. Each costs a question to the proxy at every reading.
 _FOLLOWED_MAX = 32
+#: The bytes that a request has at most if it is no upload.
+_REQUEST_BYTES = 8192
+
+
+def _is_uploading(before: Traffic, after: Traffic) -> bool:
+    """The bytes of a request may be counted one reading later than the request."""
+    return after.received_bytes - before.received_bytes > _REQUEST_BYTES * (after.requests - before.requests + 1)
 
 
 class SilentRoutes:
@@ -19,6 +26,7 @@ class SilentRoutes:
 
     def __init__(self) -> None:
         self._counts: Mapping[str, RouteCounts] = {}
+        self._traffic: Mapping[tuple[str, str], Traffic] = {}
         self._silences: dict[str, Silence] = {}
 
     def choose(self, statistics: Statistics) -> tuple[str, ...]:
@@ -32,7 +40,13 @@ class SilentRoutes:
         """Take the traffic of the chosen routes, by route and instance. The other routes are forgotten."""
         loads = defaultdict[str, dict[tuple[str, str], Load]](dict)
         for (route, instance), counts in traffic.items():
-            loads[route][route, instance] = Load(*counts, is_slow(statistics.times.get(route)))
+            waiting_or_answered = max(counts.requests - counts.aborted, counts.responses)
+            loads[route][route, instance] = Load(
+                waiting_or_answered, counts.responses, is_slow(statistics.times.get(route))
+            )
+            if _is_uploading(self._traffic.get((route, instance), counts), counts):
+                self._silences.pop(route, None)
+        self._traffic = traffic
         self._silences = {route: self._silences.get(route) or Silence() for route in loads}
         for route, silence in self._silences.items():
             silence.note(loads[route], now)

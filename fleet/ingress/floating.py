@@ -78,6 +78,10 @@ class Announcer(Protocol):
         """Find out whether any client is still connected to the addresses since :meth:`close_entrance`."""
         done(False, None)
 
+    def dismiss_visitors(self, done: Done) -> None:
+        """End the connections of those clients."""
+        done(None, None)
+
     def repeat_command(self) -> None:
         """Run the command again if this machine is the holder."""
 

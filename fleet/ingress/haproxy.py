@@ -384,6 +384,8 @@ defaults
   option http-no-delay
   balance roundrobin
   option idle-close-on-response
+  # Bytes are counted while they flow, which tells a long upload from a request without an answer.
+  option contstats
   # HAProxy 2.6.12 notices a disconnect of HTTP/1 only if the frontend inherits this.  Each route overrides it.
   option abortonclose
   # Only a request whose connection was not established is tried on another instance.

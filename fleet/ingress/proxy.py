@@ -135,6 +135,9 @@ class Traffic(NamedTuple):
 
     requests: int
     responses: int
+    #: The requests that their clients have given up, and the bytes that clients have sent.
+    aborted: int = 0
+    received_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)

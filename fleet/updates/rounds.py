@@ -135,7 +135,7 @@ def advance(current: RebootRound, cluster: Cluster) -> tuple[RebootRound, dict[s
     if obstacle(current, cluster):
         return current, {}
     if current.canary and machine not in current.early:
-        return replace(current, canary="", early={}, since=cluster.now, soak=Soak()), {}
+        return replace(current, canary="", early={}, since=cluster.now, soak=Soak(excused=current.soak.excused)), {}
     return replace(current, again=_without(current.again, machine)), {machine: _next_turn(current, cluster)}
 
 
@@ -310,6 +310,7 @@ def _next_turn(current: RebootRound, cluster: Cluster) -> Turn:
         allowed=_allowed(current, cluster),
         ignores_windows=current.number <= current.urgent_until,
         is_forced=current.is_forced,
+        excused=current.soak.excused,
     )
     last = cluster.turns.get(machine)
     if current.installs and last is not None and last.is_canceled and not (last.failure or last.boot_id):

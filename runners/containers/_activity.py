@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import subprocess
+from pathlib import Path
 from typing import NamedTuple
 
 from fleet.workloads import Activity
@@ -55,7 +57,20 @@ def measure(pid: int) -> Activity:
         accepting=tuple(sorted({socket.port for socket in own if socket.is_listening and not socket.backlog})),
         awaiting=frozenset(inode for inode, pause in pauses.items() if pause.awaits_answer),
         idle_s={inode: min(pause.sent, pause.received) / 1000 for inode, pause in pauses.items()},
+        commands={process: _command_digest(process) for process in processes},
     )
+
+
+def is_busy(pid: int) -> bool:
+    """Return whether the main thread of a container's process is running, or waits for a processor or a disk."""
+    return any(stat_fields(process)[:1] in ([b"R"], [b"D"]) for process in (pid, *descendants(pid)))
+
+
+def _command_digest(pid: int) -> str:
+    try:
+        return hashlib.sha256(Path(f"/proc/{pid}/cmdline").read_bytes()).hexdigest()[:16]
+    except OSError:  # It has just ended.
+        return ""
 
 
 def _read_pauses(pid: int) -> dict[str, _Pauses]:

@@ -255,6 +255,9 @@ class ContainerHandle(Handle):
     def measure_activity(self, done: Callable[[Activity | None], None]) -> None:
         self._look(_activity.measure, done)
 
+    def check_busy(self, done: CheckDone) -> None:
+        self._look(_activity.is_busy, done)
+
     def _look(self, read: Callable[[int], T], done: Callable[[T | None], None]) -> None:
         """Read something about the container's first process, unless its engine is on another machine."""
         running = self._record.running

@@ -41,6 +41,18 @@ def admit_new_connections() -> None:
 
 def has_connections(addresses: Sequence[str]) -> bool:
     """Return whether any client is still connected to one of these addresses."""
+    return bool(run_program(["ss", "-Htn", *_selection(addresses)]).strip())
+
+
+def reset_connections(addresses: Sequence[str]) -> None:
+    """Tell the remaining clients that their connections are gone, so that an idle one does not lose its next request.
+
+    A kernel without ``CONFIG_INET_DIAG_DESTROY`` does nothing.
+    """
+    run_program(["ss", "--kill", "-Htn", *_selection(addresses)])
+
+
+def _selection(addresses: Sequence[str]) -> list[str]:
     states = [word for state in _BUSY_STATES for word in ("state", state)]
     sources = " or ".join(f"src [{address}]" if ":" in address else f"src {address}" for address in addresses)
-    return bool(run_program(["ss", "-Htn", *states, f"( {sources} )"]).strip())
+    return [*states, f"( {sources} )"]

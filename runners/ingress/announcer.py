@@ -63,6 +63,9 @@ class KeepalivedPort(Announcer):
     def has_visitors(self, done: Done) -> None:
         self._thread.submit(_run, lambda: self._is_closed and _farewell.has_connections(self._floating), done)
 
+    def dismiss_visitors(self, done: Done) -> None:
+        self._thread.submit(_run, lambda: _farewell.reset_connections(self._floating), done)
+
     def repeat_command(self) -> None:
         self._thread.submit((self._folder / keepalived.DUE).touch)
 

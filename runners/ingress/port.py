@@ -110,12 +110,14 @@ class HaproxyPort(Proxy):
     def _traffic(self, routes: tuple[str, ...]) -> dict[tuple[str, str], Traffic]:
         """HAProxy counts a response when its header arrives, and leaves those columns empty for TCP."""
         control = self._control()
+        columns = ("svname", "stot", "cli_abrt", "bin", *_RESPONSES)
         found = {}
         for route in routes:
-            rows = control.table(SERVERS, ("svname", "stot", *_RESPONSES), haproxy.backend_name(route))
-            for server, requests, *responses in rows:
+            rows = control.table(SERVERS, columns, haproxy.backend_name(route))
+            for server, requests, aborted, received, *responses in rows:
                 if server != haproxy.HOLD and all(responses):
-                    found[route, haproxy.instance_of(server)] = Traffic(int(requests), sum(map(int, responses)))
+                    counts = Traffic(int(requests), sum(map(int, responses)), int(aborted), int(received))
+                    found[route, haproxy.instance_of(server)] = counts
         return found
 
     def _accepting(self, routes: tuple[str, ...]) -> set[tuple[str, str]]:

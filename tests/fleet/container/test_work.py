@@ -16,6 +16,11 @@ def letters(number):
     return "".join(TABLES[int(digit, 8)] for digit in f"{number:o}")
 
 
+def attempt(number, look):
+    connections = frozenset({f"of attempt {number}"})
+    return Activity({number: look * LOOK_S / 3}, connections, awaiting=connections, commands={number: "migrate"})
+
+
 #: What each kind of start shows at its nth look: its activity, and its new lines.
 AT_WORK = {
     "one long statement": lambda n: (IDLE._replace(connections=frozenset({"db"})), []),
@@ -24,12 +29,15 @@ AT_WORK = {
     "a statement that looks idle": lambda n: (Activity({}, DB, idle_s={"db": 600 + n * LOOK_S}), []),
     "numbered files": lambda n: (IDLE, [f"Applying {n:04}_shop.sql"]),
     "files with only numbers": lambda n: (IDLE, [f"psql -f {n}.sql"]),
+    "an attempt that lasts, after two that have failed": lambda n: (attempt(min(n // 3, 2), n), []),
+    "a statement beside a loop of the shell": lambda n: (Activity({}, DB, commands={n // 3: "sleep"}), []),
     "a computation": lambda n: (Activity({1: n * LOOK_S / 2}), []),
     "lines that differ": lambda n: (IDLE, [f"Applying {letters(n)}"]),
 }
 NOT_AT_WORK = {
     "a retry loop": lambda n: (IDLE._replace(connections=frozenset({f"attempt {n}"})), [f"attempt {n} has failed"]),
     "a loop that starts an interpreter": lambda n: (Activity({1: 0.0, 100 + n: LOOK_S}), []),
+    "a loop whose attempts boot a framework": lambda n: (attempt(n // 3, n), ["password authentication failed"]),
     "repeated lines": lambda n: (IDLE, [f"2027-01-03T10:00:{n:02}Z id=a{n:x}f3 waiting", "db is not ready"]),
     "a retry loop beside a pool": lambda n: (Activity({}, DB, idle_s={"db": n * LOOK_S}), ["waiting for the cache"]),
     "an idle runtime": lambda n: (Activity({1: n * LOOK_S * 0.03}), []),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -106,10 +107,12 @@ def test_no_short_request_fails_when_the_address_is_handed_over(site: Site) -> N
             return clients.post(connection)
 
     wait_until("the route", answer)
-    with clients.Steady(connect, 8, pause_s=0.01) as steady:
+    with closing(connect()) as idle, clients.Steady(connect, 8, pause_s=0.01) as steady:
+        clients.post(idle)
         steady.await_more(20)
         site.ok("machine", "drain", holder.name)
         steady.await_more(20)
+        assert select.select([idle.sock], [], [], 0)[0], "an idle client must learn that its connection is gone"
     assert not steady.failures
     assert "argosy-farewell" not in holder.ok("nft", "list", "tables")
     site.ok("machine", "undrain", holder.name)

@@ -16,6 +16,7 @@ _WEB = f"""\
 [Container]
 Image={images.MUSL}
 Exec=probe serve 80 web
+Network=shop.network
 [Service]
 Restart=always
 [X-Argosy]
@@ -25,28 +26,30 @@ OnPartition=keep
 
 def test_other_machines_still_reach_the_containers_and_nobody_else_does(tmp_path):
     with running_site(tmp_path, 1, 1, INSTALLED) as site:
-        site.submit({"web.container": _WEB + site.pinned_to(2)})
-        site.ok("--timeout", "150", "unit", "start", "web")
+        files = {"web.container": _WEB + site.pinned_to(2), "client.container": _WEB + site.pinned_to(1)}
+        site.submit({"shop.network": "[Network]\n", **files})
+        site.ok("--timeout", "150", "unit", "start", "web", "client")
+        peer = site.process_of("client")
 
-        def answer(client, seconds=3):
-            with closing(clients.connect(client.process, site.address_of("web"), "web", seconds=seconds)) as connection:
+        def answer(process):
+            with closing(clients.connect(process, site.address_of("web"), "web", seconds=3)) as connection:
                 return clients.post(connection)
 
-        wait_until("the old engine's container", lambda: answer(site[1]))
+        wait_until("the old engine's container", lambda: answer(peer))
         site.cut_power(2)
         site._engine = CURRENT
         site.power_on(2)
-        wait_until("the new engine's container", lambda: answer(site[1]))
+        wait_until("the new engine's container", lambda: answer(peer))
         wait_until("the check passes", lambda: site.argosy("network", "check").returncode == 0)
         site.client.ok("ip", "route", "add", site.address_of("web"), "via", site[2].address)
         with pytest.raises(TimeoutError):
-            answer(site.client)
+            answer(site.client.process)
 
         # Without its host, nothing repairs the rules of a machine.
         [accept] = [rule for rule in site[2].ok("iptables", "-t", "raw", "-S").splitlines() if "argosy -j ACC" in rule]
         site.kill(2)
         site[2].ok("iptables", "-t", "raw", "-D", *accept.split()[1:])
         with pytest.raises(TimeoutError):
-            answer(site[1])
+            answer(peer)
         site.start(2)
-        wait_until("the repair", lambda: answer(site[1]))
+        wait_until("the repair", lambda: answer(peer))

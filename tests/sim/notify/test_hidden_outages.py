@@ -56,6 +56,19 @@ def test_a_site_that_accepts_requests_and_answers_none_is_down(monkeypatch):
         assert site.titles[1:] == [f"resolved: outage of {SITE}"]
 
 
+@pytest.mark.parametrize("kind", ["slow", "canceled"])
+def test_uploads_raise_no_alarm(monkeypatch, kind):
+    with watched(monkeypatch) as site:
+        proxy = site.proxies["m1"]
+        [instance] = proxy.instances(SITE)
+        for step in range(1, 30):
+            requests = min(step, 6)
+            slow = Traffic(requests, 0, received_bytes=step * 50_000)
+            proxy.counted = {(SITE, instance): slow if kind == "slow" else Traffic(requests, 0, aborted=requests - 1)}
+            site.world.run(5)
+        assert site.titles == []
+
+
 def test_long_polls_raise_no_alarm(monkeypatch):
     with watched(monkeypatch) as site:
         proxy = site.proxies["m1"]

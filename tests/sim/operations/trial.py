@@ -105,7 +105,9 @@ class Trial:
             has_failed = False
         self.world.run(_AFTERMATH_S)
         if operation.novelty is Novelty.MACHINE and (self.case.condition.is_fatal or not operation.is_done(self)):
-            self.world.run(0 if is_brief else _AFTER_MOVE_S - _AFTERMATH_S)
+            if is_brief:
+                self.wait_until(self.works, 400)
+            self.world.run(5 if is_brief else _AFTER_MOVE_S - _AFTERMATH_S)
         if has_failed:
             operation.give_up(self)
             self.world.run(_AFTERMATH_S)

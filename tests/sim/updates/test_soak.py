@@ -63,7 +63,7 @@ def test_a_service_that_fails_on_every_machine_is_no_evidence(tmp_path):
         site.world.run(40)
         site.skip(AILING_S, 45)
         site.go_to("Sun", 3)
-        site.await_round("done", seconds=200)
+        site.await_round("done:", seconds=200)
         assert len(site.having("libc6 2")) == 3
 
 
@@ -81,7 +81,7 @@ def test_one_unplanned_restart_begins_the_soak_again_and_a_second_halts_the_roun
         site.go_to("Sun", 7, 20)
         assert not [problem for problem in site.user.problems() if problem.id.startswith("updates-")]
         site.go_to("Sun", 3)
-        site.await_round("done", "halted")
+        site.await_round("done:", "halted:")
         assert len(site.having("libssl3 2")) == (3 if losses == 1 else 1)
 
 
@@ -98,7 +98,8 @@ def test_a_machine_that_is_off_holds_back_no_other(tmp_path):
     with unattended(tmp_path, servers("m1 m2 m3 a1")) as site:
         site.enable("10s", has_window=True)
         site.publish("libssl3 1")
-        site.go_to("Thu", 12, 15)
+        site.go_to("Fri", 12)
+        site.await_round("running", seconds=30)
         first = site.user.ask("machine.updates")["round"]["left"][0]
         site.site.machines[first].crash(is_silent=True)
         for version in (1, 2):
@@ -133,7 +134,7 @@ def test_a_scheduled_backup_waits_for_a_reboot(tmp_path, schedule):
         site.systems[site.user.machine_of("db")].available = ["linux 2"]
         site.enable("10s")
         site.world.run(20)
-        site.await_round("done")
+        site.await_round("done:")
         made = len(site.site.backups.ids(SHOP))
         site.world.run(40)
         assert site.having("linux 2") and not site.systems[site.user.machine_of("db")].needs_reboot

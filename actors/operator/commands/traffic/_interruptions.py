@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import msgspec
 
-from fleet.ingress._interruptions import Interruption
+from fleet.ingress._interruptions import Interruption, combined
 from fleet.ingress.records import SERVING
 from fleet.records import name_in
 
@@ -18,8 +18,8 @@ from ...command import Command
 from ...verbs._interruptions import SHOW_HERE, AgesArguments, Loads, RecentArguments
 from ...verbs.app import AppArguments
 
-#: The most ingresses that are asked. All of them see the same instances, but one may have been restarted.
-_ASKED_MAX = 3
+#: The most ingresses that are asked. All of them see the same instances, but each has its own visitors.
+_ASKED_MAX = 8
 #: The seconds that they have to answer.
 _ANSWER_S = 2.0
 
@@ -58,7 +58,7 @@ async def _worst(call: Call, question: Command) -> list[Interruption]:
     for answer in await call.on_all([(machine, question) for machine in machines], _ANSWER_S):
         with suppress(msgspec.ValidationError):  # It has not answered, or has an earlier version.
             found += msgspec.convert(answer, list[Interruption])
-    worst: dict[str, Interruption] = {}
-    for one in sorted(found, key=lambda one: (-one.refused_s, -one.waited_s, one.route)):
-        worst.setdefault(one.route, one)
-    return list(worst.values())
+    by_route: dict[str, list[Interruption]] = {}
+    for one in found:
+        by_route.setdefault(one.route, []).append(one)
+    return sorted(map(combined, by_route.values()), key=lambda one: (-one.refused_s, -one.waited_s, one.route))

@@ -312,6 +312,8 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
         details.append(f"killed for lack of memory at {_utc(state.runs[-1].ended)}")
     if any(snapshot.machines[machine].draining for machine in alive):
         details.append("about to leave: its machine is drained")
+    if state.is_unproven and not state.open_ports:
+        details.append("no open port has been seen")
     shown = {
         "status": state.status,
         "problem": state.problem,
