@@ -1,4 +1,4 @@
-"""What the visitors of a whole site get: an own nginx, Django with uploads, a worker and PostgreSQL."""
+"""What the visitors of a whole site get: an own nginx, Django with uploads, a worker, PostgreSQL and Redis."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from ...waiting import until
 from .rows import EXTRA_WAIT_S_MAX, STOP_FIRST_S_MAX
 from .visitors import PATIENCE_S, Experience, Visitors
 
-_IMAGES = (stock_images.NGINX, stock_images.DJANGO, stock_images.POSTGRES)
+_IMAGES = (stock_images.NGINX, stock_images.DJANGO, stock_images.POSTGRES, stock_images.REDIS)
 _PUBLISHED_PORT = 8099
 _FLOATING_ADDRESS = "10.77.0.100"
 _UPLOADS_MB = 200
@@ -183,10 +183,10 @@ def machines(lab: Lab) -> list[Row]:
 
 def _conversions(project: Project, entrance: _Entrance) -> Row:
     def convert() -> None:
-        for volume in ("uploads", "rows"):
+        for volume in ("uploads", "rows", "keys"):
             project.site.ok(f"--timeout={RELEASE_S}", "volume", "replicate", f"{project.name}.{volume}")
 
-    return _row(f"volume replicate of both volumes, with {_UPLOADS_MB} MB", entrance.during(convert))
+    return _row(f"volume replicate of all volumes, with {_UPLOADS_MB} MB", entrance.during(convert))
 
 
 def _drains(project: Project, entrance: _Entrance) -> Row:

@@ -17,12 +17,13 @@ from . import stock_images
 from .project import Project
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
+_IMAGES = (stock_images.NGINX, stock_images.DJANGO, stock_images.POSTGRES, stock_images.REDIS)
 
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory):
     with running_site(tmp_path_factory.mktemp("gallery"), voters=1, agents=0) as site:
-        stock_images.load(site[1].engine(), stock_images.NGINX, stock_images.DJANGO, stock_images.POSTGRES)
+        stock_images.load(site[1].engine(), *_IMAGES)
         site.ok("--timeout", "150", "ingress", "enable")
         project = Project(site, "gallery")
         project.deploy()
@@ -101,3 +102,29 @@ def test_a_version_that_passes_its_check_on_another_port_gets_no_visitors(projec
         output = project.run(1, "deploy", EDITION="elsewhere", PORT="9000", ORDER="start-first")
     assert not steady.failures and "elsewhere" not in editions(steady)
     assert "nothing listens at port 8000, but at 9000" in output
+
+
+def test_a_migration_that_keeps_being_retried_is_no_work(project) -> None:
+    """Each attempt boots Django, and waits for a statement that fails."""
+    variables = {"MIGRATION": "select pg_sleep(4); select 1/0", "RETRIES": "yes", "INTERVAL": "5s"}
+    with uploads_to(project) as steady:
+        output = project.run(1, "deploy", **variables, ORDER="start-first")
+    assert not steady.failures, output
+    assert "rolled back" in output
+
+
+def test_visitors_wait_for_a_cache_that_loads_its_data_behind_an_open_port(project) -> None:
+    project.read("cache", "redis-cli debug populate 1000000 && redis-cli save")
+    with clients.Steady(lambda: connect(project), 2, pause_s=0.2, path="/cached") as steady:
+        project.deploy(CACHE_EDITION="second")
+        steady.await_more(3)
+    assert not steady.failures
+
+
+def test_visitors_wait_while_gunicorn_listens_and_its_workers_cannot_boot(project) -> None:
+    project.deploy(CHECK="NONE", ORDER="stop-first", MIGRATION="select 1")
+    calm_at = time.monotonic() + CALM_S
+    wait_until("the other services to have run for a while", lambda: time.monotonic() > calm_at, CALM_S + PATIENCE_S)
+    with uploads_to(project) as steady:
+        output = project.run(1, "deploy", EDITION="broken")
+    assert not steady.failures, output

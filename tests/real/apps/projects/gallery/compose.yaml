@@ -1,4 +1,4 @@
-# A whole site: an own nginx, Django with uploads and a migration at its start, a worker and PostgreSQL.
+# A whole site: an own nginx, Django with uploads and a migration at its start, a worker, PostgreSQL and Redis.
 services:
   nginx:
     image: nginx:1
@@ -10,7 +10,12 @@ services:
       route: gallery.test,port=80,tls=none
   web:
     image: debian:12-slim
-    command: [sh, -c, "python3 gallery.py migrate && exec gunicorn --threads 8 --bind 0.0.0.0:$$PORT gallery"]
+    command:
+      - sh
+      - -c
+      - |
+        until python3 gallery.py migrate; do [ -n "${RETRIES:-}" ] && sleep 2 || exit 1; done
+        exec gunicorn --threads 8 --bind 0.0.0.0:$$PORT gallery
     working_dir: /site
     restart: always
     expose: [8000]
@@ -20,10 +25,11 @@ services:
       PORT: ${PORT:-8000}
     volumes: ["./site:/site:ro", "uploads:/uploads"]
     healthcheck:
-      test: [CMD, python3, check.py]
+      test: ["${CHECK:-CMD}", python3, check.py]
       interval: ${INTERVAL:-30s}
     depends_on:
       db: {condition: service_healthy}
+      cache: {condition: service_started}
     deploy:
       update_config: {order: "${ORDER:-stop-first}"}
   worker:
@@ -41,6 +47,14 @@ services:
     environment: {POSTGRES_PASSWORD: correct-horse, EDITION: "${DB_EDITION:-first}"}
     volumes: ["rows:/var/lib/postgresql/data"]
     healthcheck: {test: [CMD, pg_isready, -U, postgres]}
+  cache:
+    image: redis:7
+    command: [redis-server, --protected-mode, "no", --enable-debug-command, local]
+    restart: always
+    environment: {EDITION: "${CACHE_EDITION:-first}"}
+    volumes: ["keys:/data"]
+    healthcheck: {test: [CMD, redis-cli, ping]}
 volumes:
+  keys:
   uploads:
   rows:

@@ -41,6 +41,12 @@ def read(request):
     return HttpResponse(os.environ["EDITION"])
 
 
+def cached(request):
+    with socket.create_connection(("cache", 6379)) as cache:
+        cache.sendall(b"DBSIZE\r\n")
+        return HttpResponse(int(cache.recv(100).removeprefix(b":")))
+
+
 def forget(request):
     forgotten.append(connection.get_new_connection(connection.get_connection_params()))
     forgotten[-1].cursor().execute("select count(*) from pictures")
@@ -66,9 +72,12 @@ urlpatterns = [
     path("health", lambda request: HttpResponse()),
     path("upload", upload),
     path("read", read),
+    path("cached", cached),
     path("forget", forget),
 ]
 application = get_wsgi_application()
+if os.environ.get("EDITION") == "broken" and __name__ != "__main__":
+    raise ImportError("this edition lacks a module")
 
 if __name__ == "__main__":
     {"migrate": migrate, "work": work}[sys.argv[1]]()
