@@ -34,6 +34,7 @@ from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS
 from fleet.storage.judgement import reboot_blocker
 from fleet.storage.status import STATUS, StorageStatus
+from fleet.troubles.units import Copy, of_state
 from fleet.unitfile import parser
 from fleet.updates import policy as update_policy
 from fleet.updates.fitness import UNITS_MAX
@@ -139,6 +140,11 @@ class UpdateMirror:
             return (), False, units
         record = MachineRecord.load(stored.value)
         return record.problems, bool(record.engine_version), units
+
+    def troubled_units(self, now: float) -> set[str]:
+        """The units about which an alert would be raised. One in a restart loop looks healthy at some moments."""
+        states = ((names_in(STATES, key)[1], item) for key, item in self.items(self._states).items())
+        return {unit for unit, item in states if of_state(Copy(unit, ""), StateRecord.load(item.value), now)}
 
     def blocking_storage(self) -> str:
         """Why the replicated storage cannot do without this machine now, however many slots the lock has."""

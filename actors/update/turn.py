@@ -90,7 +90,9 @@ class OwnTurn:
 
     async def begin(self, facts: Facts, probes: tuple[str, ...] = ()) -> None:
         """Record what works, to compare with it afterwards."""
-        await self.change(before=replace(fitness(*self._stored.condition()), probes=probes))
+        problems, has_engine, units = self._stored.condition()
+        steady = units | dict.fromkeys(self._stored.troubled_units(facts.now), False)
+        await self.change(before=replace(fitness(problems, has_engine, steady), probes=probes))
 
     async def search(self, _: Facts) -> None:
         """Look for updates, and select those that the leader allows."""

@@ -255,17 +255,26 @@ def _has_newer(current: RebootRound, machine: str, cluster: Cluster) -> bool:
 
 
 def substitutes(current: RebootRound, cluster: Cluster) -> list[str]:
-    """Return the machines that could use the turn of one that waits for work, the best first."""
+    """Return the machines that could use the turn of one that waits for work or for a voter, the best first."""
     own = current.present_turn(cluster.turns)
     if not current.installs or current.failure or own is None or own.is_canceled or own.failure or own.deadline:
         return []
-    if current.left[0] not in cluster.waiting or current.is_forced:
+    indispensable = _indispensable(cluster)
+    is_locked_out = current.left[0] in indispensable and own.before is None
+    if not (is_locked_out or current.left[0] in cluster.waiting) or current.is_forced:
         return []
-    due = _due(cluster)
+    due = _due(cluster) - indispensable
     found = [one for one in current.left[1:] if one in due and not _awaits_soak(current, one, cluster)]
     if not current.canary:
         found += sorted(one for one in due.difference(current.left) if _has_newer(current, one, cluster))
     return found
+
+
+def _indispensable(cluster: Cluster) -> set[str]:
+    """Return the voters that get no reboot lock, because another one is off and the quorum needs all the rest."""
+    voters = {machine for machine, record in cluster.machines.items() if record.role != "agent"}
+    live = voters.intersection(cluster.alive)
+    return live if live != voters and len(live) - 1 <= len(voters) // 2 else set()
 
 
 def give_way(current: RebootRound, substitute: str, cluster: Cluster) -> tuple[RebootRound, dict[str, Turn]]:

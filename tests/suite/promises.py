@@ -56,6 +56,9 @@ GUARANTEES = {
         "real/apps/test_whole_site.py::test_no_request_fails_in_a_release_of_any_service"
     ),
     "a migration is not cut off": "real/apps/test_whole_site.py::test_a_migration_is_not_cut_off_by_the_health_check",
+    "soaked versions are installed with the machine's own settings": (
+        "real/updates/test_apt.py::test_soaked_versions_are_installed_from_a_source_that_has_moved_on[own origins]"
+    ),
     "no visitor notices a drain": (
         "real/apps/test_starting_first.py::test_a_drain_keeps_the_old_container_until_the_new_one_works"
     ),

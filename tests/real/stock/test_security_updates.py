@@ -21,6 +21,8 @@ pytestmark = [pytest.mark.timeout(3600)]
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 HOST_PID = "systemctl show --value --property=MainPID argosy"
 PROXY_FILES = "for pid in $(pgrep -f 'haproxy .*-S unix@'); do readlink /proc/$pid/exe; done | grep haproxy"
+IMPATIENCE = """import fleet.updates.rounds as r; r.REST_S = 0.0; r.RETURN_S = 300.0
+import runners.machine.distribution as d; d._SEARCH_S = 120"""
 #: Docker goes on answering with this runc, but starts no container.
 BREAK_RUNC = """mv usr/sbin/runc usr/sbin/runc.real
 printf '#!/bin/sh\\ncase "$*" in *" create "*) exit 1;; esac\\nexec /usr/sbin/runc.real "$@"\\n' >usr/sbin/runc
@@ -31,7 +33,7 @@ chmod +x usr/sbin/runc"""
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[StockSite]:
     if reason := missing():
         pytest.skip(reason)
-    package = packages.variant("impatient", "import fleet.updates.rounds as r; r.REST_S = 0.0; r.RETURN_S = 300.0")
+    package = packages.variant("impatient", IMPATIENCE)
     with serving_site(tmp_path_factory.mktemp("patches"), package, docker=True) as made:
         made.ok("release", "policy", "--commit-after=2s", "--trial-limit=60s")
         yield made
@@ -148,6 +150,16 @@ def test_a_container_runtime_that_fails_stops_at_one_machine(site: StockSite) ->
     assert harmed.name in reason and f"runc {version(harmed, 'runc')}" in reason
     await_site(site)
 
+    report = json.loads(site.argosy("doctor", "--json").stdout)
+    [remedy] = [problem["remedy"] for problem in report["problems"] if problem["id"] == "reboots-halted"]
+    way_back = remedy.partition("all others: ")[2].partition(" . ")[0]
+    harmed.ok("sh", "-ec", f"yes | {{ {way_back}; }}")
+    assert not version(harmed, "runc").endswith("+bad1") and harmed.ok("apt-mark", "showhold", "runc").split()
+    site.ok("machine", "reboot", "--cancel")
+    site.ok("--timeout", "600", "machine", "reboot", harmed.name)
+    assert "quarantined" not in [row["state"] for row in site.json("machine", "list")]
+    harmed.ok("apt-mark", "unhold", "runc")
+
 
 def test_a_haproxy_that_fails_halts_the_round_and_the_old_one_goes_on_serving(site: StockSite) -> None:
     for machine in site.machines.values():
@@ -159,3 +171,14 @@ def test_a_haproxy_that_fails_halts_the_round_and_the_old_one_goes_on_serving(si
     assert "the ingress could not be reloaded" in run_round(site).reason
     assert sum(version(machine, "haproxy").endswith("+fix2") for machine in site.machines.values()) == 1
     await_site(site)
+
+
+def test_a_search_that_hangs_is_stopped_with_its_hook_and_reported(site: StockSite) -> None:
+    machine = site.machines["m1"]
+    site.ok("machine", "updates", "disable")
+    wait_until("apt is as before", lambda: "99argosy" not in machine.ok("ls", "/etc/apt/apt.conf.d"))
+    machine.ok("sh", "-ec", """echo 'APT::Update::Pre-Invoke { "sleep 86400"; };' >/etc/apt/apt.conf.d/50hang""")
+    site.ok("machine", "updates", "enable")
+    hook = wait_until("the hook", lambda: machine.ok("sh", "-c", "pgrep -fx 'sleep 86400' || true").strip())
+    wait_until("the report", lambda: "it was stopped after" in str(problems(site)), 3 * PATIENCE_S, look_s=5)
+    assert hook not in machine.ok("sh", "-c", "pgrep -fx 'sleep 86400' || true").split()

@@ -91,7 +91,7 @@ def test_advice_is_for_services_and_volumes_in_use(stage: Stage) -> None:
     assert ids(report(stage)) == ["no-backup//var/lib/db", "no-health-check/api@.service"]
     stage.fleet.do("unit.start", units=["nightly.timer"])
     stage.world.run(1)
-    assert ids(report(stage)) == ["no-health-check/api@.service"]
+    assert ids(report(stage)) == ["no-backup//var/lib/db", "no-health-check/api@.service"], "a job is no backup"
 
 
 def test_the_private_network_is_unused_untested_or_broken() -> None:

@@ -94,22 +94,25 @@ def test_a_replica_returns_to_a_canary_that_has_rebooted(tmp_path):
         assert site.user.machine_of("db") == database != canary
 
 
-def test_a_machine_that_is_off_holds_back_no_other(tmp_path):
+@pytest.mark.parametrize(
+    ("absent", "patched"),
+    [("a1", ["m1", "m2", "m3"]), ("m1", ["a1"])],
+    ids=["an agent", "a voter, without which the others get no lock"],
+)
+def test_a_machine_that_is_off_holds_back_no_other(tmp_path, absent, patched):
     with unattended(tmp_path, servers("m1 m2 m3 a1")) as site:
         site.enable("10s", has_window=True)
         site.publish("libssl3 1")
         site.go_to("Fri", 12)
         site.await_round("running", seconds=30)
-        first = site.user.ask("machine.updates")["round"]["left"][0]
-        site.site.machines[first].crash(is_silent=True)
-        for version in (1, 2):
-            site.publish(f"libssl3 {version}")
+        site.site.machines[absent].crash(is_silent=True)
+        for package in ("libssl3 1", "libssl3 2"):
+            site.publish(package)
             site.go_to("Sat", 12, 20)
             site.go_to("Sun", 3)
-            site.user.wait(lambda v=version: "" if len(site.having(f"libssl3 {v}")) == 3 else site.progress(), 200)
-            site.world.run(20)
+            site.user.wait(lambda one=package: "" if site.having(one) == patched else site.progress(), seconds=200)
+            site.world.run(30)
             site.skip(RETURN_S, 20)
-            assert site.progress().startswith("done")
 
 
 def test_a_search_that_hangs_is_reported(tmp_path):

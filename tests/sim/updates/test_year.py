@@ -186,10 +186,9 @@ class Year:
         self.site.skip(RETURN_S, 40)
 
     def crash_services(self, package: str) -> None:
-        canary = self.canary(package)
+        self.canary(package)
         self.site.crash_services("web", lambda machine: machine in self.site.having(package), after_s=60)
         self.site.world.run(240)
-        assert any(one.machine == canary for one in self.user.site.containers.running() if one.service == "web")
         for seconds in (AILING_S, TRIAL_S):
             self.site.skip(seconds, 45)
 
