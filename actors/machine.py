@@ -41,7 +41,7 @@ from metrics.sample import Sample
 from .agent.agent import Voters
 from .agent.messages import LeaseRests
 from .local._supervisors import Supervisors, placements_of
-from .local.confirmations import Confirmations, await_pause
+from .local.confirmations import Confirmations, await_held_routes
 from .local.engine import EngineWatch
 from .local.identity import Identity
 from .local.lease import MachineLease
@@ -527,9 +527,12 @@ class Machine(StoreClient):
             self._states.report(state)
 
     @handles(AwaitPaused)
-    async def _on_await_paused(self, message: AwaitPaused) -> str:
-        """Wait until the routes that depend on a moving unit are quiet. The reply says what is still missing."""
-        return await await_pause(self, message.endpoint, is_shutdown=self._shutdown.has_begun)
+    async def _on_await_paused(self, message: AwaitPaused) -> str | None:
+        """Wait until the routes that depend on a stopping unit are quiet.
+
+        The reply says what is still missing. It is None if no route is paused.
+        """
+        return await await_held_routes(self, message.endpoint, is_shutdown=self._shutdown.has_begun)
 
     @handles(AwaitWithdrawn)
     async def _on_await_withdrawn(self, message: AwaitWithdrawn) -> str:

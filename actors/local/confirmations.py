@@ -21,18 +21,23 @@ _NOTICE_S = 1.0
 
 async def await_pause(owner: StoreClient, endpoint: EndpointRecord, is_shutdown: bool) -> str:
     """Wait for the confirmations of a unit's pause, if it has one, and return what is still missing."""
+    return await await_held_routes(owner, endpoint, is_shutdown) or ""
+
+
+async def await_held_routes(owner: StoreClient, endpoint: EndpointRecord, is_shutdown: bool) -> str | None:
+    """Do the same, but return None if no route is paused for the unit."""
     store = StoreAccess(owner, owner.raft_ref)
     try:
         if is_shutdown and await store.get(CONFIG) is not None:
             await owner.sleep(_NOTICE_S)
         item = await store.get(key_of(PAUSES, endpoint.unit))
     except Exception:  # There is no quorum, or a voter of an earlier version refuses that key to agents.
-        return ""
+        return None
     if item is None:
-        return ""
+        return None
     pause = Pause.load(item.value)
     if pause.fence != endpoint.fence or not pause.routes:
-        return ""
+        return None
     return await Confirmations(owner, endpoint, pause_revision=item.mod).wait(IN_FLIGHT_S)
 
 

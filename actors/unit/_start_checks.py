@@ -219,7 +219,8 @@ class StartChecks:
         turns = self._context.turns
         began = turns.now()
         while (pause_s := rules.check_pause(spec, turns.now() - began, self._served() is not None)) is not None:
-            await turns.sleep(pause_s)
+            awaits_port = not (rules.may_check_before_port(spec) or self._ports.open)
+            await turns.sleep(rules.PORT_S if awaits_port and turns.now() - began < rules.PORT_S_MAX else pause_s)
             if round_ != self._round:
                 return
             if self._work.is_at_work:

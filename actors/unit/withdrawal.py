@@ -73,7 +73,7 @@ class Withdrawal:
         if endpoint is not None and (is_final or spec.application) and not is_blocking:
             self._status.withdrawal = 0  # If it has a pause, it serves until that is confirmed.
         limit_s = delay + (ANSWER_S if is_blocking else withdrawal.CONFIRM_S_MAX)
-        self._turns.start_task(self._wait(number, endpoint, delay, limit_s, pod, gives_notice))
+        self._turns.start_task(self._wait(number, spec, endpoint, delay, limit_s, gives_notice))
         return True
 
     def end(self) -> None:
@@ -83,12 +83,21 @@ class Withdrawal:
         self._status.is_withdrawn = False
 
     async def _wait(
-        self, number: int, endpoint: EndpointRecord | None, delay: float, limit_s: float, pod: str, gives_notice: bool
+        self,
+        number: int,
+        spec: UnitSpec,
+        endpoint: EndpointRecord | None,
+        delay: float,
+        limit_s: float,
+        gives_notice: bool,
     ) -> None:
         unit = self._context.unit
+        pod = withdrawal.pod_of(spec)
+        is_usual_delay = spec.withdraw_delay is None and not spec.announce
         began = self._turns.now()
         if endpoint is not None and not self._status.withdrawal:
-            await self._await_pause(endpoint)
+            is_quiet = await self._await_pause(endpoint)
+            delay = 0.0 if is_quiet and is_usual_delay else delay  # Visitors would only wait for longer.
         if gives_notice:
             await self._await_balancers(number)
         if unit == FLOATING_UNIT:
@@ -104,12 +113,15 @@ class Withdrawal:
             self._status.is_withdrawn = True
             self._on_end()
 
-    async def _await_pause(self, endpoint: EndpointRecord) -> None:
-        if missing := await self._ask(AwaitPaused(endpoint), IN_FLIGHT_S + ANSWER_S):
+    async def _await_pause(self, endpoint: EndpointRecord) -> bool:
+        """Return whether visitors are held for the unit, and none of their requests is in flight."""
+        missing = await self._ask(AwaitPaused(endpoint), IN_FLIGHT_S + ANSWER_S)
+        if missing:
             logger.info("%s leaves the traffic, though its clients may still have requests: %s", endpoint.unit, missing)
         if self._number == endpoint.withdrawal:
             self._status.withdrawal = self._number
             self._on_end()
+        return missing == ""
 
     async def _await_balancers(self, number: int) -> None:
         turns = self._turns
@@ -142,11 +154,14 @@ class Withdrawal:
             left = deadline - turns.now()
             missing = await self._ask(AwaitConfirmed(endpoint, left), left)
         await turns.sleep(max(0.0, earliest - turns.now()))
-        return missing
+        return missing or ""
 
-    async def _ask(self, request: AwaitPaused | AwaitWithdrawn | AwaitConfirmed | AwaitPod, seconds: float) -> str:
+    async def _ask(
+        self, request: AwaitPaused | AwaitWithdrawn | AwaitConfirmed | AwaitPod, seconds: float
+    ) -> str | None:
         """What the machine has waited for in vain; empty if it has happened."""
         try:
-            return str(await self._turns.ask(self._context.machine, request, max(0.0, seconds) + ANSWER_S))
+            missing: str | None = await self._turns.ask(self._context.machine, request, max(0.0, seconds) + ANSWER_S)
         except Exception as error:
             return f"the machine actor has not answered ({error!r})"
+        return missing
