@@ -170,7 +170,7 @@ def machines(lab: Lab) -> list[Row]:
     with site_for_storage(lab, has_own_disks=False) as site:
         load_images(site, *_IMAGES)
         project = _deploy(site, "--floating-address", _FLOATING_ADDRESS)
-        project.read("web", f"head -c {_UPLOADS_MB}M /dev/urandom >/uploads/earlier")
+        project.read("web", f"head -c {_UPLOADS_MB * 10**6} /dev/urandom >/uploads/earlier")
         site.ok("storage", "enable", "--size", "3G")
         entrance = _Entrance(site, _FLOATING_ADDRESS)
         entrance.await_site()

@@ -54,7 +54,7 @@ def _past_deadline(operation):
     return _parameter(name, operation.name in ("release", "drain"))
 
 
-@pytest.mark.parametrize("name", map(_past_deadline, OPERATIONS))
+@pytest.mark.parametrize("name", [_past_deadline(operation) for operation in OPERATIONS])
 def test_an_operation_passes_its_deadline(name, tmp_path):
     """Nobody reacts for two hours. Only the deadline of a person's drain may stop the site, and the status says so."""
     with open_trial(TABLE[name], tmp_path) as trial:
