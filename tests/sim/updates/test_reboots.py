@@ -14,6 +14,7 @@ from actors.update import updater
 from fleet.records import DistributionState
 from fleet.records._way_back import WayBack
 from fleet.updates import _backlog, versions
+from fleet.updates._soak import AILING_S
 from fleet.updates.distribution import Selection, is_disruptive
 from kernel.sim import Faults, World
 
@@ -293,6 +294,9 @@ def test_updates_wait_for_the_window_and_for_their_canary(world: World) -> None:
     site.ask("release.policy", policy={"windows": []})
     site.round("the canary a1 must run")
     site.machine("a1").crash(power=True)
+    site.round("the canary a1 must recover")
+    for machine in site.fleet.machines:
+        machine.offset += AILING_S
     assert site.round("halted")["reason"] == "the canary a1 has failed: it is lost" and len(site.events) == 1
 
 
