@@ -13,7 +13,7 @@ from heapq import nsmallest
 from itertools import islice
 
 from fleet.deploy import health
-from fleet.records import MOVES, UNITS, Desired, Move, key_of, name_in
+from fleet.records import MOVES, UNITS, Desired, Move, StateRecord, key_of, name_in
 from fleet.troubles import units as unit_troubles
 from fleet.troubles.trouble import Kind
 from fleet.updates._soak import Doubt, ServiceSighting
@@ -23,14 +23,17 @@ from fleet.volumes import databases
 
 from ..replica.window import scan
 from ._eviction import Eviction, Takes, Urgency, closed, evict
-from .decisions import Pass
+from .decisions import Pass, Reason
 from .inventory import moves_of
-from .new_jobs import is_job, is_service
+from .new_jobs import is_job, is_service, running_release
 from .view import View
 
 #: The seconds from the start of a soak in which replicas move to a canary. Its machine may have to fetch their images.
 _INVITATION_S = 300.0
 _FAILURES = (Kind.RESTART_LOOP, Kind.UNIT_FAILED, Kind.UNIT_UNHEALTHY)
+#: A service that is not in a restart loop fails too if it crashes so often within so many seconds.
+_CRASHES = 3
+_CRASHES_S = 3600.0
 #: What the stored form of a round contains while no canary is running its soak.
 _NO_SOAK = b'"canary":""'
 
@@ -50,19 +53,20 @@ def sightings(view: View, current: RebootRound) -> dict[str, ServiceSighting]:
         for unit in sorted({*nsmallest(UNITS_MAX, view.by_machine.get(canary, ())), *_replicas(view, canaries)}):
             if _is_evidence(view, current, unit, canary) and (failure := _failure_on(view, current, unit, canary)):
                 found[unit] = _sight(view, current, unit)._replace(canary=canary, failure=failure)
-    in_doubt = (unit for unit in current.soak.doubts if unit not in found and _is_unchanged(view, current, unit))
+    in_doubt = (unit for unit in current.soak.doubts if unit not in found and _is_wanted(view, unit))
     return found | {unit: _sight(view, current, unit) for unit in in_doubt}
 
 
-def _is_unchanged(view: View, current: RebootRound, unit: str) -> bool:
-    if unit not in view.specs or view.units[unit].desired is not Desired.LAUNCHED or is_job(view, unit):
-        return False
-    return view.stored[unit].revision <= current.soak.revision
+def _is_wanted(view: View, unit: str) -> bool:
+    return unit in view.specs and view.units[unit].desired is Desired.LAUNCHED and not is_job(view, unit)
 
 
 def _is_evidence(view: View, current: RebootRound, unit: str, canary: str) -> bool:
-    """A service that has been on the canary since before its update must have worked then."""
-    if not _is_unchanged(view, current, unit):
+    """A service that has been on the canary since before its update must have worked then.
+
+    A release judges its own services.
+    """
+    if not _is_wanted(view, unit) or running_release(view, view.specs.shared[unit].application):
         return False
     place = view.places.get((canary, unit))
     before = next((one.before for one in current.canaries.values() if one.machine == canary), None)
@@ -79,7 +83,18 @@ def _failure_on(view: View, current: RebootRound, unit: str, machine: str) -> st
     if state is None or state.run_id != view.units[unit].on(machine).run_id:
         return ""
     trouble = unit_troubles.of_state(unit_troubles.Copy(unit, ""), state, view.now)
-    return (trouble.alert_reason or trouble.reason) if trouble is not None and trouble.kind in _FAILURES else ""
+    if trouble is not None and trouble.kind in _FAILURES:
+        return trouble.alert_reason or trouble.reason
+    return f"it has crashed {_CRASHES} times within an hour" if _span_of_crashes(view, state) else ""
+
+
+def _span_of_crashes(view: View, state: StateRecord | None) -> float:
+    """Return the seconds over which a run's last crashes were spread, or 0 unless there were several lately."""
+    runs = state.runs[-_CRASHES:] if state is not None and state.restarts >= _CRASHES else ()
+    if len(runs) < _CRASHES or any(run.result == "success" for run in runs):
+        return 0.0
+    span_s = runs[-1].ended - runs[0].ended
+    return span_s if span_s <= _CRASHES_S and view.now - runs[-1].ended < span_s else 0.0
 
 
 def _failed_moves(view: View, unit: str, since: float) -> Iterator[Move]:
@@ -98,6 +113,9 @@ def _sight(view: View, current: RebootRound, unit: str) -> ServiceSighting:
         machine,
         fails_elsewhere=any(_fails_unchanged(view, current, replica) for replica in replicas),
         lacks_company=any(_is_away(view, other, canaries) for other in company),
+        file_hash=view.units[unit].hash,
+        is_changed=view.stored[unit].revision > current.soak.revision,
+        span_s=_span_of_crashes(view, view.states(unit).get(machine)),
     )
     if doubt is not None and doubt.source:
         if any(move.source not in canaries for move in _failed_moves(view, unit, doubt.tried_at)):
@@ -143,13 +161,14 @@ def serve_soak(turn: Pass) -> None:
         return
     canaries = current.canary_machines
     for unit, doubt in sorted(current.soak.doubts.items()):
-        if (doubt.source, unit) in view.places and is_service(view, unit):
+        has_moved = any(move.time >= doubt.tried_at for move in moves_of(view.kept(MOVES, unit)))
+        if (doubt.source, unit) in view.places and is_service(view, unit) and not has_moved:
             turn.is_pending = True
             _try_unchanged(turn, unit, doubt, canaries)
     if view.now < current.since + _INVITATION_S and not current.soak.doubts:
         turn.is_pending = True
         for canary in sorted(canaries.intersection(view.alive)):
-            if (own := view.order(canary).turn) is not None and own.boot_id and own.is_over:
+            if (own := view.order(canary).turn) is not None and own.is_over and (own.boot_id or current.soak.incident):
                 _invite(turn, current, canary)
 
 
@@ -160,8 +179,10 @@ def _try_unchanged(turn: Pass, unit: str, doubt: Doubt, canaries: Collection[str
         return
     urgency = Urgency.OPTIONAL if view.is_worth_keeping(unit) else Urgency.RESCUE
     why = "it has failed during the soak, and is tried on a machine without the update"
+    # The next machine is chosen anew after the stop. Only a recorded failure keeps the unit from the canary then.
+    reason: Reason = "failed" if doubt.source in canaries else "constraint"
     with closed(view.placements, canaries):
-        evict(turn, Eviction(view.specs[unit], doubt.source, urgency, why, "constraint", Takes.BLOCK))
+        evict(turn, Eviction(view.specs[unit], doubt.source, urgency, why, reason, Takes.BLOCK))
 
 
 def _invite(turn: Pass, current: RebootRound, canary: str) -> None:

@@ -36,6 +36,11 @@ class Doubt(Record, frozen=True, omit_defaults=True):
     canary: str
     reason: str
     since: float
+    file_hash: str = ""
+    #: The seconds for which it must work elsewhere.
+    trial_s: float = TRIAL_S
+    #: Somebody has written the unit since the update, so only a trial can tell.
+    is_changed: bool = False
     #: Something else may have been the cause, so a quick recovery is no evidence.
     is_ambiguous: bool = False
     #: The machine that it leaves for its trial, and since when. It is empty while the service may still recover.
@@ -46,7 +51,7 @@ class Doubt(Record, frozen=True, omit_defaults=True):
 class Soak(Record, frozen=True, omit_defaults=True):
     """What has happened to the canaries of a round. Machines are given by their ids."""
 
-    #: Units that were written after this revision are not evidence.
+    #: The revision of the store at the end of the first canary's turn.
     revision: int = 0
     #: The boot in which each canary was last seen. It is empty during an orderly reboot.
     boots: dict[str, str] = {}
@@ -85,6 +90,10 @@ class ServiceSighting(NamedTuple):
     fails_elsewhere: bool = False
     #: Another service of its application is down on an unchanged machine.
     lacks_company: bool = False
+    file_hash: str = ""
+    is_changed: bool = False
+    #: The seconds over which its last crashes were spread.
+    span_s: float = 0.0
 
 
 class Verdict(NamedTuple):
@@ -102,7 +111,7 @@ def observe(
     is_due: bool,
     now: float,
 ) -> Verdict:
-    """Take one look at the canaries. ``is_due`` tells that the time of the soak has passed."""
+    """Take one look at the canaries. ``is_due`` tells that only they keep the next machine waiting."""
     for machine, seen in sorted(machines.items()):
         verdict = _observe_machine(soak, machine, seen, is_due, now)
         if verdict.failure:
@@ -146,34 +155,45 @@ def _observe_machine(soak: Soak, machine: str, seen: MachineSighting, is_due: bo
 
 def _open_doubts(soak: Soak, services: Mapping[str, ServiceSighting], now: float) -> dict[str, Doubt]:
     """Add the services that have begun to fail, and drop those that somebody has changed or stopped."""
-    doubts = {unit: doubt for unit, doubt in soak.doubts.items() if unit in services}
+    known = ((unit, doubt) for unit, doubt in soak.doubts.items() if unit in services)
+    doubts = {unit: doubt for unit, doubt in known if doubt.file_hash == services[unit].file_hash}
     for unit, seen in sorted(services.items()):
         if seen.failure and unit not in doubts and unit not in soak.excused and len(doubts) < _DOUBTS_MAX:
+            trial_s = max(TRIAL_S, 2 * seen.span_s)
             is_aftermath = bool(soak.incident) and now < soak.restarted_at + _AFTERMATH_S
-            doubts[unit] = Doubt(seen.canary, seen.failure, now, is_ambiguous=is_aftermath)
+            doubts[unit] = Doubt(seen.canary, seen.failure, now, seen.file_hash, trial_s, seen.is_changed, is_aftermath)
     return doubts
 
 
 def _follow(soak: Soak, unit: str, doubt: Doubt, seen: ServiceSighting, now: float) -> Verdict:
     """Wait for a service to recover, or else for the result of its trial."""
-    others = {other: one for other, one in soak.doubts.items() if other != unit}
-    failure = f"{unit} has failed there ({doubt.reason})"
+    others = replace(soak, doubts={other: one for other, one in soak.doubts.items() if other != unit})
+    if not doubt.source:
+        doubt = replace(doubt, is_ambiguous=doubt.is_ambiguous or seen.lacks_company or seen.fails_elsewhere)
+    is_incident = not (doubt.is_ambiguous or doubt.is_changed)
+    is_repeated = is_incident and bool(soak.incident) and doubt.since >= soak.restarted_at + _AFTERMATH_S
+    has_recovered = not seen.failure and (seen.machine == doubt.canary or not doubt.source)
+    if has_recovered and not is_repeated:
+        if not is_incident or soak.incident:
+            return Verdict(others)
+        return Verdict(replace(others, incident=f"{unit} had failed ({doubt.reason})", restarted_at=now))
     if doubt.source:
-        if seen.fails_elsewhere:
-            return Verdict(replace(soak, doubts=others, excused=(*soak.excused, unit)[-_EXCUSED_MAX:]))
-        if seen.machine != doubt.source and now - seen.works_since >= TRIAL_S:
-            return Verdict(soak, doubt.canary, f"{failure}, and works without the update")
-        if now - doubt.tried_at >= _DEPARTURE_S + TRIAL_S:
-            return Verdict(soak, doubt.canary, f"{failure}, and could not be tried without the update")
-        return Verdict(soak)
-    doubt = replace(doubt, is_ambiguous=doubt.is_ambiguous or seen.lacks_company or seen.fails_elsewhere)
-    has_lasted = bool(seen.failure) and now - doubt.since >= (AILING_S if doubt.is_ambiguous else RECOVERY_S)
-    has_left = bool(seen.failure) and seen.machine != doubt.canary
-    is_repeated = bool(soak.incident) and not (doubt.is_ambiguous or now < soak.restarted_at + _AFTERMATH_S)
-    if has_lasted or has_left or is_repeated:
+        return _judge_trial(soak, others, unit, doubt, seen, now)
+    has_lasted = now - doubt.since >= (AILING_S if doubt.is_ambiguous else RECOVERY_S)
+    if has_lasted or is_repeated or seen.machine != doubt.canary:
         doubt = replace(doubt, source=seen.machine or doubt.canary, tried_at=now)
-    elif not seen.failure and (doubt.is_ambiguous or soak.incident):
-        return Verdict(replace(soak, doubts=others))
-    elif not seen.failure:
-        return Verdict(replace(soak, doubts=others, incident=f"{unit} had failed ({doubt.reason})", restarted_at=now))
-    return Verdict(replace(soak, doubts=others | {unit: doubt}))
+    return Verdict(replace(soak, doubts=soak.doubts | {unit: doubt}))
+
+
+def _judge_trial(soak: Soak, others: Soak, unit: str, doubt: Doubt, seen: ServiceSighting, now: float) -> Verdict:
+    """``others`` is the same soak without this doubt."""
+    failure = f"{unit} has failed there ({doubt.reason})"
+    is_late = now - doubt.tried_at >= _DEPARTURE_S + doubt.trial_s
+    works = now - seen.works_since >= doubt.trial_s
+    if works and not seen.fails_elsewhere and (seen.machine != doubt.source or is_late):
+        return Verdict(soak, doubt.canary, f"{failure}, and works without the update")
+    if seen.fails_elsewhere or (is_late and doubt.is_changed):
+        return Verdict(replace(others, excused=(*soak.excused, unit)[-_EXCUSED_MAX:]))
+    if is_late:
+        return Verdict(soak, doubt.canary, f"{failure}, and could not be tried without the update")
+    return Verdict(soak)

@@ -432,7 +432,7 @@ def _watch_canaries(current: RebootRound, cluster: Cluster) -> RebootRound:
     if cluster.services is None:
         return current
     soak = current.soak if current.soak.revision else replace(current.soak, revision=cluster.revision)
-    is_due = cluster.now >= current.since + cluster.policy.soak
+    is_due = cluster.now >= current.since + cluster.policy.soak and not _closed(current, cluster)
     verdict = _soak.observe(soak, _sight_canaries(current, cluster), cluster.services, is_due, cluster.now)
     if verdict.failure and verdict.canary in cluster.machines:
         failure = f"the canary {cluster.machines[verdict.canary].name} has failed: {verdict.failure}"

@@ -11,7 +11,7 @@ import json
 import re
 import shutil
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from fleet.updates import _backlog
@@ -32,9 +32,9 @@ folder, *names = sys.argv[1:]
 for name in names:
     cache.adjust_candidate(cache[name])
     cache.mark_upgrade_adjusted(cache[name], from_user=False)
-for package in cache.get_changes():
-    if package.marked_delete:
-        continue
+changes = [package for package in cache.get_changes() if not package.marked_delete]
+additions = [one.name + "_" + one.candidate.version for one in changes if not one.is_installed]
+for package in changes:
     new = package.candidate
     kind = {_UPGRADES!r} if package.is_installed else {_ADDITIONS!r}
     place = pathlib.Path(kind, (package.name + "_" + new.version).replace(":", "="))
@@ -44,6 +44,7 @@ for package in cache.get_changes():
     indexes = (os.path.basename(file.filename) for file, _ in new._cand.file_list if not file.not_source)
     (kept / "indexes").write_text("\\n".join(indexes))
     if not (kept / "entry").exists():
+        (kept / "additions").write_text("\\n".join(additions).replace(":", "="))
         file = os.path.basename(new.filename)
         name = "_".join((package.shortname, new.version.replace(":", "%3a"), new.architecture)) + ".deb"
         downloaded = pathlib.Path(apt_pkg.config.find_dir("Dir::Cache::Archives"), name)
@@ -72,6 +73,7 @@ class KeptUpdates:
 
     def __init__(self, folder: Path = FOLDER) -> None:
         self.folder = folder
+        self._offered: dict[str, Path] = {}  # the files of the last offer, by their names in apt's cache
         try:
             self.backlog: Backlog = json.loads((folder / "backlog.json").read_text())
         except (OSError, ValueError):
@@ -130,16 +132,35 @@ class KeptUpdates:
                 indexes[index[1]] = []
         chosen = [self._place(package, version) for package, version in versions.items()]
         usual = {name for place in chosen for name in self._indexes_of(place)}
-        for place in (*chosen, *(entry.parent for entry in self.folder.glob(f"{_ADDITIONS}/*/entry"))):
+        self._offered = {}
+        for place in {place.name: place for place in (*self._additions_of(chosen), *chosen)}.values():
             # apt has checked the entry against its source's signature, and only root can write here.
             entry = (place / "entry").read_text()
-            (self.folder / "archives" / _file_name(entry)).hardlink_to(place / "package.deb")
+            self._offered[_file_name(entry)] = place / "package.deb"
             for name in indexes.keys() & (self._indexes_of(place) or usual):
                 indexes[name].append(entry)
         for name, entries in indexes.items():
             (self.folder / "lists" / name).write_text("".join(entries))
         (self.folder / "apt.conf").write_text(_SETTINGS.format(folder=self.folder))
         return self.folder / "apt.conf"
+
+    def fill_cache(self, archives: Path) -> None:
+        """Put the files of the offered versions into apt's cache, which the machine's settings may have moved."""
+        for name, file in self._offered.items():
+            (archives / name).unlink(missing_ok=True)
+            try:
+                (archives / name).hardlink_to(file)
+            except OSError:  # It is on another file system.
+                shutil.copyfile(file, archives / name)
+
+    def _additions_of(self, chosen: Iterable[Path]) -> list[Path]:
+        """Return the new packages as they were when these versions appeared. Later ones have not soaked."""
+        kept = [entry.parent for entry in sorted(self.folder.glob(f"{_ADDITIONS}/*/entry"))]
+        lists = [place / "additions" for place in chosen]
+        if not all(map(Path.exists, lists)):  # 0.9.0 has not stored them.
+            return kept
+        names = {name for file in lists for name in file.read_text().splitlines()}
+        return [place for place in kept if place.name in names]
 
     def _indexes_of(self, place: Path) -> set[str]:
         """Return the indexes that have offered a version. One that 0.9.0 has kept takes those of its successors."""

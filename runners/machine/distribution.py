@@ -42,6 +42,7 @@ _RESCAN_S = 900.0
 _SKIPPED_MAX = 20
 _DPKG_STATUS = Path("/var/lib/dpkg/status")
 _PACKAGES_DATE = Path("/usr/lib/argosy/packages-date")
+_LISTS = "Dir::State::Lists"
 _PROGRAM = "unattended-upgrade"
 _REBOOT_REQUIRED = Path("/run/reboot-required")
 _SETTINGS_FILE = Path("/etc/apt/apt.conf.d/99argosy")
@@ -226,9 +227,10 @@ class HostDistribution(Distribution):
 
     def _seeing_only(self, chosen: Mapping[str, str]) -> tuple[str, ...]:
         """Return the beginning of a command for which apt has no other versions than these."""
-        prefix = ("env", f"APT_CONFIG={self._kept.offer(chosen, _lists_folder())}")
-        if not _lists_folder(prefix).is_relative_to(self._kept.folder):
-            raise OSError("soaked updates cannot be selected, because apt's configuration sets Dir::State::Lists")
+        prefix = ("env", f"APT_CONFIG={self._kept.offer(chosen, _apt_folder(_LISTS))}")
+        if not _apt_folder(_LISTS, prefix).is_relative_to(self._kept.folder):
+            raise OSError(f"soaked updates cannot be selected, because apt's configuration sets {_LISTS}")
+        self._kept.fill_cache(_apt_folder("Dir::Cache::Archives", prefix))
         return prefix
 
     def _find_updates(self) -> None:
@@ -262,9 +264,9 @@ def _dry_run(prefix: Sequence[str] = ()) -> tuple[list[str], list[str]]:
     return found[1].split() if found else [], _EDITED.findall(trial.stdout)
 
 
-def _lists_folder(prefix: Sequence[str] = ()) -> Path:
-    """Return where apt keeps the indexes of its sources."""
-    query = [*prefix, "apt-config", "shell", "FOLDER", "Dir::State::Lists/d"]
+def _apt_folder(setting: str, prefix: Sequence[str] = ()) -> Path:
+    """Return the folder that a setting of apt names."""
+    query = [*prefix, "apt-config", "shell", "FOLDER", f"{setting}/d"]
     answer = subprocess.run(query, capture_output=True, text=True, check=False).stdout
     return Path("".join(shlex.split(answer)).removeprefix("FOLDER="))
 

@@ -57,6 +57,19 @@ def test_a_service_that_recovers_begins_the_soak_again_and_is_tried_elsewhere_th
     assert watch.soak.doubts["web"].source == "m1"
 
 
+def test_a_service_that_recovers_before_it_could_leave_is_one_incident():
+    watch = Watch()
+    assert not (watch.look(service=FAILING) or watch.look(RECOVERY_S, FAILING) or watch.look(service=RECOVERED))
+    assert watch.soak.restarted_at == watch.now and not watch.soak.doubts
+
+
+def test_a_changed_service_that_cannot_be_tried_is_no_evidence():
+    watch = Watch()
+    changed = FAILING._replace(is_changed=True)
+    assert not any(watch.look(seconds, changed) for seconds in (15, RECOVERY_S, 4 * TRIAL_S))
+    assert watch.soak.excused == ("web",)
+
+
 @pytest.mark.parametrize("cause", ["lacks_company", "fails_elsewhere"])
 def test_a_short_failure_with_another_cause_is_no_incident(cause):
     watch = Watch()

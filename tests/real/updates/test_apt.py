@@ -48,6 +48,7 @@ _PINS = "Package: *\nPin: release a=stable\nPin-Priority: 900\n\nPackage: *\nPin
 #: Files below /etc/apt that administrators commonly have.
 _SETTINGS = {
     "none": {},
+    "own cache": {"apt.conf.d/52cache": 'Dir::Cache::Archives "/var/cache/apt/archives/";\n'},
     "own origins": {"apt.conf.d/52local": _OWN_ORIGINS + 'APT::Default-Release "stable";\n'},
     "pins": {"preferences.d/stable": _PINS},
 }
@@ -95,7 +96,9 @@ def _scenario() -> None:
     soaked = system.state()
     assert (soaked.packages, soaked.oldest_missing, soaked.problem) == (("kernel 1:2",), "kernel", "")
 
-    (_SOURCE / "kernel-2_2_all.deb").unlink()
+    _publish("kernel-2", "3")
+    system.search()
+    (_SOURCE / "kernel-2_3_all.deb").unlink()
     _publish("kernel", "1:3")
     _publish("library", "2")
     with Path("/etc/apt/sources.list").open("a") as sources:

@@ -10,7 +10,7 @@ from fleet.updates._soak import AILING_S, RECOVERY_S, TRIAL_S
 from fleet.updates.rounds import RETURN_S
 
 from ..journeys.backups import ADDRESS
-from ..journeys.pool.model import SHOP, Pool, Server
+from ..journeys.pool.model import SHOP, STAGING, Pool, Server
 from .unattended import HOUR_S, unattended
 
 _FURTHER = pytest.mark.thorough("a further case; the rules of the soak have tests of their own")
@@ -46,13 +46,48 @@ def test_an_update_that_crashes_services_stays_on_the_canary(tmp_path, after_s):
     with unattended(tmp_path, servers(replicas=3, has_storage=False)) as site:
         canary = soaking(site, "libc6 2")
         site.crash_services("web", lambda machine: machine in site.having("libc6 2"), after_s)
-        site.world.run(40 + 3 * after_s)
+        site.world.run(40 + 6 * after_s)
         try_on_unchanged_machine(site)
         assert "works without the update" in site.await_round("halted", seconds=30)
         assert canary not in web_servers(site) and len(web_servers(site)) == 3
         site.go_to("Sun", 3.5, 60)
         assert site.having("libc6 2") == [canary]
         assert len([alarm for alarm in site.alarms() if "libc6 2" in alarm]) == 1
+
+
+def test_a_restart_does_not_acquit_the_update(tmp_path):
+    with unattended(tmp_path, servers(replicas=3, has_storage=False)) as site:
+        canary = soaking(site, "libc6 2")
+        site.user.insist("app", "restart", SHOP, "web")
+        site.crash_services("web", lambda machine: machine == canary, 0)
+        site.world.run(40)
+        try_on_unchanged_machine(site)
+        assert "works without the update" in site.await_round("halted", seconds=30)
+
+
+@_FURTHER
+def test_a_service_that_crashes_every_ten_minutes_is_evidence(tmp_path):
+    with unattended(tmp_path, servers(replicas=3, has_storage=False)) as site:
+        canary = soaking(site, "libc6 2")
+        site.crash_services("web", lambda machine: machine == canary, 30)
+        for _ in range(4):
+            site.skip(600, 32)
+        site.skip(RECOVERY_S, 45)
+        site.skip(TRIAL_S, 20)
+        assert site.progress().startswith("running"), "its trial must be longer than the time between two crashes"
+        site.skip(HOUR_S, 20)
+        assert "works without the update" in site.await_round("halted", seconds=30)
+
+
+def test_a_service_on_trial_leaves_even_the_emptiest_machine_once(tmp_path):
+    pool = Pool(1, (Server("m1", 8), Server("m2", 8)), (SHOP, STAGING), has_storage=False)
+    with unattended(tmp_path, pool) as site:
+        canary = soaking(site, "libc6 2")
+        on_canary = web_servers(site).count(canary)
+        site.crash_services("web", lambda machine: machine == canary, 0)
+        site.world.run(40)
+        site.skip(RECOVERY_S, 45)
+        assert on_canary and len(web_servers(site)) == 2 and canary not in web_servers(site)
 
 
 @_FURTHER

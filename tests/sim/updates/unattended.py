@@ -100,7 +100,10 @@ class Unattended:
             for container in self.site.containers.running():
                 if container.service == service and is_affected(container.machine):
                     shim = self.site.containers.shim_of(container)
-                    if self.world.now >= seen.setdefault(shim, self.world.now) + after_s and shim.main is not None:
+                    if (
+                        self.world.now >= seen.setdefault(container.number, self.world.now) + after_s
+                        and shim.main is not None
+                    ):
                         exit_with(139, shim, shim.main)
             self.world.call_later(2, look)
 
