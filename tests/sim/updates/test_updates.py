@@ -673,7 +673,10 @@ def test_a_tampered_release_changes_no_slot(world: World, tmp_path: Path, code: 
     if code == "floor":  # nor does another lead to it
         puts.append(["delete", RELEASES + b"stable/%016d" % 1])
     if code == "no-key":
-        puts.append(["delete", TRUST])
+        # The keys go first: a machine that starts would copy them from the store again.
+        no_keys = Propose(["txn", [], [["delete", TRUST]], []])
+        stage.fleet._until(lambda m: m.host.raft.ask(no_keys, block=False), 30.0, "the removal of the keys")
+        world.run(1)
         for machine in stage.fleet.machines:
             (tmp_path / machine.name / "slots" / "trust.json").unlink(missing_ok=True)
             machine.crash()
