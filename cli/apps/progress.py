@@ -21,7 +21,6 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app import AppProgress, ReleaseRow, ServiceRow
 from fleet.causes import Cause, cause_of_old_message
-from fleet.ingress._hangs import HANG_S
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -90,7 +89,7 @@ class Followed(NamedTuple):
             )
         for service in release.hung:
             warn(
-                f"warning: the old version of {service} answered nothing for {HANG_S:.0f} s while the new one started, "
+                f"warning: the old version of {service} answered nothing while the new one started, "
                 "so it was stopped, and its open requests failed. If a migration needs a lock that the old version "
                 "holds, set deploy.update_config.order: stop-first"
             )
