@@ -98,7 +98,8 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, watch: Drai
         images = drain_images(fleet, machine)
         if is_empty():
             return
-        if fleet.revision(ORDERS) >= revision and fleet.orders(machine).drain is None:
+        order = fleet.orders(machine).drain
+        if fleet.revision(ORDERS) >= revision and order is None:
             raise Failed(f"another command has ended the drain of {fleet.machine_name(machine)}, which is not empty")
         if down := [failure for failure in watch.failures if failure.is_hopeless]:
             raise Failed(_not_working(fleet, machine, down))
@@ -106,6 +107,8 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, watch: Drai
             raise ReplicaError(
                 TIMED_OUT, _still_draining(fleet, machine, held_by_images(images, images.waiting) | staying)
             )
+        if order is not None and call.wall() >= order.deadline:
+            staying = {}  # They are being stopped.
         if staying and units_left(fleet, machine) == staying.keys() and not moving_volumes(fleet, machine):
             raise Failed(_still_draining(fleet, machine, staying))
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
