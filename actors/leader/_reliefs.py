@@ -91,11 +91,17 @@ def _follow(turn: Pass, unit: str, target: str) -> None:
         turn.remove(unit, target)
     elif (arrival := describe_arrival(view, unit)).condition is Condition.HEALTHY:
         turn.leave(unit, relief.source, relief.why, cast(Reason, relief.cause))
-    elif relief.cause != "drain" and has_failed(arrival, view.now - relief.since):
+    elif not _serves_drain(view, unit, relief) and has_failed(arrival, view.now - relief.since):
         why = f"{FAILED_THERE}: {arrival.reason}"
         turn.remove(unit, target, *view.moved(unit, target, relief.source, why, "failed"))
     else:
         turn.waiting.add(unit)  # A drain keeps a failing instance, so that its cause can be seen and repaired.
+
+
+def _serves_drain(view: View, unit: str, relief: Relief) -> bool:
+    """Return whether a drain judges a relief. An updater's drain also judges those that have begun before it."""
+    clearance = view.order(relief.source).clearance
+    return relief.cause == "drain" or (clearance is not None and unit in clearance.services)
 
 
 def _is_wanted(view: View, unit: str, place: PlaceRecord, relief: Relief) -> bool:

@@ -205,10 +205,11 @@ def _lets_start(view: View, job: str, machine: Candidate) -> bool:
 
 
 def _movable_services(view: View, machine: str) -> dict[str, str]:
-    """Return the healthy services that another machine would take, the most important first, with their hashes."""
+    """Return the healthy services that another machine takes or would take, the most important first, with hashes."""
+    relieved = {unit for unit in view.by_machine.get(machine, ()) if view.machine_of_relief(unit) not in ("", machine)}
     services = [
         unit
-        for unit in view.ranked(drain_targets(view, machine))
+        for unit in view.ranked(relieved.union(drain_targets(view, machine)))
         if (machine, unit) in view.places and not is_job(view, unit)
         if not has_unnamed_volumes(view, view.specs[unit], machine)
         if view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit) and not view.is_over(unit)

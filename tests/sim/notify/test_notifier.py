@@ -152,7 +152,8 @@ def test_a_service_without_a_row_gets_messages_that_fit() -> None:
         s.wait(lambda: server.titles)
         s.machine("a1").start()
         s.wait(lambda: server.titles == [LOST, BACK])
-        assert len(server.messages[0].body) == 200
+        body = server.messages[0].body
+        assert len(body) <= 200 and body.endswith("argosy machine show a1\n[cut; argosy doctor shows all]")
 
 
 def test_a_target_learns_how_many_notices_it_has_missed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -179,7 +179,7 @@ def test_a_service_stays_while_its_unhealthy_dependency_starts_elsewhere(
     spoil(shop, "shop-search")
     output = refusal(shell, "--timeout", "10", "machine", "drain", "m2")
     assert estate.where("shop-search") != "m2" and estate.where("shop-web") == "m2"
-    assert "shop-web.service has not left yet ('argosy unit why shop-web.service' says why)" in output
+    assert "shop-web.service keeps running, because it could not start again: it comes after shop-search" in output
 
 
 def test_a_repeated_drain_does_not_wait_for_what_a_deadline_has_stopped(estate: Estate, shell: Shell) -> None:
