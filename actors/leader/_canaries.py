@@ -53,8 +53,9 @@ def sightings(view: View, current: RebootRound) -> dict[str, ServiceSighting]:
         for unit in sorted({*nsmallest(UNITS_MAX, view.by_machine.get(canary, ())), *_replicas(view, canaries)}):
             if _is_evidence(view, current, unit, canary) and (failure := _failure_on(view, current, unit, canary)):
                 found[unit] = _sight(view, current, unit)._replace(canary=canary, failure=failure)
-    in_doubt = (unit for unit in current.soak.doubts if unit not in found and _is_wanted(view, unit))
-    return found | {unit: _sight(view, current, unit) for unit in in_doubt}
+    followed = (*current.soak.doubts, *current.soak.excused)
+    others = (unit for unit in followed if unit not in found and _is_wanted(view, unit))
+    return found | {unit: _sight(view, current, unit) for unit in others}
 
 
 def _is_wanted(view: View, unit: str) -> bool:
@@ -121,9 +122,10 @@ def _sight(view: View, current: RebootRound, unit: str) -> ServiceSighting:
         if any(move.source not in canaries for move in _failed_moves(view, unit, doubt.tried_at)):
             return seen._replace(fails_elsewhere=True)
     state = view.states(unit).get(machine)
-    if state is None or machine in canaries or not view.is_well(unit):
+    if state is None or not view.is_well(unit):
         return seen
-    return seen._replace(works_since=health.of_state(unit, view.units[unit], state).state.since)
+    since = health.of_state(unit, view.units[unit], state).state.since
+    return seen._replace(ready_since=since, works_since=seen.works_since if machine in canaries else since)
 
 
 def _fails_unchanged(view: View, current: RebootRound, unit: str) -> bool:

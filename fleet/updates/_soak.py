@@ -39,13 +39,15 @@ class Doubt(Record, frozen=True, omit_defaults=True):
     file_hash: str = ""
     #: The seconds for which it must work elsewhere.
     trial_s: float = TRIAL_S
-    #: Somebody has written the unit since the update, so only a trial can tell.
+    #: Somebody has written the unit since the update, so only a trial can blame that.
     is_changed: bool = False
     #: Something else may have been the cause, so a quick recovery is no evidence.
     is_ambiguous: bool = False
     #: The machine that it leaves for its trial, and since when. It is empty while the service may still recover.
     source: str = ""
     tried_at: float = 0.0
+    #: When it was first seen to fail on an unchanged machine during its trial.
+    failed_elsewhere_at: float = 0.0
 
 
 class Soak(Record, frozen=True, omit_defaults=True):
@@ -61,7 +63,7 @@ class Soak(Record, frozen=True, omit_defaults=True):
     incident: str = ""
     restarted_at: float = 0.0
     doubts: dict[str, Doubt] = {}
-    #: The services that fail without the update too.
+    #: The services that fail without the update too, until they work again.
     excused: tuple[str, ...] = ()
 
 
@@ -86,6 +88,8 @@ class ServiceSighting(NamedTuple):
     failure: str = ""
     #: Since when it has been ready on an unchanged machine.
     works_since: float = math.inf
+    #: Since when it has been ready on any machine.
+    ready_since: float = math.inf
     #: It or one of its replicas fails on an unchanged machine.
     fails_elsewhere: bool = False
     #: Another service of its application is down on an unchanged machine.
@@ -117,6 +121,7 @@ def observe(
         if verdict.failure:
             return verdict
         soak = verdict.soak
+    soak = _without_old_excuses(soak, services, now)
     soak = replace(soak, doubts=_open_doubts(soak, services, now))
     for unit, doubt in sorted(soak.doubts.items()):
         verdict = _follow(soak, unit, doubt, services[unit], now)
@@ -153,6 +158,21 @@ def _observe_machine(soak: Soak, machine: str, seen: MachineSighting, is_due: bo
     return Verdict(replace(soak, incident=f"{seen.name} had restarted unexpectedly", restarted_at=now))
 
 
+def _without_old_excuses(soak: Soak, services: Mapping[str, ServiceSighting], now: float) -> Soak:
+    """Watch the excused services that work again. The canary has not run them meanwhile, so that is an incident."""
+    for unit in soak.excused:
+        seen = services.get(unit)
+        if seen is not None and not seen.fails_elsewhere and now - seen.ready_since >= TRIAL_S:
+            soak = replace(soak, excused=tuple(other for other in soak.excused if other != unit))
+            soak = _begun_again(soak, f"{unit} had failed on several machines", now)
+    return soak
+
+
+def _begun_again(soak: Soak, incident: str, now: float) -> Soak:
+    """Start a soak again for a service, unless it has had an incident already."""
+    return soak if soak.incident else replace(soak, incident=incident, restarted_at=now)
+
+
 def _open_doubts(soak: Soak, services: Mapping[str, ServiceSighting], now: float) -> dict[str, Doubt]:
     """Add the services that have begun to fail, and drop those that somebody has changed or stopped."""
     known = ((unit, doubt) for unit, doubt in soak.doubts.items() if unit in services)
@@ -170,13 +190,11 @@ def _follow(soak: Soak, unit: str, doubt: Doubt, seen: ServiceSighting, now: flo
     others = replace(soak, doubts={other: one for other, one in soak.doubts.items() if other != unit})
     if not doubt.source:
         doubt = replace(doubt, is_ambiguous=doubt.is_ambiguous or seen.lacks_company or seen.fails_elsewhere)
-    is_incident = not (doubt.is_ambiguous or doubt.is_changed)
-    is_repeated = is_incident and bool(soak.incident) and doubt.since >= soak.restarted_at + _AFTERMATH_S
+    is_repeated = _is_repeated(soak, doubt)
     has_recovered = not seen.failure and (seen.machine == doubt.canary or not doubt.source)
     if has_recovered and not is_repeated:
-        if not is_incident or soak.incident:
-            return Verdict(others)
-        return Verdict(replace(others, incident=f"{unit} had failed ({doubt.reason})", restarted_at=now))
+        incident = f"{unit} had failed ({doubt.reason})"
+        return Verdict(others if doubt.is_ambiguous else _begun_again(others, incident, now))
     if doubt.source:
         return _judge_trial(soak, others, unit, doubt, seen, now)
     has_lasted = now - doubt.since >= (AILING_S if doubt.is_ambiguous else RECOVERY_S)
@@ -185,15 +203,24 @@ def _follow(soak: Soak, unit: str, doubt: Doubt, seen: ServiceSighting, now: flo
     return Verdict(replace(soak, doubts=soak.doubts | {unit: doubt}))
 
 
+def _is_repeated(soak: Soak, doubt: Doubt) -> bool:
+    return not doubt.is_ambiguous and bool(soak.incident) and doubt.since >= soak.restarted_at + _AFTERMATH_S
+
+
 def _judge_trial(soak: Soak, others: Soak, unit: str, doubt: Doubt, seen: ServiceSighting, now: float) -> Verdict:
     """``others`` is the same soak without this doubt."""
     failure = f"{unit} has failed there ({doubt.reason})"
     is_late = now - doubt.tried_at >= _DEPARTURE_S + doubt.trial_s
-    works = now - seen.works_since >= doubt.trial_s
-    if works and not seen.fails_elsewhere and (seen.machine != doubt.source or is_late):
+    if seen.fails_elsewhere:
+        doubt = replace(doubt, failed_elsewhere_at=doubt.failed_elsewhere_at or now)
+        if now - doubt.failed_elsewhere_at >= RECOVERY_S:
+            return Verdict(replace(others, excused=(*soak.excused, unit)[-_EXCUSED_MAX:]))
+        return Verdict(replace(soak, doubts=soak.doubts | {unit: doubt}))
+    if now - seen.works_since >= doubt.trial_s and (seen.machine != doubt.source or is_late):
+        if doubt.failed_elsewhere_at and not _is_repeated(soak, doubt):  # The cause may have ended everywhere.
+            return Verdict(_begun_again(others, f"{unit} had failed ({doubt.reason})", now))
         return Verdict(soak, doubt.canary, f"{failure}, and works without the update")
-    if seen.fails_elsewhere or (is_late and doubt.is_changed):
-        return Verdict(replace(others, excused=(*soak.excused, unit)[-_EXCUSED_MAX:]))
-    if is_late:
+    if is_late and not doubt.is_changed:
         return Verdict(soak, doubt.canary, f"{failure}, and could not be tried without the update")
-    return Verdict(soak)
+    # The change may be the cause, so the round waits while the service fails, instead of blaming the update.
+    return Verdict(others if is_late and now - seen.ready_since >= doubt.trial_s else soak)

@@ -11,6 +11,7 @@ from fleet.updates import _soak, versions
 from fleet.updates._soak import AILING_S, RECOVERY_S, TRIAL_S, MachineSighting, ServiceSighting, Soak
 
 FAILING = ServiceSighting("m1", "m1", "it crashes")
+FAILING_ELSEWHERE = ServiceSighting("m2", fails_elsewhere=True)
 RECOVERED = ServiceSighting("m1")
 
 
@@ -63,11 +64,38 @@ def test_a_service_that_recovers_before_it_could_leave_is_one_incident():
     assert watch.soak.restarted_at == watch.now and not watch.soak.doubts
 
 
-def test_a_changed_service_that_cannot_be_tried_is_no_evidence():
+def test_a_changed_service_that_cannot_be_tried_holds_the_update_back_until_it_recovers():
     watch = Watch()
     changed = FAILING._replace(is_changed=True)
-    assert not any(watch.look(seconds, changed) for seconds in (15, RECOVERY_S, 4 * TRIAL_S))
-    assert watch.soak.excused == ("web",)
+    assert not any(watch.look(seconds, changed) for seconds in (15, RECOVERY_S, 4 * TRIAL_S, 86400))
+    assert _soak.awaited(watch.soak, {}) and not watch.soak.excused
+    assert not watch.look(service=RECOVERED) and not _soak.awaited(watch.soak, {})
+
+
+def test_repeated_failures_of_a_changed_service_lead_to_a_trial():
+    watch = Watch()
+    changed = FAILING._replace(is_changed=True)
+    assert not (watch.look(service=changed) or watch.look(service=RECOVERED) or watch.look(3600, changed))
+    assert watch.soak.doubts["web"].source == "m1"
+
+
+def test_a_short_failure_in_the_trial_excuses_nothing():
+    watch = Watch()
+    for verdict in ("", "works without the update"):
+        assert not any(watch.look(seconds, FAILING) for seconds in (3600, RECOVERY_S))
+        assert not watch.look(service=FAILING_ELSEWHERE)
+        found = watch.look(TRIAL_S, ServiceSighting("m2", works_since=0.0))
+        assert verdict in found and bool(found) == bool(verdict)
+        assert watch.soak.incident and not watch.soak.excused
+
+
+def test_an_excuse_ends_with_the_failure_and_the_soak_begins_again():
+    watch = Watch()
+    assert not any(watch.look(RECOVERY_S, seen) for seen in (FAILING, FAILING, FAILING_ELSEWHERE, FAILING_ELSEWHERE))
+    recovered = ServiceSighting("m2", ready_since=watch.now)
+    assert not watch.look(service=recovered) and watch.soak.excused == ("web",)
+    assert not watch.look(TRIAL_S, recovered) and not watch.soak.excused
+    assert watch.soak.restarted_at == watch.now
 
 
 @pytest.mark.parametrize("cause", ["lacks_company", "fails_elsewhere"])
@@ -83,7 +111,7 @@ def test_a_short_failure_with_another_cause_is_no_incident(cause):
     [
         (ServiceSighting("m2", works_since=0.0), "works without the update"),
         (FAILING, "could not be tried"),
-        (ServiceSighting("m2", fails_elsewhere=True), ""),
+        (FAILING_ELSEWHERE, ""),
         (None, ""),
     ],
     ids=["it works elsewhere", "it cannot move", "it fails there too", "somebody has changed it"],
@@ -92,7 +120,7 @@ def test_the_trial_on_an_unchanged_machine_decides_a_lasting_failure(later, fail
     watch = Watch()
     assert not (watch.look(service=FAILING) or watch.look(RECOVERY_S, FAILING))
     assert "is being tried" in _soak.awaited(watch.soak, {})
-    found = watch.look(4 * TRIAL_S, later)
+    found = watch.look(4 * TRIAL_S, later) or watch.look(RECOVERY_S, later)
     assert failure in found and bool(found) == bool(failure)
     assert bool(watch.soak.doubts) == bool(failure)
 
