@@ -33,8 +33,9 @@ class SilentRoutes:
         """Return the routes whose traffic must be read. Those with the most open requests are preferred."""
         before = self._counts
         counts = self._counts = statistics.routes
-        visited = (route for route, own in counts.items() if own.open_requests or own != before.get(route, own))
-        return tuple(sorted(visited, key=lambda route: -counts[route].open_requests)[:_FOLLOWED_MAX])
+        waiting = statistics.open_requests
+        visited = (route for route, own in counts.items() if waiting.get(route) or own != before.get(route, own))
+        return tuple(sorted(visited, key=lambda route: -waiting.get(route, 0))[:_FOLLOWED_MAX])
 
     def note(self, statistics: Statistics, traffic: Mapping[tuple[str, str], Traffic], now: float) -> None:
         """Take the traffic of the chosen routes, by route and instance. The other routes are forgotten."""

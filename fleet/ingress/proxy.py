@@ -127,7 +127,6 @@ class RouteCounts(NamedTuple):
 
     responses: tuple[int, ...]  # with a status of 1xx to 5xx
     servers_up: int
-    open_requests: int = 0
 
 
 class Traffic(NamedTuple):
@@ -149,6 +148,7 @@ class Statistics:
     connections: int  # of clients, that are open
     health_checks: int = 0  # requests for the health path
     times: Mapping[str, ResponseTimes] = field(default_factory=dict)  # of the routes whose instances have responded
+    open_requests: Mapping[str, int] = field(default_factory=dict)  # by route
 
 
 class Proxy(Protocol):

@@ -150,16 +150,17 @@ class HaproxyPort(Proxy):
             connections=sum(rows[name][0] for name in haproxy.FRONTENDS),
             health_checks=rows[listeners.READY][1] if listeners.READY in rows else 0,
             times={route: times[digest] for route, digest in digests.items() if digest in times},
+            open_requests={route: rows[name][0] for route, name in names.items()},
         )
 
 
 def _route_counts(backend: list[int], hold: list[int]) -> RouteCounts:
     """A held request passes its backend twice, unless the waiting room answers it with 503."""
-    open_requests, _, up, backups, *responses = backend
+    _, _, up, backups, *responses = backend
     if not hold:  # The backups of a TCP route are its distant instances.
         up += backups
     repeated = zip_longest(responses, hold[4:-1], fillvalue=0)
-    return RouteCounts(tuple(max(0, count - twice) for count, twice in repeated), up, open_requests)
+    return RouteCounts(tuple(max(0, count - twice) for count, twice in repeated), up)
 
 
 def _run(work: Callable[[], object], done: Done) -> None:

@@ -102,10 +102,8 @@ class SimProxy:
         servers = self.wanted.servers if self.wanted is not None else {}
         responses = tuple(self.responses)
         waiting = sum(one.requests - one.responses for one in self.counted.values())
-        counts = {
-            route: RouteCounts(responses, len(some) * self.can_connect, waiting) for route, some in servers.items()
-        }
-        done(Statistics(counts, 0, 0, self.health_checks), None)
+        counts = {route: RouteCounts(responses, len(some) * self.can_connect) for route, some in servers.items()}
+        done(Statistics(counts, 0, 0, self.health_checks, open_requests=dict.fromkeys(counts, waiting)), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         done(dict(self.counted), None)

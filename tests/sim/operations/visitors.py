@@ -88,8 +88,9 @@ class Proxy(SimProxy):
         done({(HOST, server.instance) for server, _ in self.servers()}, None)
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
-        counts = RouteCounts(tuple(self.responses), len(self.servers()), len(self.open))
-        done(Statistics(dict.fromkeys(routes, counts), 0, 0), None)
+        counts = RouteCounts(tuple(self.responses), len(self.servers()))
+        waiting = dict.fromkeys(routes, len(self.open))
+        done(Statistics(dict.fromkeys(routes, counts), 0, 0, open_requests=waiting), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         done({(HOST, one): Traffic(self.sent[one], self.answered[one]) for one in self.sent}, None)
