@@ -129,14 +129,27 @@ class RouteCounts(NamedTuple):
     servers_up: int
 
 
-class Traffic(NamedTuple):
-    """The requests that one instance has been sent on one route since the last reload, and its responses."""
-
+class _Exchanges(NamedTuple):
     requests: int
     responses: int
+
+
+class Traffic(_Exchanges):
+    """The requests that one instance has been sent on one route since the last reload, and its responses.
+
+    It unpacks and compares as that pair. The further figures are only attributes.
+    """
+
     #: The requests that their clients have given up, and the bytes that clients have sent.
-    aborted: int = 0
-    received_bytes: int = 0
+    aborted = 0
+    received_bytes = 0
+
+    def with_details(self, aborted: int = 0, received_bytes: int = 0) -> Traffic:
+        """Return a copy that has the further figures."""
+        detailed = Traffic(*self)
+        detailed.aborted = aborted
+        detailed.received_bytes = received_bytes
+        return detailed
 
 
 @dataclass(frozen=True, slots=True)

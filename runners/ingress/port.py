@@ -116,8 +116,8 @@ class HaproxyPort(Proxy):
             rows = control.table(SERVERS, columns, haproxy.backend_name(route))
             for server, requests, aborted, received, *responses in rows:
                 if server != haproxy.HOLD and all(responses):
-                    counts = Traffic(int(requests), sum(map(int, responses)), int(aborted), int(received))
-                    found[route, haproxy.instance_of(server)] = counts
+                    counts = Traffic(int(requests), sum(map(int, responses)))
+                    found[route, haproxy.instance_of(server)] = counts.with_details(int(aborted), int(received))
         return found
 
     def _accepting(self, routes: tuple[str, ...]) -> set[tuple[str, str]]:

@@ -63,8 +63,9 @@ def test_uploads_raise_no_alarm(monkeypatch, kind):
         [instance] = proxy.instances(SITE)
         for step in range(1, 30):
             requests = min(step, 6)
-            slow = Traffic(requests, 0, received_bytes=step * 50_000)
-            proxy.counted = {(SITE, instance): slow if kind == "slow" else Traffic(requests, 0, aborted=requests - 1)}
+            slow = Traffic(requests, 0).with_details(received_bytes=step * 50_000)
+            abandoned = Traffic(requests, 0).with_details(aborted=requests - 1)
+            proxy.counted = {(SITE, instance): slow if kind == "slow" else abandoned}
             site.world.run(5)
         assert site.titles == []
 
