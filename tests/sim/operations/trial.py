@@ -107,6 +107,8 @@ class Trial:
         if operation.novelty is Novelty.MACHINE and (self.case.condition.is_fatal or not operation.is_done(self)):
             if is_brief:
                 self.wait_until(self.works, 400)
+            if is_brief and not operation.is_followed:  # It has ended only once the cluster has given its move up.
+                self.wait_until(lambda: all(map(self.is_sound, self.programs.running(self.subject.name))), 900)
             self.world.run(5 if is_brief else _AFTER_MOVE_S - _AFTERMATH_S)
         if has_failed:
             operation.give_up(self)
