@@ -32,8 +32,8 @@ OnPartition=keep
 """
 _SLOW_SERVER = (
     "import sys, time; from http.server import *; "
-    "answer = lambda self: (self.rfile.read(7), time.sleep(0.1), self.send_response(200), self.end_headers(), "
-    "self.wfile.write(b'ok')); "
+    "answer = lambda self: (self.rfile.read(7), time.sleep(0.1), self.send_response(200), "
+    "self.send_header('Content-Length', '2'), self.end_headers(), self.wfile.write(b'ok')); "
     "ThreadingHTTPServer(('', int(sys.argv[1])), type('Slow', (BaseHTTPRequestHandler,), dict(do_POST=answer)))"
     ".serve_forever()"
 )
