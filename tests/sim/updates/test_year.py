@@ -16,7 +16,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleet.figures.values import Disk
-from fleet.updates._soak import AILING_S, TRIAL_S
+from fleet.updates._soak import RECOVERY_S, TRIAL_S
 from fleet.updates.rounds import RETURN_S
 from runners.backup import scratch
 from runners.images import space
@@ -188,9 +188,8 @@ class Year:
     def crash_services(self, package: str) -> None:
         self.canary(package)
         self.site.crash_services("web", lambda machine: machine in self.site.having(package), after_s=60)
-        self.site.world.run(240)
-        for seconds in (AILING_S, TRIAL_S):
-            self.site.skip(seconds, 45)
+        self.site.world.run(240 + RECOVERY_S + 45)  # Skipped time would count as time without a crash.
+        self.site.skip(TRIAL_S, 45)
 
     def crash_machine(self, package: str) -> None:
         canary = self.canary(package)
