@@ -171,7 +171,10 @@ class Year:
         return "" if is_waiting or not progress.startswith("running") else progress
 
     def _await_turns(self) -> None:
+        was_busy = self._busy()
         self.user.wait(self._busy, seconds=_TURNS_S, every_s=3)
+        if was_busy and self.user.pool.replicas > 1:
+            self.site.world.run(60)  # Replicas move to the canary, and skipped time would exceed their deadlines.
 
     # -- what may happen ----------------------------------------------------------------------------
 
