@@ -167,7 +167,8 @@ class Year:
         if self.user.ask("machine.updates")["next_round_at"] is not None:
             return "a round is due"
         progress = self.site.progress()
-        is_waiting = any(text in progress for text in ("must run for", "window opens", "is down"))
+        waits = ("must run for", "window opens", *(f"{name}: is down" for name in self.absent))
+        is_waiting = any(text in progress for text in waits)
         return "" if is_waiting or not progress.startswith("running") else progress
 
     def _await_turns(self) -> None:
@@ -250,25 +251,28 @@ def test_nothing_is_late_or_unsafe_and_nobody_is_notified(tmp_path, machines: in
 @pytest.mark.timeout(4 * 3600)
 @pytest.mark.parametrize("weeks", [52])
 def test_only_losses_of_power_are_notified_and_the_other_machines_are_patched(tmp_path, weeks: int) -> None:
-    """Each month, another voter loses power for a minute. The agent is off for five weeks, when it is no canary."""
-    with year_on(tmp_path, voters=3, agents=1) as year:
+    """Each month, another voter loses power for a minute, and an agent that is no canary is off for five weeks.
+
+    The first agent is always the canary, and two of three voters would get no reboot lock, so there are five machines.
+    """
+    with year_on(tmp_path, voters=3, agents=2) as year:
         site = year.site
-        voters = sorted(site.systems.keys() - {"a1"})
+        voters = sorted(site.systems.keys() - {"a1", "a2"})
         off_until = 0
         for number in range(1, weeks + 1):
             cut = partial(site.cut_power, voters[number // 4 % 3])
             year.week(number, {_POWER_CUT_H: cut} if number % 4 == 0 and not year.absent else {})
             year.require_patched(number)
-            if not off_until and number > 1 and "a1" not in site.having(f"linux {number}"):
-                site.site.machines["a1"].crash(is_silent=True)
-                year.absent = {"a1"}
+            if not off_until and number > 1 and "a2" not in site.having(f"linux {number}"):
+                site.site.machines["a2"].crash(is_silent=True)
+                year.absent = {"a2"}
                 off_until = number + 5
             elif number == off_until:
-                site.site.machines["a1"].start()
+                site.site.machines["a2"].start()
             elif number == off_until + 2:
                 year.absent = set()
         assert off_until
-        assert not [alarm for alarm in site.alarms() if "update" in alarm.partition("\n")[0] and "a1" not in alarm]
+        assert not [alarm for alarm in site.alarms() if "update" in alarm.partition("\n")[0] and "a2" not in alarm]
         assert not [alarm for alarm in site.alarms() if "backup" in alarm or "disk" in alarm]
 
 
