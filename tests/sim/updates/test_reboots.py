@@ -62,8 +62,12 @@ class SimDistribution:
         seconds = 3.0 if work == self.install else 0.01
         self.machine.world.call_later(seconds, lambda: self.machine.life == life and done(*outcome))
 
+    def is_absent(self, name: str) -> bool:
+        """Return whether the test has switched a machine off for long, so that the others may reboot without it."""
+        return False
+
     def reboot(self) -> None:
-        assert all(machine.alive for machine in self.fleet.machines)
+        assert all(machine.alive or self.is_absent(machine.name) for machine in self.fleet.machines)
         self._note("reboot")
         self.needs_reboot = False
         self.outdated &= self.survives_reboot

@@ -99,6 +99,7 @@ class Year:
         for name, system in site.systems.items():
             system.install = _named("install", partial(self._install, name, system.install))
             system.reboot = partial(self._reboot, name, system.reboot)
+            system.is_absent = lambda other: other in self.absent
         self.user.site.containers.job_s = 15
         self._go_to(3)
         site.enable("24h", has_window=True)
