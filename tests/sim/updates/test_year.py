@@ -168,8 +168,7 @@ class Year:
         if self.user.ask("machine.updates")["next_round_at"] is not None:
             return "a round is due"
         progress = self.site.progress()
-        waits = ("must run for", "window opens", *(f"{name}: is down" for name in self.absent))
-        is_waiting = any(text in progress for text in waits)
+        is_waiting = any(text in progress for text in ("must run for", "window opens"))
         return "" if is_waiting or not progress.startswith("running") else progress
 
     def _await_turns(self) -> None:
