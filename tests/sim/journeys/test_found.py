@@ -18,6 +18,7 @@ from .steps import (
     Night,
     Preview,
     Remove,
+    Restore,
     Stop,
     Undo,
     Update,
@@ -30,6 +31,10 @@ BAD = Deploy(flaw=TEARS, maintenance=True, backup=True)
 
 FOUND = {
     "the advised restore works after a removal": (LOCAL, [FIRST, BackUp(), BAD, Remove(), Deploy(), FollowAdvice()]),
+    "a marked backup of restored data keeps the window beyond a removal": (
+        LOCAL,
+        [FIRST, BackUp(), BAD, Undo(), BackUp(), Restore(), Remove(), Deploy(), FollowAdvice()],
+    ),
     "an export with a suspended route applies": (LOCAL, [Deploy(route=HOST), Remove(), LendHost(), Deploy(), Apply()]),
     "a preview of an application with a suspended route is deployed": (
         LOCAL,

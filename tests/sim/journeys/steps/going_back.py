@@ -92,10 +92,13 @@ def _roll_back_data(user: User, words: Sequence[str]) -> None:
 
 
 def _note_window(user: User, moment: Moment, must_open: bool) -> None:
-    """Note that data has returned from a moment at which a migration may have failed."""
+    """Note that data has returned from a moment at which a migration may have failed.
+
+    Every backup from that migration's window is marked and must open it, even if the data had been restored by then.
+    """
     if (failure := moment.failure) is None:
         return
-    if must_open and not failure.is_repaired:
+    if must_open:
         user.model.failure = FailedMigration(failure.damage, intact=failure.intact)
     elif user.model.failure is None and user.has_failed_migration():
         user.model.failure = FailedMigration(failure.damage, is_repaired=True)
