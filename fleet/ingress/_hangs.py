@@ -14,6 +14,8 @@ HANG_S = 15.0
 _REQUESTS_MIN = 3
 #: The share of its earlier responses that must have been slow for silence to be usual on a route.
 _SLOW_SHARE = 0.05
+#: How many times as long such a route may be silent. It is not exempt, because an outage also causes slow responses.
+_SLOW_PATIENCE = 5
 
 
 class Load(Struct, frozen=True):
@@ -65,6 +67,20 @@ class SlowRoutes:
         return slow - excused > _SLOW_SHARE * (total - excused)
 
 
+class _Backlog(NamedTuple):
+    """The requests that have been left unanswered, and since when nothing has been answered."""
+
+    requests: int = 0
+    since: float = 0.0
+
+    def grown(self, growth: int, has_answered: bool, now: float) -> _Backlog:
+        since = now if has_answered or not self.requests else self.since
+        return _Backlog(max(0, self.requests + growth), since)
+
+    def has_waited(self, seconds: float, now: float) -> bool:
+        return self.requests >= _REQUESTS_MIN and now - self.since >= seconds
+
+
 class Silence:
     """Follows the routes of one service from before its new run starts. Counters are given by ingress and route."""
 
@@ -72,8 +88,8 @@ class Silence:
         self._loads: Mapping[tuple[str, str], Load] = {}
         # The counters of routes that were slow at first. A hang itself causes slow errors later.
         self._slow: set[tuple[str, str]] = set()
-        self._unanswered = 0
-        self._since = 0.0
+        self._of_quick_routes = _Backlog()
+        self._of_all_routes = _Backlog()
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
         """Take the counters. One that is missing or has been reset may hide an answer, so the count begins anew."""
@@ -81,13 +97,16 @@ class Silence:
         self._loads = loads
         self._slow.update(key for key, load in loads.items() if load.is_slow and key not in before)
         if loads.keys() != before.keys() or any(load.requests < before[key].requests for key, load in loads.items()):
-            self._unanswered = 0
+            self._of_quick_routes = _Backlog()
+            self._of_all_routes = _Backlog()
             return
-        if not self._unanswered or any(load.responses != before[key].responses for key, load in loads.items()):
-            self._since = now
-        growth = sum(loads[key].unanswered - before[key].unanswered for key in loads.keys() - self._slow)
-        self._unanswered = max(0, self._unanswered + growth)
+        has_answered = any(load.responses != before[key].responses for key, load in loads.items())
+        growth = {key: load.unanswered - before[key].unanswered for key, load in loads.items()}
+        quick_growth = sum(growth[key] for key in growth.keys() - self._slow)
+        self._of_quick_routes = self._of_quick_routes.grown(quick_growth, has_answered, now)
+        self._of_all_routes = self._of_all_routes.grown(sum(growth.values()), has_answered, now)
 
     def is_hanging(self, now: float, seconds: float = HANG_S) -> bool:
         """Return whether several requests are waiting, and none at all has been answered for some seconds."""
-        return self._unanswered >= _REQUESTS_MIN and now - self._since >= seconds
+        slow_s = _SLOW_PATIENCE * seconds
+        return self._of_quick_routes.has_waited(seconds, now) or self._of_all_routes.has_waited(slow_s, now)

@@ -25,9 +25,9 @@ SITES = {
 }
 
 
-def hangs_at(loads):
+def hangs_at(loads, seconds=SECONDS):
     silence = Silence()
-    for now in SECONDS:
+    for now in seconds:
         silence.note({(machine, "shop.test"): load for machine, load in loads(now).items()}, now)
         if silence.is_hanging(now):
             return now
@@ -44,6 +44,11 @@ def test_a_few_clients_are_enough_even_if_all_get_stuck_between_two_looks() -> N
 
 def test_the_errors_of_a_proxy_that_gives_up_do_not_make_a_route_slow() -> None:
     assert hangs_at(lambda now: {"m1": Load(now, min(now // 10, 1), is_slow=now >= 10)}) == 10 + HANG_S
+
+
+def test_a_slow_route_hangs_later_and_only_if_none_of_its_polls_is_answered() -> None:
+    assert hangs_at(lambda now: {"m1": Load(now, 0, is_slow=True)}, range(600)) == 1 + 5 * HANG_S
+    assert hangs_at(lambda now: {"m1": Load(now, max(0, now - 60), is_slow=True)}, range(600)) is None
 
 
 @pytest.mark.parametrize("site", SITES)

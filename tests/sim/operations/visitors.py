@@ -5,11 +5,13 @@ A site without a route gets a task each second instead, which waits in a queue u
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from fleet.ingress.proxy import HOLD_S, Done, RouteCounts, Server, Statistics, Traffic, Wanted
+from fleet.ingress.response_times import BOUNDS_MS, ResponseTimes
 from kernel.sim import World
 
 from ..ingress.edge import SimProxy
@@ -57,6 +59,7 @@ class Proxy(SimProxy):
         self.open: list[Request] = []
         self.sent = Counter[str]()  # by instance, like the next
         self.answered = Counter[str]()
+        self.times = Counter[int]()  # of the responses, by bucket
         self._programs = programs
         self._world = world
         self._held_until = 0.0
@@ -92,7 +95,8 @@ class Proxy(SimProxy):
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         counts = RouteCounts(tuple(self.responses), len(self.servers()))
         waiting = dict.fromkeys(routes, len(self.open))
-        done(Statistics(dict.fromkeys(routes, counts), 0, 0, open_requests=waiting), None)
+        times = dict.fromkeys(routes, ResponseTimes(self.times.copy()))
+        done(Statistics(dict.fromkeys(routes, counts), 0, 0, open_requests=waiting, times=times), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         done({(HOST, one): Traffic(self.sent[one], self.answered[one]) for one in self.sent}, None)
@@ -194,6 +198,7 @@ class Visitors:
     def _respond(self, request: Request, result: Result, why: str = "") -> None:
         if request.proxy is not None:
             request.proxy.answered[request.instance] += 1
+            request.proxy.times[bisect_left(BOUNDS_MS, 1000 * (self._world.now - request.began))] += 1
         self._end(request, result, why)
 
     def _end(self, request: Request, result: Result, why: str = "") -> None:
