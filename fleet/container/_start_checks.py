@@ -120,7 +120,9 @@ def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expec
         return Expected(tuple(sorted(routed)))
     declared = {port.port for port in container.publish}
     declared.update(int(number) for text in container.expose if (number := text.partition("/")[0]).isdigit())
-    declared.update(place.exposed if databases.written(spec) else ())
+    has_only_other_ports = bool(container.expose and declared) and declared.isdisjoint(served.ports)
+    if databases.written(spec) and not has_only_other_ports:
+        declared.update(place.exposed)
     required = {by_route[name] for name in forwarded if name in served.routes} | declared.intersection(served.ports)
     if served.ports and container.expose and declared and not required:
         return Expected(tuple(sorted(routed)), tuple(sorted(declared.union(served.ports))), needs_one=True)

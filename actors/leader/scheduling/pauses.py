@@ -237,16 +237,19 @@ def _pass_on(view: View, key: bytes, pause: Pause) -> list[Operation]:
 
 
 def _after_resuming(view: View, key: bytes, spec: UnitSpec, pause: Pause) -> list[Operation]:
-    """Keep the record until the new run works, since visitors wait again if that crashes."""
+    """Keep the record until the new run works. After a crash, visitors wait again, or fail if the hold is spent."""
     age_s = abs(view.now - pause.since)
     if _is_ready(view, spec, pause):
         if pause.failing:
             return [commands.put(key, replace(pause, failing=()).dump())]
-        is_watched = age_s < spec.update.monitor and not pause.is_spent
+        is_watched = _is_deploying(view, spec) if pause.is_spent else age_s < spec.update.monitor
         return [] if is_watched or _is_recent(view, pause) else [commands.delete(key)]
     if not pause.is_spent:
         return _put(view, spec, replace(pause, has_resumed=False), need_of(view, spec)) or [commands.delete(key)]
-    return [commands.delete(key)] if age_s >= _FAILING_S_MAX else []
+    if age_s >= _FAILING_S_MAX:
+        return [commands.delete(key)]
+    failing = pause.failing or tuple(need_of(view, spec).routes)
+    return [commands.put(key, replace(pause, failing=failing).dump())] if failing != pause.failing else []
 
 
 def _may_be_blocked(spec: UnitSpec, state: StateRecord) -> bool:
@@ -318,13 +321,13 @@ def _awaits_clients(view: View, spec: UnitSpec, pause: Pause) -> bool:
 
 
 def _is_replaced(view: View, service: str, progress: Progress | None) -> bool:
-    """Return whether all units of a service work in runs that a release has started, even if it still monitors them."""
+    """Return whether all units of a service serve in runs that a release has started, which it may still monitor."""
     if progress is None or progress.stage is not Stage.ROLLING:
         return progress is not None and progress.stage in (Stage.UP, Stage.DONE)
-    return all(
-        view.is_well(unit) and all(state.since >= progress.since for state in view.states(unit).values())
-        for unit in view.dependencies.members(service)
-    )
+    units = view.dependencies.members(service)
+    states = (state for unit in units for state in view.states(unit).values())
+    is_new = all(state.since >= progress.since and in_front(state) is state for state in states)
+    return is_new and all(view.is_well(unit) for unit in units)
 
 
 def _runs_on(view: View, unit: str, machine: str) -> bool:

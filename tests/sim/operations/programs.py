@@ -189,7 +189,10 @@ class Programs:
             if shim is None or not isinstance(command, ContainerRun) or not shim.unit.startswith(f"{APP}-"):
                 run(handle, step, command)
                 return
-            exposed[shim.unit] = tuple(int(port.partition("/")[0]) for port in command.create.get("ExposedPorts", ()))
+            ports = [int(port.partition("/")[0]) for port in command.create.get("ExposedPorts", ())]
+            if "postgres" in command.create["Image"]:
+                ports.append(5432)  # The engine adds those of the image.
+            exposed[shim.unit] = tuple(sorted(set(ports)))
             if "Healthcheck" in command.create:
                 shim.emit(HealthChanged("starting"))
             run(handle, step, command)

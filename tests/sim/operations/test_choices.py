@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import math
+import re
 
 import pytest
 
 from .conditions import MIGRATION_S
+from .outcomes import REPORT_S
 from .project import NEW, OLD
 from .sites import APP
 from .table import TABLE
@@ -176,3 +178,48 @@ def test_a_route_that_is_down_degrades_an_application_whose_units_are_healthy(tr
     fault(trial)
     trial.world.run(70)
     assert states() == {("degraded", True)}
+
+
+@given("release-readme-no_fault")
+def test_a_lock_is_freed_although_an_earlier_one_has_made_the_route_look_slow(trial):
+    [old] = trial.programs.running("web")
+    began = trial.world.now
+    trial.cluster.entrance.times.clear()  # The site is quiet.
+    old.hangs = lambda: trial.world.now < began + 20
+    trial.world.run(25)
+
+    def await_lock(program):
+        program.activity = "awaits a lock"
+        program.is_held_up = lambda: old.is_alive
+        old.hangs = lambda: True
+
+    trial.programs.observers.append(await_lock)
+    release(trial, "--no-block").require_success()
+    trial.world.run(120)
+    assert versions(trial) == [NEW] and trial.works()
+
+
+@given("release-fragile-no_fault")
+@pytest.mark.parametrize(("crashes", "status"), [(0, 0), (1, 0), (100, 1)])
+def test_the_outage_of_a_new_database_port_lasts_until_its_client_stays_up(trial, crashes, status):
+    """The old client cannot reach the new port, and the new one migrates for longer than visitors are held."""
+    clients = []
+
+    def migrate_and_crash(program):
+        if program.called_port == 5433:
+            clients.append(program)
+            program.activity = "migrates"
+            program.ready_at = program.began + 50
+            if len(clients) <= crashes:
+                trial.world.call_later(55, program.exit)
+
+    trial.programs.observers.append(migrate_and_crash)
+    trial.project.services["app"]["restart"] = "always"
+    trial.project.services["db"]["expose"] = [5433]
+    trial.project.set_variable("db", "PORT", 5433)
+    trial.project.set_variable("app", "CALLED_PORT", 5433)
+    report = trial.deploy()
+    failed = sum(request.result is Result.FAILED for request in trial.visitors.requests)  # one request each second
+    [stated_s] = re.findall(r"refused for (\d+) s", report.output)
+    assert report.status == status and clients, report.output
+    assert int(stated_s) == pytest.approx(failed, abs=REPORT_S), report.output
