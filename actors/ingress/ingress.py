@@ -16,7 +16,7 @@ from functools import partial
 from fleet.cluster.leases import FleetSize
 from fleet.figures._requests import RequestMeter
 from fleet.figures.series import Row
-from fleet.ingress._hangs import Load, SlowRoutes
+from fleet.ingress._hangs import Load, SlowRoutes, loads_of
 from fleet.ingress._interruptions import Interruption
 from fleet.ingress._silent_routes import SilentRoutes
 from fleet.ingress.front import Front
@@ -328,12 +328,7 @@ class Ingress(StoreClient):
         known = self._sources.table.routes if self._sources is not None else ()
         routes = tuple(route for route in known if self._application_of(route) == message.app)
         traffic: dict[tuple[str, str], Traffic] = await self.outcome(partial(self._proxy.traffic, routes))
-        loads: dict[str, Load] = {}
-        for (route, _), counts in traffic.items():
-            known_load = loads.get(route) or Load(0, 0)
-            requests = known_load.requests + counts.requests
-            loads[route] = Load(requests, known_load.responses + counts.responses, route in self._slow)
-        return loads
+        return loads_of(traffic, self._statistics.open_requests if self._statistics is not None else {}, self._slow)
 
     @handles(FindRequests)
     async def _on_find_requests(self, message: FindRequests) -> list[Request]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from msgspec import Struct
 
+from .proxy import Traffic
 from .response_times import BOUNDS_MS, ResponseTimes
 
 #: The seconds without any answer, and the least requests in that time, after which a site hangs.
@@ -14,8 +16,8 @@ HANG_S = 15.0
 _REQUESTS_MIN = 3
 #: The share of its earlier responses that must have been slow for silence to be usual on a route.
 _SLOW_SHARE = 0.05
-#: How many times as long such a route may be silent. It is not exempt, because an outage also causes slow responses.
-_SLOW_PATIENCE = 5
+#: How many times as long any route, even such a one, may go without a successful response.
+_PATIENCE = 5
 
 
 class Load(Struct, frozen=True):
@@ -25,11 +27,38 @@ class Load(Struct, frozen=True):
     responses: int
     #: Its responses often take long, as those of long polls do.
     is_slow: bool = False
+    #: The responses with a status of 5xx.
+    errors: int = 0
+    #: The requests that are known to be waiting for their responses.
+    waiting: int = 0
+
+    @property
+    def successes(self) -> int:
+        """The responses that are no server errors."""
+        return self.responses - self.errors
 
     @property
     def unanswered(self) -> int:
         """The requests that are waiting, and those that have been abandoned."""
         return self.requests - self.responses
+
+
+def loads_of(
+    traffic: Mapping[tuple[str, str], Traffic], open_requests: Mapping[str, int], slow: Container[str]
+) -> dict[str, Load]:
+    """Add up the traffic of each route's instances."""
+    by_route = defaultdict[str, list[Traffic]](list)
+    for (route, _), counts in traffic.items():
+        by_route[route].append(counts)
+    loads = {}
+    for route, instances in by_route.items():
+        requests = sum(one.requests for one in instances)
+        responses = sum(one.responses for one in instances)
+        errors = sum(one.errors for one in instances)
+        # The difference includes requests that have timed out, and the open ones include WebSockets.
+        waiting = min(requests - responses - sum(one.aborted for one in instances), open_requests.get(route, 0))
+        loads[route] = Load(requests, responses, route in slow, errors, max(0, waiting))
+    return loads
 
 
 class _SlowCounts(NamedTuple):
@@ -68,28 +97,28 @@ class SlowRoutes:
 
 
 class _Backlog(NamedTuple):
-    """The requests that have been left unanswered, and since when nothing has been answered."""
+    """Some requests that have not been served, and since when no other has been."""
 
     requests: int = 0
     since: float = 0.0
-
-    def grown(self, growth: int, has_answered: bool, now: float) -> _Backlog:
-        since = now if has_answered or not self.requests else self.since
-        return _Backlog(max(0, self.requests + growth), since)
 
     def has_waited(self, seconds: float, now: float) -> bool:
         return self.requests >= _REQUESTS_MIN and now - self.since >= seconds
 
 
 class Silence:
-    """Follows the routes of one service from before its new run starts. Counters are given by ingress and route."""
+    """Follows the routes of one service from before its new run starts. Counters are given by ingress and route.
+
+    New requests without any response show a hang quickly. That evidence fails on a slow route, behind a proxy that
+    answers with errors, and if all clients were already waiting. So a longer time without any success counts, too.
+    """
 
     def __init__(self) -> None:
         self._loads: Mapping[tuple[str, str], Load] = {}
         # The counters of routes that were slow at first. A hang itself causes slow errors later.
         self._slow: set[tuple[str, str]] = set()
-        self._of_quick_routes = _Backlog()
-        self._of_all_routes = _Backlog()
+        self._unanswered = _Backlog()
+        self._unsuccessful = _Backlog()
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
         """Take the counters. One that is missing or has been reset may hide an answer, so the count begins anew."""
@@ -97,16 +126,30 @@ class Silence:
         self._loads = loads
         self._slow.update(key for key, load in loads.items() if load.is_slow and key not in before)
         if loads.keys() != before.keys() or any(load.requests < before[key].requests for key, load in loads.items()):
-            self._of_quick_routes = _Backlog()
-            self._of_all_routes = _Backlog()
+            self._unanswered = _Backlog()
+            self._unsuccessful = _Backlog()
             return
-        has_answered = any(load.responses != before[key].responses for key, load in loads.items())
-        growth = {key: load.unanswered - before[key].unanswered for key, load in loads.items()}
-        quick_growth = sum(growth[key] for key in growth.keys() - self._slow)
-        self._of_quick_routes = self._of_quick_routes.grown(quick_growth, has_answered, now)
-        self._of_all_routes = self._of_all_routes.grown(sum(growth.values()), has_answered, now)
+        self._note_responses(before, now)
+        self._note_successes(before, now)
+
+    def _note_responses(self, before: Mapping[tuple[str, str], Load], now: float) -> None:
+        loads = self._loads
+        requests, since = self._unanswered
+        if not requests or any(load.responses != before[key].responses for key, load in loads.items()):
+            since = now
+        growth = sum(loads[key].unanswered - before[key].unanswered for key in loads.keys() - self._slow)
+        self._unanswered = _Backlog(max(0, requests + growth), since)
+
+    def _note_successes(self, before: Mapping[tuple[str, str], Load], now: float) -> None:
+        loads = self._loads
+        requests, since = self._unsuccessful
+        waiting = sum(load.waiting for load in loads.values())
+        if any(load.successes != before[key].successes for key, load in loads.items()):
+            self._unsuccessful = _Backlog(waiting, now)
+        else:
+            new = sum(load.requests - before[key].requests for key, load in loads.items())
+            self._unsuccessful = _Backlog(max(requests + new, waiting), since if requests else now)
 
     def is_hanging(self, now: float, seconds: float = HANG_S) -> bool:
-        """Return whether several requests are waiting, and none at all has been answered for some seconds."""
-        slow_s = _SLOW_PATIENCE * seconds
-        return self._of_quick_routes.has_waited(seconds, now) or self._of_all_routes.has_waited(slow_s, now)
+        """Return whether several requests have had no response for some seconds, or no success for much longer."""
+        return self._unanswered.has_waited(seconds, now) or self._unsuccessful.has_waited(_PATIENCE * seconds, now)

@@ -143,12 +143,15 @@ class Traffic(_Exchanges):
     #: The requests that their clients have given up, and the bytes that clients have sent.
     aborted = 0
     received_bytes = 0
+    #: The responses with a status of 5xx.
+    errors = 0
 
-    def with_details(self, aborted: int = 0, received_bytes: int = 0) -> Traffic:
+    def with_details(self, aborted: int = 0, received_bytes: int = 0, errors: int = 0) -> Traffic:
         """Return a copy that has the further figures."""
         detailed = Traffic(*self)
         detailed.aborted = aborted
         detailed.received_bytes = received_bytes
+        detailed.errors = errors
         return detailed
 
 

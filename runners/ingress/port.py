@@ -117,7 +117,8 @@ class HaproxyPort(Proxy):
             for server, requests, aborted, received, *responses in rows:
                 if server != haproxy.HOLD and all(responses):
                     counts = Traffic(int(requests), sum(map(int, responses)))
-                    found[route, haproxy.instance_of(server)] = counts.with_details(int(aborted), int(received))
+                    counts = counts.with_details(int(aborted), int(received), errors=int(responses[-1]))
+                    found[route, haproxy.instance_of(server)] = counts
         return found
 
     def _accepting(self, routes: tuple[str, ...]) -> set[tuple[str, str]]:

@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from fleet.ingress._gaps import Gaps
-from fleet.ingress._hangs import HANG_S, Load, Silence, SlowRoutes
-from fleet.ingress.proxy import Server
+from fleet.ingress._hangs import HANG_S, Load, Silence, SlowRoutes, loads_of
+from fleet.ingress.proxy import Server, Traffic
 from fleet.ingress.records import RouteRecord
 from fleet.ingress.response_times import BOUNDS_MS, ResponseTimes
 
@@ -73,3 +73,33 @@ def test_a_held_request_does_not_make_a_quiet_route_slow():
     assert not is_slow_after(6, 1, 100.0)
     assert is_slow_after(6, 2, 105.0), "a long poll without a hold"
     assert is_slow_after(1, 1, 110.0), "a reload has reset the counters"
+
+
+@pytest.mark.parametrize(
+    "load",
+    [
+        pytest.param(lambda now: Load(4, 0, waiting=4), id="all clients have waited from the start"),
+        pytest.param(lambda now: Load(8, 4, waiting=4) if now else Load(4, 0, waiting=4), id="they have asked again"),
+        pytest.param(
+            lambda now: Load(4 + now, max(0, now - 30), is_slow=True, errors=max(0, now - 30)),
+            id="a proxy gives up after 30 s",
+        ),
+    ],
+)
+def test_a_site_hangs_at_last_if_nobody_gets_a_page(load) -> None:
+    assert hangs_at(lambda now: {"m1": load(now)}, range(600)) == 1 + 5 * HANG_S
+
+
+def test_requests_that_were_abandoned_long_ago_and_errors_among_pages_are_no_evidence() -> None:
+    assert hangs_at(lambda now: {"m1": Load(20, 10)}, range(600)) is None
+    assert hangs_at(lambda now: {"m1": Load(now, now, errors=now - now // 60)}, range(600)) is None
+
+
+@pytest.mark.parametrize(
+    ("aborted", "open_requests", "waiting"),
+    [(0, 4, 4), pytest.param(2, 5, 0, id="only WebSockets are open"), pytest.param(0, 0, 0, id="they have timed out")],
+)
+def test_only_requests_that_are_open_and_have_no_response_wait(aborted, open_requests, waiting) -> None:
+    counts = Traffic(7, 5).with_details(aborted=aborted, errors=1)
+    traffic = {("shop.test", "one"): counts, ("shop.test", "two"): counts}
+    assert loads_of(traffic, {"shop.test": open_requests}, ()) == {"shop.test": Load(14, 10, errors=2, waiting=waiting)}

@@ -181,7 +181,9 @@ def test_a_route_that_is_down_degrades_an_application_whose_units_are_healthy(tr
 
 
 @given("release-readme-no_fault")
-def test_a_lock_is_freed_although_an_earlier_one_has_made_the_route_look_slow(trial):
+@pytest.mark.parametrize("timeout_s", [math.inf, 30])
+def test_a_lock_is_freed_although_an_earlier_one_has_made_the_route_look_slow(trial, timeout_s):
+    trial.visitors.timeout_s = timeout_s
     [old] = trial.programs.running("web")
     began = trial.world.now
     trial.cluster.entrance.times.clear()  # The site is quiet.

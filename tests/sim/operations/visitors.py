@@ -5,6 +5,7 @@ A site without a route gets a task each second instead, which waits in a queue u
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from collections import Counter
 from dataclasses import dataclass, field
@@ -57,8 +58,9 @@ class Proxy(SimProxy):
     def __init__(self, programs: Programs, world: World) -> None:
         super().__init__()
         self.open: list[Request] = []
-        self.sent = Counter[str]()  # by instance, like the next
+        self.sent = Counter[str]()  # by instance, like the next two
         self.answered = Counter[str]()
+        self.errors = Counter[str]()
         self.times = Counter[int]()  # of the responses, by bucket
         self._programs = programs
         self._world = world
@@ -99,7 +101,8 @@ class Proxy(SimProxy):
         done(Statistics(dict.fromkeys(routes, counts), 0, 0, open_requests=waiting, times=times), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
-        done({(HOST, one): Traffic(self.sent[one], self.answered[one]) for one in self.sent}, None)
+        counts = {one: Traffic(self.sent[one], self.answered[one]) for one in self.sent}
+        done({(HOST, one): own.with_details(errors=self.errors[one]) for one, own in counts.items()}, None)
 
 
 class Visitors:
@@ -107,6 +110,8 @@ class Visitors:
 
     def __init__(self, world: World, programs: Programs, entrance: Proxy) -> None:
         self.requests: list[Request] = []
+        #: The seconds after which a program answers with an error if the next one hangs, as nginx does.
+        self.timeout_s = math.inf
         self.work_s = STEP_S
         self._open: list[Request] = []
         self._world = world
@@ -184,7 +189,9 @@ class Visitors:
     def _answer(self, request: Request) -> None:
         ended = next((program for program in request.way if not program.is_alive), None)
         if ended is None and any(program.hangs() for program in request.way):
-            if self._world.now > request.sent_at + _PATIENCE_S:
+            if self._world.now > request.sent_at + self.timeout_s:
+                self._respond(request, Result.FAILED, "it has timed out")
+            elif self._world.now > request.sent_at + _PATIENCE_S:
                 self._end(request, Result.FAILED, "it gets no answer")
         elif ended is None and self._world.now < request.sent_at + request.work_s - STEP_S / 2:
             return
@@ -198,6 +205,7 @@ class Visitors:
     def _respond(self, request: Request, result: Result, why: str = "") -> None:
         if request.proxy is not None:
             request.proxy.answered[request.instance] += 1
+            request.proxy.errors[request.instance] += result is Result.FAILED
             request.proxy.times[bisect_left(BOUNDS_MS, 1000 * (self._world.now - request.began))] += 1
         self._end(request, result, why)
 
