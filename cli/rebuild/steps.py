@@ -40,7 +40,7 @@ from ..commands.app_clone import await_clone
 from ..commands.backups.app import REPOSITORY_S, task_outcome
 from ..output.show import cell
 from ..session import FAILED, USAGE, ClientSession, die, warn
-from ..settings.applying import apply_steps, plan_settings, show_plan
+from ..settings.applying import apply_steps, plan_settings, problems_of, show_plan
 from .lost_cluster import LostCluster, SavedApplication
 from .report import MissingPart
 
@@ -254,7 +254,22 @@ class Rebuilder:
         if any(backup is not None and backup.time > self._lost.header.time for backup in backups):
             # The choices of the restored release are newer.
             app = replace(app, routes=None, omit=None, heal=None, close_ports=None)
-        self._try_settings(f"the settings of {name}", Settings(applications={name: replace(app, volumes={})}))
+        basics = replace(app, volumes={}, verify=None, updates=None, previews=None)
+        self._try_settings(f"the settings of {name}", Settings(applications={name: basics}))
+        parts = AppSettings(verify=app.verify), AppSettings(updates=app.updates), AppSettings(previews=app.previews)
+        for part in parts:
+            if part != AppSettings():
+                settings = Settings(applications={name: part})
+                self._attempt(f"the settings of {name}", partial(self._apply_fitting, settings))
+
+    def _apply_fitting(self, settings: Settings) -> None:
+        """Apply settings that name services, or list them as missing if the restored release does not fit them."""
+        problems = problems_of(self._session, settings)
+        for problem in problems:
+            what = f"{problem}; correct that in what --show-settings prints"
+            self.pending.append(MissingPart(what, argosy("cluster", "apply", "FILE")))
+        if not problems:
+            self._apply(settings)
 
     def _examine(self) -> verbs.Target:
         return self._session.fetch(verbs.EXAMINE.query(), REPOSITORY_S)

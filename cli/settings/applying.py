@@ -50,6 +50,11 @@ def export_settings(session: ClientSession) -> Settings:
     return _fetch(session, settings_verbs.EXPORT.query())
 
 
+def problems_of(session: ClientSession, settings: Settings) -> list[str]:
+    """Return all that is wrong with these settings."""
+    return _fetch(session, settings_verbs.PLAN.query(settings)).problems
+
+
 def plan_settings(session: ClientSession, settings: Settings) -> SettingsPlan:
     """Return the plan that leads to these settings, or exit with all that is wrong with them."""
     plan = _fetch(session, settings_verbs.PLAN.query(settings))

@@ -17,6 +17,7 @@ from .steps import (
     LendHost,
     Night,
     Preview,
+    Rebuild,
     Remove,
     Restore,
     Stop,
@@ -39,6 +40,10 @@ FOUND = {
     "a preview of an application with a suspended route is deployed": (
         LOCAL,
         [Deploy(route=HOST, adopts=True), Remove(), Deploy(renames=True), Preview()],
+    ),
+    "a rebuild ends although the previews name a service that was renamed": (
+        LOCAL,
+        [FIRST, Preview(), Deploy(renames=True), BackUp(), Rebuild()],
     ),
     "localizing a volume keeps the way back": (REPLICATED, [FIRST, BAD, Convert(target=ROWS), FollowAdvice()]),
     "converting a path keeps the way back to a snapshot": (REPLICATED, [Deploy(), BAD, Convert(), FollowAdvice()]),
