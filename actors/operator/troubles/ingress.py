@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from copy import copy
 from functools import partial
@@ -19,6 +19,7 @@ from fleet.ingress._sign_on import login_service
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import rows
 from fleet.ingress.certificates import Source
+from fleet.ingress.floating import Holding
 from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING, RouteRecord
 from fleet.ingress.server_errors import Answers, answers_nothing, has_only_errors
 from fleet.ingress.servers import target
@@ -43,7 +44,7 @@ TURN_KEYS = 500
 TURN_ROUTES = 100
 #: Endpoints of one service that are searched for a route; a service with more counts as serving.
 ENDPOINTS_MAX = 50
-#: A result is used for so many times what it took, and at most for so many seconds.
+#: A result is used for so many times what its work took, and at most for so many seconds.
 REST = 20.0
 REST_S_MAX = 30.0
 #: Seconds that a machine has to say whether it holds the floating address.
@@ -89,14 +90,18 @@ class IngressTroubles:
         self._machines = machines
         is_enabled = await call.read(lambda store: CONFIG in store.live, linearizable=False)
         found = []
+        worked_since = began
         if is_enabled:
             seen = await _ask_ingresses(call) if examiner.routed and began >= self._recount_at else _Seen({}, {})
-            found = await _find(call, examiner, seen)
+            # Without a quorum, it is not known which machines are up.
+            holders = await holdings(call, HOLDING_S, linearizable=False) if not call.fleet.last_seen_s else {}
+            worked_since = call.actor.now()  # A silent machine costs no work, and is the worst time for old results.
+            found = await _find(call, examiner, seen, holders)
             if began >= self._recount_at and not any(trouble.subject is Subject.ROUTE for trouble in found):
                 self._recount_at = began + RECOUNT_S
         now = call.actor.now()
         if is_complete:
-            self._found, self._valid_until = found, now + min(REST * (now - began), REST_S_MAX)
+            self._found, self._valid_until = found, now + min(REST * (now - worked_since), REST_S_MAX)
         return found
 
 
@@ -120,7 +125,7 @@ async def _ask_ingresses(call: Call) -> _Seen:
     return seen
 
 
-async def _find(call: Call, examiner: Examiner, seen: _Seen) -> list[Trouble]:
+async def _find(call: Call, examiner: Examiner, seen: _Seen, holders: Mapping[str, Holding]) -> list[Trouble]:
     inventory = await _inventory(call)
     by_id = dict[str, Trouble]()
     unreadable = await unreadable_secrets(call) if not call.fleet.last_seen_s else {}  # it needs a quorum
@@ -131,8 +136,7 @@ async def _find(call: Call, examiner: Examiner, seen: _Seen) -> list[Trouble]:
     found = list(by_id.values())
     if not inventory.serving:
         return [*found, ingress.not_running()]
-    if not call.fleet.last_seen_s:  # without a quorum, it is not known which machines are up
-        found += ingress.of_floating_address(await holdings(call, HOLDING_S, linearizable=False))
+    found += ingress.of_floating_address(holders)
     steering = await call.read(Steering, linearizable=False)
     found += of_steering(steering.problems(call.host.cluster), steering.holder.is_moving)
     routes = iter(list(examiner.routed))

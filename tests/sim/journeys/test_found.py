@@ -20,10 +20,13 @@ from .steps import (
     Rebuild,
     Remove,
     Restore,
+    RollBack,
     Stop,
     Undo,
     Update,
 )
+from .user import PowerCut
+from .visitors import OFFICES
 
 LOCAL = Setting(2)
 REPLICATED = Setting(1, has_storage=True)
@@ -53,6 +56,15 @@ FOUND = {
         [FIRST, BackUp(), BAD, Undo(), BAD, BackUp(), BackUp(), FollowAdvice()],
     ),
     "a crash loop is notified when a conversion's excuse has ended": (REPLICATED, [Deploy(), Convert(), CrashLoop()]),
+    "doctor does not repeat what it has seen while a machine was silent": (
+        Setting(1799071335, machines=3, has_storage=True, has_awkward_files=True),
+        [
+            FIRST,
+            Deploy(route="www.test", allow=OFFICES[0]),
+            RollBack(),
+            Deploy(fault=PowerCut(request=9, machine=1, seconds=2)),
+        ],
+    ),
     "a stopped application's update raises no alarm": (LOCAL, [FIRST, BackUp(), Update(nightly=True), Stop(), Night()]),
 }
 
