@@ -4,6 +4,7 @@ It answers with its name, the path, the headers and the client's port in JSON.  
 body after the request's one byte of body has arrived.  A request for an upgrade is accepted, and its bytes are then echoed.
 On ``/chat``, the first message is echoed as a browser expects it.
 ``/events`` is an event stream that lasts until the client leaves, and ``/drop`` is read but not answered.
+``/error`` gets the status 500.
 """
 
 from __future__ import annotations
@@ -56,7 +57,8 @@ class _Handler(BaseHTTPRequestHandler):
         headers = {name.lower(): self.headers.get_all(name) for name in self.headers}
         answer = {"name": self.server.name, "path": self.path, "headers": headers, "port": self.client_address[1]}
         body = json.dumps(answer).encode()
-        head = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode()
+        status = "500 Internal Server Error" if self.path == "/error" else "200 OK"
+        head = f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         if self.path.endswith("/hold"):
             self.wfile.write(head)
             head = b""

@@ -323,12 +323,14 @@ def test_a_missing_program_and_a_taken_port_are_named(tmp_path: Path) -> None:
 def test_the_traffic_shows_an_instance_that_accepts_a_request_and_answers_nothing(ingress: Ingress) -> None:
     route = "silent.test"
 
-    def traffic() -> dict[str, tuple[int, int]]:
+    def traffic():
         return {instance: counts for (_, instance), counts in ingress._call(ingress.port.traffic, (route,)).items()}
 
     ingress.route(route, "answering")
     assert get(ingress.http, route).status == 200
     assert traffic() == {"answering": (1, 1)}
+    assert get(ingress.http, f"{route}/error").status == 500
+    assert traffic() == {"answering": (2, 2)} and traffic()["answering"].errors == 1
     with socket.create_server(("127.0.0.1", 0)) as stopped:
         ingress.servers[route] = frozenset([Server("stopped", "127.0.0.1", stopped.getsockname()[1])])
         ingress.apply()
