@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AbstractContextManager
+from http import HTTPStatus
 
 from .. import project
 from ..model import Model
@@ -17,6 +18,17 @@ from .deploying import require_no_volumes
 def _in_pull_request(user: User) -> AbstractContextManager[None]:
     grant = {"name": "pull-request", "role": "operator", "previews": [APP]}
     return user.site.with_token(user.site.ask("access.grant", grant)["token"])
+
+
+def _orphaned_routes(user: User) -> list[str]:
+    """Return the stored routes that still answer, but name a service which the project lacks.
+
+    A preview refuses those, as production's next deployment would.
+    """
+    model = user.model
+    misfits = (name for name, route in model.live.stored_routes.items() if not route.fits and name not in model.taken)
+    seen = {name: user.site.visit(name, model.visitors).values() for name in misfits}
+    return [name for name, answers in seen.items() if any(one.status != HTTPStatus.NOT_FOUND for one in answers)]
 
 
 class Preview(Step, frozen=True):
@@ -36,8 +48,9 @@ class Preview(Step, frozen=True):
         model.has_previews = True
         is_new = PREVIEW_APP not in user.applications()
         project.write_shop(user.folder, project.image_of(0), model.live.web, [], is_awkward=model.has_awkward_files)
+        options = [word for name in _orphaned_routes(user) for word in ("--no-route", name)]
         with _in_pull_request(user):
-            outcome = user.insist("app", "deploy", APP, "--preview", PREVIEW)
+            outcome = user.insist("app", "deploy", APP, "--preview", PREVIEW, *options)
         if not outcome.was_struck:
             url = outcome.output.splitlines()[-1]
             require(url == f"http://{PREVIEW}.{PREVIEW_DOMAIN}", Rule.TELLING, f"the last line is {url}")
