@@ -395,11 +395,17 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
 
     @property
     def held_snapshots(self) -> dict[str, str]:
-        """The snapshot of each volume from before that release."""
+        """The snapshot of each volume from before that release, or from before a marked backup was restored."""
         first = self.first_attempt
         if first is not None and first.before is not None:
             return first.before.copies
-        return self.window.copies if self.window is not None else {}
+        window = self.window
+        if window is None:
+            return {}
+        if window.copies or window.backup or not (window.is_inherited and self.damaged_by):
+            return window.copies
+        before_restores = (one.before for one in reversed(self.releases) if one.backup and one.before is not None)
+        return next((moment.copies for moment in before_restores if not moment.migration), {})
 
     @property
     def damaged_by(self) -> int:

@@ -52,12 +52,12 @@ def _has_copies(release: Release) -> bool:
 def alternatives(record: AppRecord, now: float) -> list[int]:
     """The releases from before which there may still be data, and the unit files that belong to it."""
     kept = record.kept
-    first = record.first_attempt
+    held = record.held_snapshots
     return [
         one.number
         for one in record.releases
         if one.before is not None and one.before.live in kept
-        if one.backed_up or (_has_copies(one) and (one is first or now < one.began + KEPT_S))
+        if one.backed_up or (_has_copies(one) and (one.before.copies == held or now < one.began + KEPT_S))
     ]
 
 

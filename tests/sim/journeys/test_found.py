@@ -44,11 +44,19 @@ FOUND = {
         LOCAL,
         [Deploy(route=HOST, adopts=True), Remove(), Deploy(renames=True), Preview()],
     ),
+    "a preview can drop a stored route whose service a restore has taken away": (
+        LOCAL,
+        [Deploy(route=HOST, adopts=True), BackUp(), Deploy(renames=True), Restore(), Preview()],
+    ),
     "a rebuild ends although the previews name a service that was renamed": (
         LOCAL,
         [FIRST, Preview(), Deploy(renames=True), BackUp(), Rebuild()],
     ),
     "localizing a volume keeps the way back": (REPLICATED, [FIRST, BAD, Convert(target=ROWS), FollowAdvice()]),
+    "localizing a volume keeps the way back from the restore of a marked backup": (
+        REPLICATED,
+        [FIRST, Deploy(flaw=TEARS, maintenance=True), BackUp(), FollowAdvice(), Restore(), Convert(), FollowAdvice()],
+    ),
     "converting a path keeps the way back to a snapshot": (REPLICATED, [Deploy(), BAD, Convert(), FollowAdvice()]),
     "converting a path keeps the way back to a backup": (LOCAL, [Deploy(), BackUp(), BAD, Convert(), FollowAdvice()]),
     "the backup before a second failure in one window is kept": (
