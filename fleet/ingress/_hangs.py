@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Container, Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec import Struct
 
-from .proxy import Traffic
 from .response_times import BOUNDS_MS, ResponseTimes
+
+if TYPE_CHECKING:  # The command line loads this module.
+    from .proxy import Traffic
 
 #: The seconds without any answer, and the least requests in that time, after which a site hangs.
 HANG_S = 15.0
@@ -47,7 +49,7 @@ def loads_of(
     traffic: Mapping[tuple[str, str], Traffic], open_requests: Mapping[str, int], slow: Container[str]
 ) -> dict[str, Load]:
     """Add up the traffic of each route's instances."""
-    by_route = defaultdict[str, list[Traffic]](list)
+    by_route: defaultdict[str, list[Traffic]] = defaultdict(list)
     for (route, _), counts in traffic.items():
         by_route[route].append(counts)
     loads = {}
