@@ -39,14 +39,15 @@ class SimVolumes(Volumes):
         data: dict[str, bytes],
         repositories: dict[str, list[tuple[Snapshot, bytes]]] | None = None,
         storage: SimStorage | None = None,
+        copied: dict[str, bytes] | None = None,
     ) -> None:
-        """``data``: by volume; ``repositories``: by address.  Both outlive the host."""
+        """``data``: by volume; ``repositories``: by address; ``copied``: by path.  All outlive the host."""
         self._machine = machine
         self._data = data
         self._storage = storage or SimStorage()
         self._repositories = repositories if repositories is not None else {}
         self._streams: dict[str, _Stream] = {}
-        self._copied: dict[str, bytes] = {}  # by path, what it had when it was copied
+        self._copied = copied if copied is not None else {}  # what each path had when it was copied
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         call_later(self._machine, work, done, lambda _: STEP_S / 2)

@@ -202,6 +202,7 @@ class Fleet:
         self.agents = [f"a{n}" for n in range(1, agents + 1)]
         self.machines: list[FleetMachine] = []
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
+        self.copied: dict[str, dict[str, bytes]] = {}  # by machine, the paths that have become volumes
         self.folders: dict[str, Disk] = {}  # shipped files, by machine
         self.repositories: dict[str, list[Any]] = {}  # backups with their data, by address
         self.storage = SimStorage()
@@ -255,7 +256,8 @@ class Fleet:
     def _ports(self, machine: SimMachine) -> tuple[Ports, Identity, Callable[[BaseException], None]]:
         processes = SimProcesses(machine, machine.place)
         slots = self.slots_of(machine) if self.slots_of is not None else None
-        volumes = SimVolumes(machine, self.data.setdefault(machine.name, {}), self.repositories, self.storage)
+        data = self.data.setdefault(machine.name, {})
+        volumes = SimVolumes(machine, data, self.repositories, self.storage, self.copied.setdefault(machine.name, {}))
         containers = SimContainers(machine, machine.place) if self.has_engines else None
         ports = Ports(
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes

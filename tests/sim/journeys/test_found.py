@@ -17,8 +17,10 @@ from .steps import (
     LendHost,
     Night,
     Preview,
+    Reboot,
     Rebuild,
     Remove,
+    RenameProject,
     Restore,
     RollBack,
     Stop,
@@ -62,6 +64,10 @@ FOUND = {
     "the backup before a second failure in one window is kept": (
         LOCAL,
         [FIRST, BackUp(), BAD, Undo(), BAD, BackUp(), BackUp(), FollowAdvice()],
+    ),
+    "an abandoned directory is still known after a reboot and a week": (
+        LOCAL,
+        [FIRST, Reboot(), Night(days=8), Remove(), RenameProject()],
     ),
     "a crash loop is notified when a conversion's excuse has ended": (REPLICATED, [Deploy(), Convert(), CrashLoop()]),
     "doctor does not repeat what it has seen while a machine was silent": (
