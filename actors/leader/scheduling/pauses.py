@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Operation
-from fleet.apps.records import APPS, AppRecord, Phase, Progress, Stage
+from fleet.apps.records import APPS, AppRecord, Deployment, Phase, Progress, Stage
 from fleet.deploy._overlap import in_front
 from fleet.ingress.floating import peer_host
 from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause, under_other_name
@@ -134,9 +134,13 @@ def _is_due_back(view: View, spec: UnitSpec) -> bool:
     return record is not None and record.deployment is not None
 
 
+def _deployment_of(view: View, application: str) -> Deployment | None:
+    item = view.kept(APPS, application) if application else None
+    return AppRecord.load(item.value).deployment if item is not None else None
+
+
 def _is_deploying(view: View, spec: UnitSpec) -> bool:
-    item = view.kept(APPS, spec.application) if spec.application else None
-    return item is not None and AppRecord.load(item.value).deployment is not None
+    return _deployment_of(view, spec.application) is not None
 
 
 def upkeep(view: View, refused: Container[str], begun: Container[str] = ()) -> Iterator[Transaction]:
@@ -225,8 +229,7 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
 
 def _pass_on(view: View, key: bytes, pause: Pause) -> list[Operation]:
     """End the pause of a destroyed unit, unless a rollback gives its service the former name again."""
-    item = view.kept(APPS, pause.service.partition(".")[2])
-    deployment = AppRecord.load(item.value).deployment if item is not None else None
+    deployment = _deployment_of(view, pause.service.partition(".")[2])
     is_returning = deployment is not None and deployment.phase is Phase.RETURNING
     successor = under_other_name(name_in(PAUSES, key))
     if not is_returning or pause.has_resumed or view.kept(PAUSES, successor) or abs(view.now - pause.since) >= HOLD_S:
@@ -311,8 +314,7 @@ def _listens(view: View, spec: UnitSpec, pause: Pause, state: StateRecord) -> bo
 
 def _awaits_clients(view: View, spec: UnitSpec, pause: Pause) -> bool:
     """Return whether a release may still change the clients. Held requests wait for its end, since it may go back."""
-    item = view.kept(APPS, spec.application) if spec.application else None
-    deployment = AppRecord.load(item.value).deployment if item is not None else None
+    deployment = _deployment_of(view, spec.application)
     if deployment is None:
         return False
     if pause.routes or not pause.clients:
