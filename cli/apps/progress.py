@@ -89,7 +89,7 @@ class Followed(NamedTuple):
             )
         for service in release.hung:
             warn(
-                f"warning: the old version of {service} answered nothing while the new one started, "
+                f"warning: the old version of {service} answered nothing, or only errors, while the new one started, "
                 "so it was stopped, and its open requests failed. If a migration needs a lock that the old version "
                 "holds, set deploy.update_config.order: stop-first"
             )

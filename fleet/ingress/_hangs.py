@@ -18,7 +18,7 @@ HANG_S = 15.0
 _REQUESTS_MIN = 3
 #: The share of its earlier responses that must have been slow for silence to be usual on a route.
 _SLOW_SHARE = 0.05
-#: How many times as long any route, even such a one, may go without a successful response.
+#: Any route, even a slow one, hangs after this multiple of those seconds without a successful response.
 _PATIENCE = 5
 
 
