@@ -172,6 +172,9 @@ GUARANTEES = {
         "real/storage/test_crush.py::test_each_copy_is_in_another_site_until_the_rule_is_reverted[installed]"
     ),
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
+    "the previous release restores new backups": (
+        "real/backups/test_releases.py::test_the_latest_backup_comes_back_whole[restored by the previous release]"
+    ),
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
     "the cluster resumes with its quorum": "real/faults/test_quorum.py::test_the_cluster_resumes_when_the_quorum_returns",

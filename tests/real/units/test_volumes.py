@@ -8,7 +8,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 
 import pytest
@@ -89,11 +89,15 @@ def wait_for_rows(data: Path, count: int) -> None:
     wait_until(f"{count} starts in {data}", lambda: (data / "rows").read_text() == "started\n" * count)
 
 
+def running_shop(folder: Path) -> AbstractContextManager[Shop]:
+    script = f"{restic.mount_command()} && {OWN_STATE}"
+    before = ("env", f"STATES={folder / 'states'}", "unshare", "--mount", "sh", "-c", script, "sh")
+    return Shop.at_free_ports(folder, 3, *before)
+
+
 @pytest.fixture
 def bare(tmp_path: Path) -> Iterator[Shop]:
-    script = f"{restic.mount_command()} && {OWN_STATE}"
-    before = ("env", f"STATES={tmp_path / 'states'}", "unshare", "--mount", "sh", "-c", script, "sh")
-    with Shop.at_free_ports(tmp_path, 3, *before) as made:
+    with running_shop(tmp_path) as made:
         yield made
 
 
