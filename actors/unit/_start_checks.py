@@ -68,7 +68,8 @@ class StartChecks:
 
     def adopt(self, spec: UnitSpec) -> None:
         """Watch a container that was found running. One report without its work would end an overdue migration."""
-        self._watch(spec, is_starting=self._workload.notes.is_unproven, is_adopted=True)
+        is_starting = self._workload.notes.is_unproven if rules.may_migrate(spec) else self.is_starting
+        self._watch(spec, is_starting=is_starting, is_adopted=True)
 
     def resume(self, spec: UnitSpec) -> None:
         """Continue the checks of an adopted container."""
@@ -80,8 +81,11 @@ class StartChecks:
     def _watch(self, spec: UnitSpec, is_starting: bool, is_adopted: bool) -> None:
         self._spec = spec
         notes = self._workload.notes
-        if is_starting and not notes.was_ready and rules.may_migrate(spec):
+        if not is_starting or notes.was_ready:
+            return
+        if rules.may_migrate(spec):
             self._workload.note(replace(notes, is_unproven=True))
+        if rules.may_migrate(spec) or (spec.application and self._served() is not None):
             self._work.begin(spec, partial(self._main_ports, spec), partial(self._has_started, spec), is_adopted)
 
     def _main_ports(self, spec: UnitSpec) -> tuple[int, ...]:

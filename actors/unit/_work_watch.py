@@ -2,6 +2,7 @@
 
 ``fleet/container/_work.py`` says what a look means. Work on data counts for one more ``deadline``, because a program
 has yet to boot after its migration. A sign of life counts for as long as the container's check takes to fail.
+Neither counts in a clone, whose start is watched only to tell a wrong port from a slow start.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
+from fleet.container._start_checks import may_migrate
 from fleet.container._work import LOOK_S, Look, Work
 from fleet.deploy._replacement import SERVED_DEADLINES
 from fleet.ingress._hangs import HANG_S
@@ -48,7 +50,7 @@ class WorkWatch:
     ) -> None:
         """Watch a start. One that an earlier host process has begun may have been at work until just now."""
         self.cancel()
-        if is_adopted:
+        if is_adopted and may_migrate(spec):
             self.shows_life = True
             self._note_work(spec)
         self._context.turns.start_task(self._watch(spec, ports, has_started, self._round))
@@ -83,11 +85,11 @@ class WorkWatch:
             if activity is not None:
                 look = work.note(activity, printed_at > read_until, ports(), turns.now(), has_started())
             read_until = max(read_until, printed_at)
-            if look.works_on_data:
+            if look.works_on_data and may_migrate(spec):
                 self._note_work(spec)
             if look.is_busy:
                 self.busy_at = turns.now()
-            if look.shows_life or (self.is_at_work and not look.answers):
+            if may_migrate(spec) and (look.shows_life or (self.is_at_work and not look.answers)):
                 alive_at = turns.now()
             self.shows_life = turns.now() - alive_at < silence_s and self._has_time_left(spec)
             self.awaits_statement = look.statement_s >= HANG_S

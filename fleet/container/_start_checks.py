@@ -39,6 +39,8 @@ _LOADS_BEHIND_PORT = re.compile(r"(^|/)(redis|redis-stack(-server)?|valkey|keydb
 _FIRST_RANDOM_PORT = 32768
 #: The most open ports in a unit's state, beside the expected ones.
 _PORTS_MAX = 16
+#: The start of the detail that a machine reports in place of a check's output.
+NOT_LISTENING = "nothing listens at port"
 
 
 class Awaited(StrEnum):
@@ -236,10 +238,8 @@ def about_closed(ports: Iterable[int], others: Collection[int] = ()) -> str:
     """Describe closed ports. ``others`` are those on which the program listens instead, perhaps only on loopback."""
     listed = " or ".join(map(str, ports))
     if instead := [str(port) for port in others if port not in ports]:
-        return (
-            f"nothing listens at port {listed}, but at {', '.join(instead[:5])}; correct 'expose' or the route's port="
-        )
-    return f"nothing listens at port {listed}, or only on the loopback address"
+        return f"{NOT_LISTENING} {listed}, but at {', '.join(instead[:5])}; correct 'expose' or the route's port="
+    return f"{NOT_LISTENING} {listed}, or only on the loopback address"
 
 
 def check_pause(spec: UnitSpec, age_s: float, is_needed: bool = False) -> float | None:

@@ -12,7 +12,7 @@ from functools import lru_cache
 
 from .._output import check_output
 from ..causes import Cause
-from ..container._start_checks import about_closed, closed_routes
+from ..container._start_checks import NOT_LISTENING, about_closed, closed_routes
 from ..container.weak_checks import only_connects
 from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
 from ..records.units import Trial
@@ -305,7 +305,8 @@ def _reason(state: StateRecord) -> str:
     if state.active == "failed":
         summary = RESULTS.get(state.result, state.result)
     elif state.health == "failing" and (state.active == "active" or not is_expected_to_fail):
-        summary = "its health check does not pass"
+        is_closed = check_output(state).text.startswith(NOT_LISTENING)
+        summary = "it cannot be reached" if is_closed else "its health check does not pass"
     elif state.is_overdue:
         summary = "it is still starting"
     return ", ".join(filter(None, (summary, obstacle or state.last_exit)))

@@ -8,6 +8,7 @@ import pytest
 
 from actors.operator.fleet_mirror import FleetMirror
 from fleet.version import ASKS_IMAGES_FOR_PORTS
+from fleet.workloads import Activity, Event, HealthChanged, Started
 from runners.sim.processes import SimHandle
 
 from ..journeys.project import CHECK
@@ -75,3 +76,31 @@ def test_older_voters_get_a_number(team: Team, listening: list[int], monkeypatch
     listening.append(80)
     team.preview()
     assert "port=80" in route_of(team)
+
+
+def test_an_update_that_passes_its_check_on_another_port_fails_long_before_its_deadline(
+    team: Team, listening: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    report = SimHandle.report
+    next_ports: list[int] = []
+
+    def report_checked(handle: SimHandle, event: Event) -> bool:
+        if isinstance(event, Started) and event.main and handle._unit.startswith(PREVIEW):
+            listening[:] = [next_ports.pop() if next_ports else 3000]
+            report(handle, HealthChanged("starting"))
+            handle._owner.machine.later(1, lambda: report(handle, HealthChanged("healthy")))
+        return report(handle, event)
+
+    def measure(handle: SimHandle, done: Callable[[Activity], None]) -> None:
+        handle._owner.machine.later(0.001, lambda: done(Activity({}, accepting=tuple(listening))))
+
+    monkeypatch.setattr(SimHandle, "report", report_checked)
+    monkeypatch.setattr(SimHandle, "measure_activity", measure)
+    team.preview()
+    team.write(2, **ROUTED)
+    next_ports.append(5000)
+    began = team.site.world.now
+    verdict = team.preview(status=1).splitlines()[-1]
+    assert team.site.world.now - began < 60, verdict
+    assert "nothing listens at port 3000, but at 5000" in verdict and "does not pass" not in verdict
+    assert team.answers() == PREVIEW
