@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from itertools import groupby
 
 import pytest
 
 from fleet.deploy._replacement import CALM_S
+from fleet.ingress.proxy import HOLD_S
 
 from ...waiting import PATIENCE_S, wait_until
 from ..network import clients
 from ..network.site import missing, running_site
 from . import stock_images
-from .project import Project
+from .project import RELEASE_S, Project
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 _IMAGES = (stock_images.NGINX, stock_images.DJANGO, stock_images.POSTGRES, stock_images.REDIS)
@@ -31,14 +33,12 @@ def project(tmp_path_factory):
         yield project
 
 
-def connect(project):
-    connection = clients.connect(project.site.client.process, project.site[1].address, "gallery.test")
-    connection.sock.settimeout(PATIENCE_S)
-    return connection
+def connect(project, seconds=PATIENCE_S):
+    return clients.connect(project.site.client.process, project.site[1].address, "gallery.test", seconds=seconds)
 
 
-def visit(project, path):
-    with closing(connect(project)) as connection:
+def visit(project, path, seconds=PATIENCE_S):
+    with closing(connect(project, seconds)) as connection:
         return clients.post(connection, path)
 
 
@@ -61,6 +61,38 @@ def uploads_to(project, visitors=1):
 
 def editions(steady):
     return [edition for edition, _ in groupby(answer.split()[0] for answer in steady.answers)]
+
+
+def test_visitors_wait_for_a_long_migration_as_long_as_the_route_says(project) -> None:
+    project.deploy(ROUTE_OPTIONS=",hold=4min")
+    with clients.Steady(lambda: connect(project, RELEASE_S), 2, pause_s=0.5, path="/read") as steady:
+        output = project.deploy(MIGRATION=f"select pg_sleep({HOLD_S + 5})")
+        steady.await_more(2)
+    assert not steady.failures and "had to wait" in output and "hold=" not in output, output
+
+    project.deploy(ROUTE_OPTIONS=",hold=3s")
+    with clients.Steady(lambda: connect(project, RELEASE_S), 2, pause_s=0.5, path="/read") as steady:
+        output = project.deploy(MIGRATION="select pg_sleep(10)")
+    assert steady.failures and "were refused" in output and "hold=" in output, output
+
+
+def test_an_upload_keeps_its_database_as_long_as_the_route_says(project) -> None:
+    def restart_during_upload(seconds):
+        reply = threads.submit(visit, project, f"/slow-upload?seconds={seconds}", RELEASE_S)
+        project.read("web", "test -e /uploads/slow")
+        return reply, project.run(0, "restart", "db")
+
+    with ThreadPoolExecutor() as threads:
+        project.deploy(ROUTE_OPTIONS=",finish=2min", MIGRATION="select 1")
+        with clients.Steady(lambda: connect(project, RELEASE_S), 2, pause_s=0.5, path="/read") as steady:
+            reply, output = restart_during_upload(HOLD_S + 5)
+            assert reply.done() and reply.result()
+            steady.await_more(2)
+        assert not steady.failures and "finish=" not in output and "refused" not in output, output
+
+        project.deploy(ROUTE_OPTIONS="")
+        _, output = restart_during_upload(HOLD_S + 5)
+        assert "finish=" in output, output
 
 
 def test_no_request_fails_in_a_release_of_any_service(project) -> None:
