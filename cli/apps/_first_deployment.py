@@ -6,6 +6,7 @@ See docs/decisions/command-line.md#commands-know-their-project.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -15,6 +16,7 @@ from fleet.apps.project import Note, Project
 
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
+from ..units.origins import earlier_places
 from ._own_project import agrees, can_ask, look_up, relatives_in
 from .data import checkout_of
 from .folder import Units
@@ -30,9 +32,12 @@ def check(session: ClientSession, project: Project, units: Units, is_named: bool
     """
     name = project.name
     found = look_up(session, name)
-    if found is None or (found.exists and not found.lacks_release):
+    if found is None:
         return []
-    found = look_up(session, name, checkout_of(project), with_data=True)
+    if found.exists and not found.lacks_release:
+        return _about_other_stated_name(session, project)
+    places = earlier_places(Path(project.directory))
+    found = look_up(session, name, checkout_of(project), with_data=True, earlier_places=places)
     others = [other for other in relatives_in(found) if other.name != name] if found is not None else []
     others = list(_with_forgotten_volumes(others, units))
     if not others:
@@ -47,6 +52,22 @@ def check(session: ClientSession, project: Project, units: Units, is_named: bool
     if not agrees(f"Deploy {name} as a separate application?"):
         die("nothing was deployed", FAILED)
     return []
+
+
+def _about_other_stated_name(session: ClientSession, project: Project) -> list[Note]:
+    """Warn if ``--name`` makes an application the one that commands choose for another stated name."""
+    name = project.name
+    stated = project.stated_name
+    found = look_up(session, name, checkout_of(project)) if stated not in ("", name) else None
+    before = next((one.stated_name for one in relatives_in(found) if one.name == name), None) if found else None
+    if before in (None, stated):
+        return []
+    fact = (
+        f"this project names itself {stated}, but {name} was deployed as the project {before or name}; after this "
+        f"release, commands in this folder act on {name}. For a separate application, leave out --name"
+    )
+    warn(show.cell(f"warning: {fact}"))
+    return [Note("", fact, is_warning=True)]
 
 
 def _with_forgotten_volumes(others: list[Relative], units: Units) -> Iterator[Relative]:

@@ -195,10 +195,14 @@ def _may_be_in_project(folder: Path) -> bool:
 
 
 def look_up(
-    session: ClientSession, name: str, checkout: Checkout | None = None, with_data: bool = False
+    session: ClientSession,
+    name: str,
+    checkout: Checkout | None = None,
+    with_data: bool = False,
+    earlier_places: tuple[str, ...] = (),
 ) -> Found | None:
     """Return what the cluster knows of a name and a checkout, or None if it is too old for that question."""
-    query = FIND.query(name, checkout, with_data)
+    query = FIND.query(name, checkout, with_data, earlier_places)
     try:
         return session.try_fetch(query)
     except (RemoteError, ClientTimeout, UnreachableError) as error:

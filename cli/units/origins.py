@@ -62,6 +62,18 @@ def checkout_at(folder: Path, file_digest: str = "", has_own_name: bool = False,
     return Checkout(origin.place, origin.lineage, origin.kind == REMOTE, file_digest, has_own_name, stated_name)
 
 
+def earlier_places(folder: Path) -> tuple[str, ...]:
+    """Return the places that a repository's folder had before the first commit, if that was on this machine."""
+    folder = folder.resolve()
+    top = _git(folder, "rev-parse", "--show-toplevel") if _may_be_in_repository(folder) else ""
+    if not top or not folder.is_relative_to(top):
+        return ()
+    main_worktree = _git(folder, "worktree", "list", "--porcelain").partition("\n")[0].removeprefix("worktree ")
+    roots = {Path(top), Path(main_worktree or top), _original(Path(top))[0]}
+    places = (_on_this_machine(root / folder.relative_to(top)).place for root in roots)
+    return tuple(sorted(place.encode(errors="backslashreplace").decode() for place in places))
+
+
 def repository_name(url: str) -> str:
     """``HOST/PATH`` of a git URL: the same over SSH and HTTPS, and without credentials.  Empty for a local path."""
     match = _URL.fullmatch(url) or _SCP.fullmatch(url)
@@ -101,19 +113,27 @@ def _on_this_machine(path: Path) -> _Source:
 
 def _identify(repository: Path) -> _Source | None:
     """What all clones of a repository have in common; None if it has neither URL nor commits."""
-    for _ in range(CLONES_MAX):
-        url = _remote_url(repository)
-        if name := repository_name(url):
-            return _Source(name, REMOTE, _first_commit(repository) or name)
-        original = (repository / unquote(url.removeprefix("file://"))).resolve()
-        if not url or not os.path.isdir(original):
-            break
-        repository = original.parent if original.name == ".git" else original
+    repository, name = _original(repository)
+    if name:
+        return _Source(name, REMOTE, _first_commit(repository) or name)
     # a path may hold one repository after another, as the workspace of a CI runner does
     first_commit = _first_commit(repository)
     if not first_commit:
         return None
     return _Source(f"{socket.gethostname()}:{repository} (first commit {first_commit[:12]})", LOCAL, first_commit)
+
+
+def _original(repository: Path) -> tuple[Path, str]:
+    """Follow local clones to the repository that they come from. Return that, and the name of its remote if any."""
+    for _ in range(CLONES_MAX):
+        url = _remote_url(repository)
+        if name := repository_name(url):
+            return repository, name
+        original = (repository / unquote(url.removeprefix("file://"))).resolve()
+        if not url or not os.path.isdir(original):
+            break
+        repository = original.parent if original.name == ".git" else original
+    return repository, ""
 
 
 def _first_commit(repository: Path) -> str:

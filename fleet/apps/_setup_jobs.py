@@ -86,6 +86,11 @@ def find(
     return found
 
 
+def find_in_copy(contents: Contents) -> dict[str, Due]:
+    """Return the jobs that are due if all services start anew, with copies of their volumes."""
+    return find(contents, contents, contents.parts, {}, is_return=True)
+
+
 def _has_completed(part: Part, seen: Seen) -> bool:
     return all(seen.is_up(unit) and seen.runs[unit].has_ended for unit in part.units)
 

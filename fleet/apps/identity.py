@@ -48,14 +48,17 @@ def is_deployed_from(ours: Checkout, theirs: Checkout | None, has_its_name: bool
 
 
 def stated_name_of(name: str, record: AppRecord) -> str | None:
-    """Return the name that an application's project stated when it was last deployed, or None if that is unknown.
+    """Return the name that an application's project stated for its live release, or None if that is unknown.
 
     An older record lacks it, but without ``--name`` a project can have stated no other name than the application's.
     If that is also its folder's, it counts as none.
     """
-    if record.checkout is not None and record.checkout.stated_name is not None:
-        return record.checkout.stated_name
-    if record.invocation is None or record.invocation.is_named:
+    provenance = record.provenance_of(record.current)
+    if provenance is not None and provenance.stated_name is not None:
+        return provenance.stated_name
+    if record.invocation is None:
+        return record.checkout.stated_name if record.checkout is not None else None
+    if record.invocation.is_named:
         return None
     return name if record.checkout is not None and record.checkout.has_own_name else ""
 

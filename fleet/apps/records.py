@@ -148,6 +148,8 @@ class Provenance(Record, frozen=True, omit_defaults=True):
     #: The digests of its notes, separated by spaces; see ``fleet/apps/notes.py``.
     notes: Annotated[str, Meta(max_length=NOTE_DIGESTS_CHARS_MAX)] = ""
     invocation: Invocation | None = None
+    #: As in :class:`Checkout`, which a rollback does not put back.
+    stated_name: Annotated[str, Meta(max_length=64)] | None = None
 
 
 class PathConversion(Record, frozen=True):

@@ -606,7 +606,7 @@ class _Turn(RollbackTurn):
         """
         part = self._facts.new.parts[name]
         is_inherited = name in self._deployment.inherited and part == self._facts.old.parts.get(name)
-        is_old = self._release.is_proven or (is_inherited and name not in self._deployment.repeats)
+        is_old = (self._release.is_proven or is_inherited) and name not in self._deployment.repeats
         second_try = self._deployment.second_try
         has_run = second_try is not None and name in second_try.jobs
         return part.is_job and (is_old or has_run or not part.units)

@@ -17,6 +17,8 @@ class FindArguments(Arguments, frozen=True):
     checkout: Checkout | None = None
     #: Whether the relatives include removed applications, and list their volumes.
     with_data: bool = False
+    #: Where the project may have been before Git tracked it. What was deployed from there is a relative, too.
+    earlier_places: tuple[str, ...] = ()
 
 
 class Relative(Struct, frozen=True):

@@ -257,3 +257,19 @@ def test_a_setup_that_nothing_makes_a_job_is_named_with_both_remedies(shop: Prep
     job = {"deploy": {"mode": "replicated-job"}}
     shop.ship(site(setup=job, app=app))
     assert not shop.ship(site(broker=NEW, setup=job, app=app)) and shop.started == IN_ORDER
+
+
+def test_a_clone_runs_it_unless_its_work_is_in_the_copied_data(shop: Prepared) -> None:
+    migrate = {"depends_on": {"broker": HEALTHY, "db": HEALTHY}}
+    app = {"depends_on": dict.fromkeys(("setup", "migrate"), COMPLETED)}
+    assert not shop.ship(site(db=CHECKED | POSTGRES, migrate=migrate, app=app))
+    shop.started.clear()
+    shop.fleet.data[shop.stage.where("shop-db")]["shop.data"] = b"rows"
+    shop.fleet.do("app.clone", name="shop", clone="trial")
+    shop.stage.wait(lambda: {"trial-setup", "trial-app"}.intersection(shop.started))
+    shop.world.run(5)
+    assert "trial-app" not in shop.started
+    shop.complete("trial-setup.service")
+    shop.stage.wait(lambda: "trial-app" in shop.started)
+    others = [name.removeprefix("trial-") for name in shop.started if "db" not in name]
+    assert others == ["broker", "broker healthy", "setup", "app"]

@@ -319,3 +319,34 @@ def test_an_older_record_with_its_folders_name_is_found_from_a_worktree(person: 
     person.as_before_0_11("blog", "deploy .")
     person.sit_down()
     assert "application: blog;" in person.run("blog-fix", "restart").stderr
+
+
+@pytest.mark.parametrize("options", ["", "--name production"])
+def test_a_mistaken_name_is_pointed_out_and_its_rollback_frees_the_staging_folder(person: Person, options: str) -> None:
+    name = "production" if options else "blog"
+    person.write("blog", name="blog")
+    person.commit("blog", "blog-staging")
+    person.sit_down()
+    person.run("blog", f"deploy {options}")
+    person.write("blog-staging", version=2, name="blog-staging")
+    warning = person.run("blog-staging", f"deploy --name {name}").stderr
+    assert f"application: {name};" in person.run("blog-staging", "status").stderr
+    assert "names itself" not in person.run("blog-staging", f"deploy --name {name}").stderr
+    person.run("blog-staging", f"rollback {name}")
+    assert f"here it runs as {name}." in person.run("blog-staging", "stop", USAGE).stderr
+    assert f"application: {name};" in person.run("blog", "restart").stderr
+    assert f"names itself blog-staging, but {name} was deployed as the project blog" in warning
+
+
+def test_a_project_that_was_deployed_before_it_had_a_repository_is_recognized(person: Person) -> None:
+    person.write("code/blog")
+    person.run("code/blog", "deploy .")
+    person.write("code/wiki")
+    person.commit("code", "fix")
+    subprocess.run(["git", "clone", "code", "copy"], cwd=person.team.folder, check=True, capture_output=True)
+    for checkout in ("fix", "copy", "code"):
+        assert "new application" not in person.run(f"{checkout}/wiki", "plan", FAILED).stderr
+        person.write(f"{checkout}/blog", name="journal")
+        assert "deployed as blog (volumes: blog.media-dir)" in person.run(f"{checkout}/blog", "plan", FAILED).stderr
+    person.run("code", "remove blog")
+    assert "deployed as blog (removed;" in person.run("fix/blog", "plan", FAILED).stderr

@@ -34,14 +34,14 @@ async def find(call: Call, args: FindArguments) -> Found:
     for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
         record = fleet.find(AppRecord, APPS, name)
         if record is not None and name not in clones:
-            if identity.is_deployed_from(args.checkout, record.checkout, has_its_name=name == args.name):
+            if _is_relative(args, record.checkout, has_its_name=name == args.name):
                 has_previews = await _has_previews(call, name)
                 own = sorted({service_of(name, unit) for unit in contents(fleet, name, record.current).parts})
                 relatives.append(Relative(name, identity.stated_name_of(name, record), has_previews, services=own))
         await pace.count()
     deployed = [relative.name for relative in relatives]
     if args.with_data:
-        relatives += await _removed(call, args.checkout)
+        relatives += await _removed(call, args)
         for index, relative in enumerate(relatives):
             relatives[index] = replace(relative, volumes=volumes_of(fleet, relative.name))
             await pace.count(len(fleet.items(VOLUMES)))
@@ -55,11 +55,17 @@ async def find(call: Call, args: FindArguments) -> Found:
     return Found(exists, deployed, sorted(services), relatives, lacks_release)
 
 
+def _is_relative(args: FindArguments, theirs: Checkout | None, has_its_name: bool) -> bool:
+    assert args.checkout is not None
+    is_earlier = theirs is not None and theirs.place in args.earlier_places
+    return is_earlier or identity.is_deployed_from(args.checkout, theirs, has_its_name)
+
+
 async def _has_previews(call: Call, name: str) -> bool:
     return await call.read(lambda store: key_of(PREVIEWS, name) in store.live, linearizable=False)
 
 
-async def _removed(call: Call, checkout: Checkout) -> list[Relative]:
+async def _removed(call: Call, args: FindArguments) -> list[Relative]:
     """Return the removed applications that were deployed from a checkout's project."""
     items = await call.read(lambda store: list(store.range(REMEMBERED, prefix_end(REMEMBERED))), linearizable=False)
     pace = Pace(call.actor)
@@ -67,7 +73,7 @@ async def _removed(call: Call, checkout: Checkout) -> list[Relative]:
     for key, item in items:
         name = name_in(REMEMBERED, key)
         is_removed = key_of(APPS, name) not in call.fleet.items(APPS)
-        if is_removed and identity.is_deployed_from(checkout, checkout_in(item.value), has_its_name=False):
+        if is_removed and _is_relative(args, checkout_in(item.value), has_its_name=False):
             found.append(Relative(name, is_removed=True))
         await pace.count()
     return found

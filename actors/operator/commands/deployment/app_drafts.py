@@ -83,7 +83,7 @@ class Draft:
     #: the jobs that have prepared a service which it replaces, and those of them that it runs after that service
     due: dict[str, _setup_jobs.Due] = field(default_factory=dict)
     setup_jobs: tuple[str, ...] = ()
-    #: whether its contents were live before, so that it runs no job
+    #: whether its contents were live before, so that it runs no job except ``setup_jobs``
     is_proven: bool = False
 
     @property
@@ -131,6 +131,7 @@ async def draft_release(
     part_of: frozenset[Kind] = frozenset(),
     has_window: bool = False,
     is_proven: bool = False,
+    is_new_clone: bool = False,
 ) -> Draft:
     """Compare a release with the application as it is now; raises whatever prevents it.
 
@@ -155,13 +156,13 @@ async def draft_release(
         if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
             changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
-    window = None
     if has_window:
         fleet.require(HAS_MAINTENANCE)
-    if has_window and changes and (old.parts or await _is_in_maintenance(call, name, record)):
-        window = MaintenancePlan()
+    needs_window = has_window and changes and (old.parts or await _is_in_maintenance(call, name, record))
+    window = MaintenancePlan() if needs_window else None
     changes, window, due = _with_consequences(fleet, new, old, seen, changes, window, stops_all, is_proven)
-    setup_jobs = () if is_proven else _runnable(fleet, new, due, changes)
+    due = _setup_jobs.find_in_copy(new) if is_new_clone else due
+    setup_jobs = _runnable(fleet, new, due, changes) if is_new_clone or not is_proven else ()
     refuse_other_names(known, files)
     replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
     for problem in path_volumes.stale_mounts(files.services.values(), replaced):

@@ -109,6 +109,9 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     """Begin a release with the given unit files and return its plan. Nothing is begun if they change nothing."""
     files, new = await read_deployed(call, args)
     refuse_forgotten_choices(call, args, new)
+    provenance = args.provenance
+    if provenance is not None and args.checkout is not None:
+        provenance = replace(provenance, stated_name=args.checkout.stated_name)
     answer = await _begin(
         call,
         args.name,
@@ -121,7 +124,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
         reading=args.reading,
         rehearsal=args.rehearsal,
         has_window=args.maintenance,
-        provenance=args.provenance,
+        provenance=provenance,
         is_forced=args.ignore_obstacles,
     )
     if args.ignore_obstacles:
@@ -310,7 +313,7 @@ async def _begin(
     part_of = _part_of(request, data, rehearsal)
     draft_now = partial(draft_release, call, name, files, new, search, part_of=part_of, has_window=has_window)
     for _ in range(EDIT_TRIES):
-        draft = await draft_now(stops_all=data is not None, is_proven=is_proven)
+        draft = await draft_now(stops_all=data is not None, is_proven=is_proven, is_new_clone=clone is not None)
         if based_on and draft.is_new and draft.record is not None and draft.record.current != based_on:
             raise Failed(f"{name} was deployed meanwhile, and stays as it is; repeat the command")
         remembered = await remembered_of(call, name) if clone is None else None
