@@ -16,6 +16,7 @@ import click
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import machine as machine_verbs
 from fleet import programs
+from fleet.cluster._standby import servers
 from fleet.cluster.firewall_commands import FirewallKind, open_ports
 from fleet.cluster.user_data import Invitation, transport_address
 from fleet.version import VERSION, sort_key
@@ -243,9 +244,11 @@ def _check_paths(session: ClientSession, targets: list[Target]) -> None:
     """Refuse new machines that reach no voter, and warn of those that reach only some."""
     members = session.fetch(cluster_verbs.STATUS.query()).members
     voters = [member.address for member in members if member.role != "learner"]
+    # The standby of an only voter gets a vote as soon as a third server joins.
+    needed = servers(voters, [member.address for member in members if member.role == "learner"])
     new = [target for target in targets if not target.is_member]
     with ThreadPoolExecutor(_PARALLEL) as threads:
-        results = list(threads.map(lambda target: target.remote.unreachable(voters), new))
+        results = list(threads.map(lambda target: target.remote.unreachable(needed), new))
     problems = []
     for target, failed in zip(new, results, strict=True):
         if not failed:
@@ -254,7 +257,7 @@ def _check_paths(session: ClientSession, targets: list[Target]) -> None:
             f"it cannot reach the voters at {', '.join(failed)}; check that they run, and that their firewalls admit "
             "it. If those are private addresses at another provider, follow docs/guides/changing-provider.md"
         )
-        if len(failed) == len(voters):
+        if set(voters) <= set(failed):
             problems.append(f"{target.remote.destination}: {text}")
         else:
             target.report(f"warning: {text}")

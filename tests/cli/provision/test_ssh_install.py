@@ -147,8 +147,9 @@ def test_voters_that_a_new_machine_cannot_reach_are_named_before_anything_is_ins
     monkeypatch.setattr(addition, "_probe", lambda *_: [new])
     monkeypatch.setattr(addition, "_package_of", Mock(side_effect=AddError("the installation begins")))
 
-    def add(*voters: socket.socket) -> None:
-        members = [VOTER | {"address": f"127.0.0.1:{voter.getsockname()[1]}"} for voter in voters]
+    def add(*servers: socket.socket, last_role: str = "voter") -> None:
+        members = [VOTER | {"address": f"127.0.0.1:{server.getsockname()[1]}"} for server in servers]
+        members[-1]["role"] = last_role
         addition.add_machines(
             mock_session(context="any", call=Mock(side_effect=[[], STATUS | {"members": members}])), [], WANTED
         )
@@ -160,6 +161,11 @@ def test_voters_that_a_new_machine_cannot_reach_are_named_before_anything_is_ins
         with pytest.raises(AddError, match="the installation begins"):
             add(listening, closed)
         assert f"cannot reach the voters at 127.0.0.1:{closed.getsockname()[1]};" in capsys.readouterr().err
+        with pytest.raises(AddError, match="the installation begins"):
+            add(listening, closed, last_role="learner")  # The standby will vote once the new machine has joined.
+        assert f"cannot reach the voters at 127.0.0.1:{closed.getsockname()[1]};" in capsys.readouterr().err
+        with pytest.raises(AddError, match="no machine was changed"):
+            add(closed, listening, last_role="learner")
 
 
 def test_hosts_of_0_3_0_tell_their_version_under_another_key(monkeypatch: pytest.MonkeyPatch) -> None:
