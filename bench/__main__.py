@@ -140,6 +140,7 @@ WORKS: dict[str, Work] = {
     "backup-mariadb": backups.mariadb,
     "backup-sqlite": backups.sqlite,
     "backup-uploads": uploads.uploads,
+    "backup-takeover": recoveries.first_of_two,
     "rehearsal-updates": rehearsals.updates,
     "rehearsal-comparisons": comparisons.updates,
     "rehearsal-drills": rehearsals.drills,

@@ -276,4 +276,4 @@ def _write_pid(path: Path) -> None:
 
 def _failed(config: HostConfig, error: BaseException) -> int:
     print(f"argosy: host {config.name} ended: {error}", file=sys.stderr)
-    return 1
+    return error.status if isinstance(error, HostError) else 1

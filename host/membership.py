@@ -26,6 +26,9 @@ from .network import network_address
 class HostError(Exception):
     """The host cannot run; the message says what to do."""
 
+    #: The exit status of the host process.
+    status = 1
+
 
 @dataclass(slots=True)
 class Membership:

@@ -37,6 +37,12 @@ ASK_S = 5.0
 _FILE = "standbys.json"
 
 
+class _Replaced(HostError):
+    """The host has nothing left to do, so ``deploy/argosy.service`` does not restart it."""
+
+    status = 78
+
+
 class _Standby(Record, frozen=True):
     id: str
     name: str
@@ -104,10 +110,10 @@ class TakeoverWatch:
         """Return the host's last message.  ``left``: the units that could not be stopped."""
         name = self._known.successor
         units = f"could not stop {', '.join(sorted(left)[:20])}" if left else "has stopped its units"
-        return HostError(
+        return (HostError if left else _Replaced)(
             f"{name} has taken over with 'argosy cluster recover', so this host {units}, and starts nothing. Its "
             "volumes are kept. Run 'systemctl disable --now argosy', and see docs/guides/recovery.md to join it again. "
-            f"To continue here instead, switch {name} off for good, and delete {self._path}"
+            f"To continue here instead, switch {name} off for good, delete {self._path}, and start the host"
         )
 
 
@@ -121,11 +127,16 @@ async def stop_leftovers(ports: Ports, name: str) -> list[str]:
         system.stop()
 
 
-async def step_aside(system: System, machine: Ref) -> list[str]:
-    """End all that a leader does, such as timers and DNS records, and then the units.  Return those that still run."""
-    logger.error("a standby has taken over: stopping this machine's units")
+def stop_leading(system: System) -> None:
+    """End all that a leader does, such as timers and DNS records."""
     for mailbox in system.mailboxes():
         if isinstance(mailbox.actor, LeaderActor):
             mailbox.post(mailbox.stop_now)
+
+
+async def step_aside(system: System, machine: Ref) -> list[str]:
+    """Stop leading, and then stop the units.  Return those that still run."""
+    logger.error("a standby has taken over: stopping this machine's units")
+    stop_leading(system)
     left: list[str] = await ask(machine, ShutDown(STOP_UNITS_S, keeps_storage=True))
     return left

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
-import shlex
 from collections.abc import Iterator
 
 import pytest
@@ -12,14 +10,14 @@ import pytest
 from transport.context import Context
 
 from ...waiting import PATIENCE_S, wait_until
-from ..apps.project import RELEASE_S, Project
+from ..apps.project import RELEASE_S
 from ..cluster import argosy_command
 from ..network.site import missing
-from .guestbook import GUIDE, NEVER, Guestbook, servers
+from .guestbook import Guestbook, servers
+from .takeover import BACKUP_AGE, COMMANDS_MAX, final_status, follow_guide, guide_commands, install_on_pair
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
 
-SECTION = "The first of two servers"
 TAKEN_OVER = "h2 has taken over with 'argosy cluster recover', so this host has stopped its units"
 
 
@@ -27,50 +25,13 @@ TAKEN_OVER = "h2 has taken over with 'argosy cluster recover', so this host has 
 def book(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guestbook]:
     safe = tmp_path_factory.mktemp("safe")
     with servers(safe / "site", 3) as site:
-        book = Guestbook(site, safe)
-        site.prepare(1, 2)
-        site.found(1)
-        book.argosy("network", "enable", "--mode", "routes")
-        book.argosy("ingress", "enable")
-        (safe / "password").write_text("made-up")
-        book.argosy("secret", "set", "restic-password", "--file", str(safe / "password"))
-        Project(site, "guestbook").deploy("--route=web=book.test,port=8000,tls=none", PASSWORD="made-up-too")
-        site.join(2)
-        wait_until("the standby", lambda: len(site.ready()) == 2)
-        book.write()
-        book.argosy("app", "backup", "guestbook", book.repository, "--every", NEVER, "--check-days=0")
-        yield book
-
-
-def follow_guide(book: Guestbook) -> str:
-    """Run the section's commands on h2, and return all that they print."""
-    site = book.site
-    text = GUIDE.read_text().partition(f"## {SECTION}\n")[2].partition("\n## ")[0]
-    commands = re.findall(r"^bravo# (.*)", text, re.M)
-    assert 0 < len(commands) <= 6
-    own = {"bravo": "h2", "/var/lib/argosy": str(site.folder / "h2")}
-    site.asked = 2
-    output = ""
-    for command in commands:
-        words = [own.get(word, word) for word in shlex.split(command)[1:]]
-        if command == "systemctl stop argosy":
-            site.stop_host(2)
-        elif command == "systemctl start argosy":
-            site.start(2)
-            wait_until("the host", lambda: site.ready() == ["h2"])
-        elif "--data-dir" in words:
-            done = site[2].run("sh", "-c", '"$@" </dev/null 2>&1', "-", argosy_command(), *words, seconds=RELEASE_S)
-            assert done.returncode == 0, done.stdout
-            output += done.stdout
-        else:
-            output += book.argosy(*words)
-    return output
+        yield install_on_pair(site, safe)
 
 
 def await_exit(book: Guestbook) -> None:
     """The first server must end by itself, say why, and leave no container running."""
     site = book.site
-    assert site.running[1].wait(4 * PATIENCE_S) != 0
+    assert site.running[1].wait(4 * PATIENCE_S) == final_status()
     assert TAKEN_OVER in (site.folder / "h1.log").read_text().splitlines()[-1]
     assert not site[1].ok("docker", "ps", "-q", "--filter", "label=argosy.unit").strip()
 
@@ -103,7 +64,8 @@ def test_the_guide_loses_only_what_came_after_the_backup(book: Guestbook) -> Non
     book.write()
     site.network.cut(site[1].name)  # It keeps running, which the next test needs.
     output = follow_guide(book)
-    assert re.search(r"latest backup of application guestbook: .* ago\)", output), output
+    assert 0 < len(guide_commands()) <= COMMANDS_MAX
+    assert BACKUP_AGE.search(output), output
     assert book.lost() == book.acknowledged - saved
     book.acknowledged = saved
     book.check()

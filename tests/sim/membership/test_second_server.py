@@ -6,10 +6,16 @@ from collections.abc import Iterator
 
 import pytest
 
+from actors.machine import ShutDown
 from actors.operator.command import Command
+from host.recovery._takeover import stop_leading
+from host.shutdown import STOP_UNITS_S
 from kernel.sim import Faults, World
 
+from ..fleet import Fleet
+from ..notify.senders import add_senders
 from ..stage import Stage
+from ..steering.cloud import TOKEN, Rented, address_of
 
 
 def grown(world: World, agents: int = 0, **about: dict[str, str]) -> Stage:
@@ -104,3 +110,50 @@ def test_the_first_server_retires_and_an_agent_follows(world: World) -> None:
     world.run(30)
     states = {row["name"]: row["state"] for row in stage.fleet.do("machine.list")}
     assert states == {"m2": "ready", "a1": "ready"}
+
+
+def start_timer(stage: Stage) -> None:
+    """Run the job ``tick`` every minute."""
+    files = {
+        "tick.service": "[Service]\nType=oneshot\nExecStart=/bin/true\n",
+        "tick.timer": "[Timer]\nOnCalendar=*:*:00\n",
+    }
+    stage.fleet.do("unit.submit", files=[{"name": name, "content": text} for name, text in files.items()])
+    stage.fleet.do("unit.start", units=["tick.timer"])
+
+
+def test_jobs_and_alerts_go_on_while_it_is_off(world: World) -> None:
+    senders = []
+
+    def prepare(fleet: Fleet) -> None:
+        fleet.founders = frozenset({"m1"})
+        senders.append(add_senders(fleet))
+
+    stage = Stage(world, 1, 2, prepare)
+    stage.fleet.join("m2")
+    world.run(30)
+    hook = senders[0]["json://127.0.0.1/hook"]
+    stage.fleet.do("notify.add", url="json://127.0.0.1/hook", name="hook")
+    start_timer(stage)
+    stage.machine("m2").crash(is_silent=True)
+    world.run(600)
+    assert "Argosy: lost machine m2" in hook.titles
+    assert stage.runs("tick") >= 9
+    stage.machine("m2").start()
+    stage.wait(lambda: "Argosy: resolved: lost machine m2" in hook.titles, 120)
+    assert voters(stage) == ["m1"]
+
+
+def test_a_server_that_steps_aside_claims_nothing_and_starts_no_job(world: World, monkeypatch) -> None:
+    first = Rented(world, monkeypatch, 1)
+    first.enable()
+    first.ask("ingress.dns.enable", names=["a.test"], zones=["test"], provider="rfc2136", credentials=TOKEN)
+    start_timer(first)
+    first.wait(lambda: first.runs("tick") and first.cloud.records["a.test"] == (address_of("m1"),), 120)
+    host = first.machine("m1").host
+    stop_leading(host.system)
+    stopping = host.machine.ask(ShutDown(STOP_UNITS_S, keeps_storage=True), block=False)
+    assert world.run_until(lambda: stopping.done, 200) and not first.running()
+    before = first.runs("tick"), len(first.cloud.requests)
+    world.run(900)
+    assert (first.runs("tick"), len(first.cloud.requests)) == before
