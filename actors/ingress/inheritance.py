@@ -11,7 +11,8 @@ from brain.commands import Compare, Operation
 from brain.store import Store
 from fleet.ingress.records import CONFIG, IngressConfig
 from fleet.notify.heartbeat import HEARTBEAT, Heartbeat
-from fleet.steering.records import DNS_SETTINGS, ELECTION, DnsSettings, Election
+from fleet.records import MACHINES, key_of
+from fleet.steering.records import DNS_SETTINGS, ELECTION, HOLDER, DnsSettings, Election, Holder
 
 
 def inherit(store: Store, replaced: Collection[str], cluster: str) -> tuple[list[Compare], list[Operation]]:
@@ -22,11 +23,36 @@ def inherit(store: Store, replaced: Collection[str], cluster: str) -> tuple[list
     values: dict[bytes, bytes] = {}
     if (item := store.live.get(ELECTION)) and (election := Election.load(item.value)).cluster in replaced:
         values[ELECTION] = replace(election, cluster=cluster).dump()
+        if item := store.live.get(HOLDER):
+            holder = Holder.load(item.value)
+            lost = {one: server for one, server in holder.servers.items() if key_of(MACHINES, one) not in store.live}
+            values[HOLDER] = replace(holder, lost_servers=holder.lost_servers | lost).dump()
     if (item := store.live.get(DNS_SETTINGS)) and (dns := DnsSettings.load(item.value)).cluster in replaced:
         values[DNS_SETTINGS] = replace(dns, cluster=cluster).dump()
     if (item := store.live.get(CONFIG)) and (config := IngressConfig.load(item.value)).acme_dns_cluster in replaced:
         values[CONFIG] = replace(config, acme_dns_cluster=cluster).dump()
     if (item := store.live.get(HEARTBEAT)) and Heartbeat.load(item.value).cluster in replaced:
         values[HEARTBEAT] = Heartbeat(cluster).dump()
+    return _transaction(store, values)
+
+
+def reclaim(store: Store, returned: Collection[str], cluster: str) -> tuple[list[Compare], list[Operation]]:
+    """Return the transaction that takes back what the ``returned`` machines may have claimed as the former cluster.
+
+    Writing the settings again makes their keepers check the address and the records at once, or repeat their command.
+    """
+    values: dict[bytes, bytes] = {}
+    if (item := store.live.get(ELECTION)) and Election.load(item.value).cluster == cluster:
+        values[ELECTION] = item.value
+        if item := store.live.get(HOLDER):
+            holder = Holder.load(item.value)
+            servers = {server for machine, server in holder.lost_servers.items() if machine in returned}
+            values[HOLDER] = replace(holder, released_by=tuple(sorted({*holder.released_by, *servers}))).dump()
+    if (item := store.live.get(DNS_SETTINGS)) and DnsSettings.load(item.value).cluster == cluster:
+        values[DNS_SETTINGS] = item.value
+    return _transaction(store, values)
+
+
+def _transaction(store: Store, values: dict[bytes, bytes]) -> tuple[list[Compare], list[Operation]]:
     guards = [commands.modified_at(key, store.live[key].mod) for key in values]
     return guards, [commands.put(key, value) for key, value in values.items()]

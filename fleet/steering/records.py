@@ -82,6 +82,8 @@ class Holder(Record, frozen=True):
     #: have left the cluster with it
     released_by: tuple[str, ...] = ()
     problem: str = ""
+    #: the servers of the machines that a recovery has left behind, which take the address if they return
+    lost_servers: dict[str, str] = {}
 
     @property
     def is_moving(self) -> bool:

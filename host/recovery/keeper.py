@@ -1,13 +1,14 @@
-"""Keeps a host's copy of the lineage current, and reports lost machines that are running again."""
+"""Keeps a host's copy of the lineage current, reports lost machines that are running again, and undoes their claims."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from pathlib import Path
 
-from actors.ingress.inheritance import inherit
+from actors.ingress.inheritance import inherit, reclaim
 from actors.replica.messages import Propose, Query, Range
 from brain import commands
 from fleet.cluster.lineage import LINEAGE, Lineage
@@ -19,6 +20,7 @@ from kernel.problems import Problems
 from runners.storage.lineage import read_lineage, write_lineage
 
 from ..addresses import RETRY_S, ask
+from ._takeover import ANSWER_S, ASK_S
 
 logger = logging.getLogger("argosy.host")
 
@@ -26,6 +28,8 @@ logger = logging.getLogger("argosy.host")
 SYNC_S = 20.0
 #: Seconds for which a lost machine is reported after its last attempt to connect.
 REPORT_S = 120.0
+#: Seconds after its first attempt by which a lost only voter has learned of the takeover, and claims nothing more.
+_STEPPED_ASIDE_S = ASK_S + 2 * ANSWER_S
 
 
 class LineageKeeper:
@@ -39,11 +43,17 @@ class LineageKeeper:
         self._lineage = read_lineage(folder, cluster)
         self._lost = self._lineage.lost
         self._heard_at: dict[str, float] = {}  # by the name of a lost machine
+        self._reclaim_at: dict[str, float] = {}  # by the id of a lost machine that has returned
 
     def saw_stranger(self, machine: str) -> None:
         """Note a machine that has proved its identity, but has not completed the handshake."""
         if machine in self._lost:
-            self._heard_at[self._lost[machine].name] = time.monotonic()
+            name = self._lost[machine].name
+            now = time.monotonic()
+            # Only once for each return: machines that do not step aside would make the address go back and forth.
+            if now >= self._heard_at.get(name, -math.inf) + REPORT_S:
+                self._reclaim_at[machine] = now + _STEPPED_ASIDE_S
+            self._heard_at[name] = now
             self._report()
 
     async def run(self) -> None:
@@ -53,6 +63,7 @@ class LineageKeeper:
         while True:
             try:
                 is_final = is_final or await self._synchronize()
+                await self._reclaim()
             except Exception as error:  # There is no quorum yet, or the disk is full.
                 logger.debug("the cluster's lineage was not synchronized: %s", error)
                 pause = min(2 * pause, SYNC_S)
@@ -84,6 +95,16 @@ class LineageKeeper:
         result = await ask(self._raft, Propose(commands.txn(guards, [*steps, commands.put(LINEAGE, lineage.dump())])))
         if not result["succeeded"]:
             raise Failed("the ingress was changed at the same time")
+
+    async def _reclaim(self) -> None:
+        returned = [machine for machine, due_at in self._reclaim_at.items() if time.monotonic() >= due_at]
+        if not returned:
+            return
+        guards, steps = await ask(self._raft, Query(lambda store: reclaim(store, returned, self._cluster)))
+        if not (await ask(self._raft, Propose(commands.txn(guards, steps))))["succeeded"]:
+            raise Failed("the ingress was changed at the same time")
+        for machine in returned:
+            del self._reclaim_at[machine]
 
     def _report(self) -> None:
         names = sorted(name for name, heard_at in self._heard_at.items() if time.monotonic() < heard_at + REPORT_S)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from actors.host_actors import Environment
-from actors.ingress.inheritance import inherit
+from actors.ingress.inheritance import inherit, reclaim
 from actors.replica.messages import Propose
 from brain import commands
 from brain.store import Store
@@ -15,7 +15,7 @@ from fleet.steering.records import ELECTION, Election
 from kernel.sim import Faults, World
 
 from .. import fleet as simulated
-from .cloud import TOKEN, Rented
+from .cloud import TOKEN, Rented, address_of
 
 
 @pytest.fixture
@@ -55,3 +55,30 @@ def test_the_confirmation_takes_them_from_a_lost_machine_but_not_from_a_stranger
     raft.ask(Propose(commands.txn(*inherit(store, [old], "recovered"))), block=False)
     pair.world.run(60)
     assert (pair.cloud.holder, len(pair.cloud.records["a.test"])) == (after, 1)
+
+
+@pytest.mark.parametrize(("claimant", "holder"), [("a1", "m1"), ("outsider", "outsider")])
+def test_what_a_lost_machine_claims_is_taken_back_once_it_is_heard(pair, monkeypatch, claimant, holder):
+    pair.enable()
+    pair.ask("ingress.dns.enable", names=["a.test"], zones=["test"], provider="rfc2136", credentials=TOKEN)
+    pair.wait(lambda: len(pair.cloud.records["a.test"]) == 2)
+    monkeypatch.setattr(simulated, "Environment", lambda _, *rest: Environment("recovered", *rest))
+    for name in ("m1", "a1"):
+        pair.machine(name).crash()
+    pair.machine("m1").start()
+    pair.world.run(60)
+    pair.ask("machine.remove", machine="a1")
+    raft = pair.machine("m1").host.raft
+    store = raft.view.store
+    old = Election.load(store.live[ELECTION].value).cluster
+    assert reclaim(store, ["a1"], "recovered") == ([], [])
+    raft.ask(Propose(commands.txn(*inherit(store, [old], "recovered"))), block=False)
+    pair.world.run(200)
+
+    pair.cloud.holder = claimant
+    pair.cloud.records["a.test"] = (address_of("a1"),)
+    pair.world.run(30)
+    assert (pair.cloud.holder, pair.cloud.records["a.test"]) == (claimant, (address_of("a1"),))
+    raft.ask(Propose(commands.txn(*reclaim(store, ["a1"], "recovered"))), block=False)
+    pair.world.run(10)
+    assert (pair.cloud.holder, pair.cloud.records["a.test"]) == (holder, (address_of("m1"),))

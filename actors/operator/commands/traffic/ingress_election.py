@@ -216,7 +216,9 @@ async def _first_holder(
     found: list[Assignment] = await call.actor.outcome(partial(api.assignments, account))
     listed = await call.actor.outcome(partial(api.servers, account))
     servers = {machine: rules.server_of(own.addresses, listed, found) for machine, own in inspections.items()}
-    holder = Holder(servers=previous.servers | servers, released_by=previous.released_by)
+    holder = Holder(
+        servers=previous.servers | servers, released_by=previous.released_by, lost_servers=previous.lost_servers
+    )
     if lack := rules.lack_of_servers(holder, {machine: call.fleet.machine_name(machine) for machine in servers}):
         raise SteeringError(Obstacle.INVALID, lack)
     if not may_take:
