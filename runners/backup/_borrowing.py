@@ -6,6 +6,7 @@ neither a crash nor a repeated capture leaves safe snapshots of different instan
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import time
 from collections import defaultdict
@@ -13,11 +14,15 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+import msgspec
+
 from fleet.backups import _readings
+from fleet.backups._cautions import Caution, Experience
 from fleet.backups._readings import Reading
 from fleet.backups.jobs import BackupJob, NotCaptured, Unsafe
 from fleet.backups.notes import Fact, fact_tags
 from fleet.backups.policy import KEEP_ALL
+from kernel.atomic_file import write_atomically
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 
@@ -31,6 +36,8 @@ logger = logging.getLogger("argosy.backup")
 #: The most captures that borrow files. The next one copies everything.
 ATTEMPTS_MAX = 3
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+#: The folder in the host's directory with a file for each volume whose backups have lately been repeated.
+_EXPERIENCES = "backup.repeated"
 
 #: Saves a volume's folder as unsafe, with further options of restic, its instant and a check. Returns the id.
 Upload = Callable[[str, str, Sequence[str], float, Callable[[], None]], str]
@@ -39,14 +46,17 @@ Upload = Callable[[str, str, Sequence[str], float, Callable[[], None]], str]
 class Borrowing:
     """The captures of one backup."""
 
-    def __init__(self, job: BackupJob, volumes: Mapping[str, VolumeDirectory], upload: Upload) -> None:
+    def __init__(self, job: BackupJob, base: Path, volumes: Mapping[str, VolumeDirectory], upload: Upload) -> None:
         self._job = job
+        self._base = base
         self._volumes = volumes
         self._upload = upload
         self._attempts_left = ATTEMPTS_MAX if _mounts.is_possible() else 0
         self._loans: dict[str, Loans] = {}
         #: The files that have spoiled an attempt, and are copied from then on.
         self._changed: defaultdict[str, set[Inode]] = defaultdict(set)
+        self._experiences = {volume: _read_experience(base, volume).at(time.time()) for volume in volumes}
+        self._cautions = {volume: experience.caution for volume, experience in self._experiences.items()}
         self._readings: dict[str, Reading] = {}
         #: The ids of the snapshots that have not become safe.
         self._unconfirmed: list[str] = []
@@ -57,7 +67,8 @@ class Borrowing:
         """Return the files that the present capture need not copy."""
         if not self._attempts_left:
             return Loans()
-        self._loans[volume] = _loans.choose(self._volumes[volume].folder, self._changed[volume], copy.check_room)
+        folder = self._volumes[volume].folder
+        self._loans[volume] = _loans.choose(folder, self._changed[volume], self._cautions[volume], copy.check_room)
         return self._loans[volume]
 
     def save(self, copies: Mapping[str, Scratch | NotCaptured]) -> list[str] | None:
@@ -84,11 +95,18 @@ class Borrowing:
                 except VolumeError as error:
                     self.errors[volume] = error
         except (NotCaptured, OSError, RecursionError) as error:
+            if not isinstance(error, NotCaptured):  # A machine that refuses mounts will do so again.
+                self._cautions[volume] = Caution.ALL
             self._give_up(str(error))
             return None
         self._confirm(saved, loans)
         del self._unconfirmed[earlier:]
         return borrowers
+
+    def remember(self) -> None:
+        """Record what each volume has needed, so that not every backup pauses its units several times."""
+        for volume, experience in self._experiences.items():
+            _write_experience(self._base, volume, experience.after(self._cautions[volume], time.time()))
 
     def discard_unconfirmed(self) -> None:
         """Delete the snapshots of spoiled attempts, or mark them so that they displace no backup."""
@@ -147,13 +165,35 @@ class Borrowing:
 
     def _repeat_with(self, volume: str, changed: set[Inode], loans: Loans) -> None:
         self._changed[volume] |= changed
+        self._cautions[volume] = self._cautions[volume].raised()
         example = loans.places[min(changed)][0]
-        how = "with a copy of what has changed" if self._attempts_left else "with a copy of all files"
+        how = "with a copy of more files" if self._attempts_left else "with a copy of all files"
         logger.info("%s: %r has changed since the pause, so the backup is repeated %s", volume, example, how)
 
     def _give_up(self, why: str) -> None:
         self._attempts_left = 0
         logger.warning("repeating the backup with a copy of all files: %s", why)
+
+
+def _experience_file(base: Path, volume: str) -> Path:
+    return base / _EXPERIENCES / hashlib.sha256(volume.encode()).hexdigest()
+
+
+def _read_experience(base: Path, volume: str) -> Experience:
+    try:
+        return msgspec.json.decode(_experience_file(base, volume).read_bytes(), type=Experience)
+    except (OSError, msgspec.DecodeError):
+        return Experience()
+
+
+def _write_experience(base: Path, volume: str, experience: Experience) -> None:
+    path = _experience_file(base, volume)
+    with suppress(OSError):  # Without the file, the next backup only costs more.
+        if experience == Experience():
+            path.unlink()
+        else:
+            path.parent.mkdir(0o700, exist_ok=True)
+            write_atomically(path, msgspec.json.encode(experience))
 
 
 def _options(reading: Reading) -> list[str]:

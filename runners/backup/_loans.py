@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from fleet.backups._cautions import Caution
 from fleet.backups.jobs import NotCaptured
 
 from ..volumes.listing import TRACKING_WRITES, WRITE_S
@@ -24,6 +25,9 @@ from .tree import walk
 
 #: The most files that are borrowed from one volume. Each needs a mount, and Linux allows 100,000 in a namespace.
 FILES_MAX = 90_000
+_MOUNT_MAX = Path("/proc/sys/fs/mount-max")
+#: The mounts that a namespace needs for other purposes, beyond those that exist when the files are chosen.
+_SPARE_MOUNTS = 100
 #: For fewer bytes, a copy costs less than the further calls of restic.
 BYTES_MIN = 1024 * 1024
 
@@ -48,9 +52,9 @@ class Loans:
     """The borrowed files of one volume."""
 
     versions: dict[Inode, Version] = field(default_factory=dict)
-    #: The bytes that they took on the disk when they were chosen.
-    size: int = 0
-    #: Whether one of them had to be copied after all.
+    #: The bytes that the volume's other files took on the disk when these were chosen.
+    copied_bytes: int = 0
+    #: Whether one of them had to be copied during the pause.
     has_recalled: bool = False
     #: Their paths in the finished copy, which has empty files there.
     places: dict[Inode, list[str]] = field(default_factory=dict)
@@ -65,7 +69,7 @@ class _File(NamedTuple):
     name: str
 
 
-def choose(volume: int, excluded: Set[Inode], require_room: Callable[[int], None]) -> Loans:
+def choose(volume: int, excluded: Set[Inode], caution: Caution, require_room: Callable[[int], None]) -> Loans:
     """Return the largest files of an open directory that are unlikely to change soon, except those in ``excluded``.
 
     Nothing is borrowed from a database while there is room for its copy, because it soon writes to other files too.
@@ -74,21 +78,43 @@ def choose(volume: int, excluded: Set[Inode], require_room: Callable[[int], None
         return Loans()
     files = _files(volume)
     written = _open_for_writing({file.name for file in files})
-    if _is_database(files, written):
+    size = sum({file.inode: file.size for file in files}.values())
+    if caution is Caution.ALL or _is_database(files, written):
         with suppress(NotCaptured):
-            require_room(sum(file.size for file in files))
+            require_room(size)
             return Loans()
     idle = [file for file in files if file.is_settled and file.inode not in written and file.inode not in excluded]
-    idle.sort(reverse=True)
-    names = Counter(file.inode for file in idle)
-    loans = Loans()
-    mounts = 0
-    for file in idle:
-        if file.size and file.inode not in loans.versions and mounts + names[file.inode] <= FILES_MAX:
-            mounts += names[file.inode]
+    if caution:
+        newest = _newest(idle, size // 10)
+        loans = _largest([file for file in idle if file.inode not in newest], size)
+        with suppress(NotCaptured):
+            require_room(loans.copied_bytes if loans.versions else size)
+            return loans
+    return _largest(idle, size)
+
+
+def _newest(files: list[_File], bytes_left: int) -> set[Inode]:
+    """Return the most recently changed files that fit into so many bytes."""
+    found = set[Inode]()
+    for file in sorted(files, key=lambda file: file.version, reverse=True):
+        if file.size <= bytes_left:
+            bytes_left -= file.size
+            found.add(file.inode)
+    return found
+
+
+def _largest(files: list[_File], volume_bytes: int) -> Loans:
+    """Return as many of the largest files as can be mounted."""
+    names = Counter(file.inode for file in files)
+    loans = Loans(copied_bytes=volume_bytes)
+    present = Path("/proc/self/mountinfo").read_bytes().count(b"\n")
+    mounts_left = min(FILES_MAX, int(_MOUNT_MAX.read_text()) - present - _SPARE_MOUNTS)
+    for file in sorted(files, key=lambda file: file.size, reverse=True):
+        if file.size and file.inode not in loans.versions and names[file.inode] <= mounts_left:
+            mounts_left -= names[file.inode]
             loans.versions[file.inode] = file.version
-            loans.size += file.size
-    return loans if loans.size >= BYTES_MIN else Loans()
+            loans.copied_bytes -= file.size
+    return loans if volume_bytes - loans.copied_bytes >= BYTES_MIN else Loans()
 
 
 def _files(volume: int) -> list[_File]:

@@ -94,7 +94,7 @@ def capture_into(base: Path, folders: Mapping[str, tuple[int, int]], writers: Wr
 
 
 def _first_pass(source: int, target: int, require_room: Callable[[int], None], loans: Loans) -> Mirror:
-    require_room(max(0, size_of(source) - loans.size))
+    require_room(loans.copied_bytes if loans.versions else size_of(source))
     mirror = Mirror(source, target, partial(require_room, 0), loans)
     mirror.update(Pass(WRITE_S, mapped_inodes(all_processes())))
     return mirror
@@ -121,7 +121,7 @@ def _complete(base: Path, mirrors: Mapping[str, Mirror], writers: Writers, limit
             if number > 1:  # something writes: perhaps a unit that has just come to this machine
                 find = writers(list(mirrors))
                 of_others = mapped_inodes(all_processes() - find())
-            how = Pass(TICK_S, of_others, mapped_inodes(pause.include(find)), pause.check)
+            how = Pass(TICK_S, of_others, mapped_inodes(pause.include(find)), pause.check, is_paused=True)
             time.sleep(TICK_S)
             changed = [f"{path!r} in {name}" for name, mirror in mirrors.items() if (path := mirror.update(how))]
             pause.confirm()

@@ -230,10 +230,11 @@ class BackupRun:
                 with self._reporting(volume):
                     opened[volume] = self._open(volume, cleanup)
             fingerprints = {volume: _fingerprint(directory) for volume, directory in opened.items()}
-            borrowing = Borrowing(self._job, opened, self._upload_unconfirmed)
+            borrowing = Borrowing(self._job, self._base, opened, self._upload_unconfirmed)
             for volume, why in self._save_instant(opened, borrowing).items():
                 with self._reporting(volume):
                     self._save_live(volume, opened[volume], why, fingerprints[volume])
+            borrowing.remember()
             borrowing.discard_unconfirmed()
 
     def _save_instant(self, opened: dict[str, VolumeDirectory], borrowing: Borrowing) -> dict[str, NotCaptured]:

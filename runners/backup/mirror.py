@@ -52,6 +52,7 @@ class Pass(NamedTuple):
     suspect: Set[int] = frozenset()
     #: called for each block; raises to end the pass
     check: Callable[[], None] = lambda: None
+    is_paused: bool = False
 
 
 class Mirror:
@@ -125,7 +126,7 @@ class Mirror:
         is_mapped = info.st_ino in how.mapped
         if known and known.version == version and known.is_settled and not (is_mapped or info.st_ino in how.suspect):
             return False
-        if self._borrow(info, key, is_mapped or info.st_ino in how.suspect):
+        if self._borrow(info, key, how):
             return True
         known = self._nodes.get(key)
         is_settled = not is_mapped and abs(time.time() - info.st_ctime) > how.recent_s
@@ -146,18 +147,18 @@ class Mirror:
         self._nodes[key] = node
         return differs or known is None or known._replace(is_settled=is_settled) != node
 
-    def _borrow(self, info: os.stat_result, key: str, is_mapped: bool) -> bool:
+    def _borrow(self, info: os.stat_result, key: str, how: Pass) -> bool:
         """Record a file without its content, and return True, unless it must be copied from now on."""
         inode = inode_of(info)
         version = self._loans.versions.get(inode)
         if version is None:
             return False
-        if version == version_of(info) and not is_mapped:
+        if version == version_of(info) and info.st_ino not in how.mapped and info.st_ino not in how.suspect:
             self._borrowed[key] = inode
             self._nodes[key] = _Node(version, True, info.st_mode, (0, 0), 0, 0, "", ())
             return True
         del self._loans.versions[inode]
-        self._loans.has_recalled = True
+        self._loans.has_recalled |= how.is_paused
         self._borrowed.pop(key, None)
         self._nodes.pop(key, None)
         return False

@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 
 from fleet.backups import _readings
-from fleet.backups.jobs import Unsafe
+from fleet.backups.jobs import NotCaptured, Unsafe
 from fleet.backups.notes import Fact
 from runners.backup import _borrowing, _loans, _mounts, capture, repository
+from runners.backup.mirror import Mirror
 from runners.backup.tree import walk
 from tests.previous import FORMAT_0_10, unpack_previous
 
@@ -44,7 +45,10 @@ class Site:
         #: For each upload, whether restic had to read all files, and the bytes of the temporary copies.
         self.forced: list[bool] = []
         self.copied: list[int] = []
+        self.pauses = 0
         self._save_files = repository.save_files
+        self._paused = capture.paused
+        patch.setattr(capture, "paused", self._pause)
         patch.setattr(repository, "save_files", self._save)
         patch.setattr(_loans, "WRITE_S", 0.0)
 
@@ -55,6 +59,10 @@ class Site:
         for name in "xyz":
             (self.volume / "2026" / name).write_bytes(os.urandom(4 * MIB if kind != "tmpfs" else MIB))
         return self
+
+    def _pause(self, base: Path, limit: float) -> object:
+        self.pauses += 1
+        return self._paused(base, limit)
 
     def _save(self, folder: str, options: list[str], check: Callable[[], None]) -> str:
         if self.changes:
@@ -68,6 +76,14 @@ class Site:
     def outside(self, change: Change) -> None:
         """Change the volume in the namespace of the application."""
         change(Path(f"/proc/{os.getpid()}/root{self.volume}"))
+
+    def pauses_with(self, *changes: Change) -> int:
+        """Make a backup, which must be safe, and return the number of its pauses."""
+        self.changes = list(changes)
+        self.pauses = 0
+        assert self.machine.back_up() == 0
+        assert all(one.is_safe for one in saved())
+        return self.pauses
 
     def back_up(self, **options: object) -> None:
         """Make a backup, which must be safe and equal to the volume as it is afterwards."""
@@ -215,9 +231,39 @@ def test_a_volume_that_keeps_changing_is_copied_and_fits_the_other_volume(site: 
     (site.volume / "2026/w").write_bytes(os.urandom(2 * MIB))
     site.changes = [lambda volume, name=name: (volume / "2026" / name).unlink() for name in "xyz"]
     assert site.machine.back_up("ab") == 0
-    assert [one.is_safe for one in saved()] == [True, True] and site.copied[3] >= 2 * MIB
+    assert [one.is_safe for one in saved()] == [True, True] and site.copied[2] >= 6 * MIB and site.pauses == 3
     a, b = map(site.machine.restored, saved())
-    assert os.listdir(a / "2026") == ["w"] and number(a / "n") - number(b / "n") in (0, 1)
+    assert sorted(os.listdir(a / "2026")) == ["w", "z"] and number(a / "n") - number(b / "n") in (0, 1)
+
+
+def delete_one(folder: str) -> Change:
+    return lambda volume: min((volume / folder).iterdir()).unlink()
+
+
+def test_sessions_that_expire_during_each_backup_cost_no_safety_and_soon_no_second_pause(site: Site) -> None:
+    site.fill()
+    (site.volume / "film").write_bytes(os.urandom(24 * MIB))
+    (site.volume / "sessions").mkdir()
+    for name in range(20):
+        (site.volume / f"sessions/{name}").write_text("visitor")
+    assert shutil.disk_usage(site.volume).free < 24 * MIB
+    assert [site.pauses_with(*[delete_one("sessions")] * 4) for _ in range(3)] == [2, 2, 1]
+    assert max(site.copied) < MIB
+
+
+def test_a_volume_that_loses_an_old_file_during_each_backup_is_soon_copied_at_once(site: Site) -> None:
+    site.fill()
+    (site.volume / "old").mkdir()
+    for name in range(10, 30):
+        (site.volume / f"old/{name}").write_bytes(os.urandom(MIB // 4))
+    assert [site.pauses_with(*[delete_one("old")] * 4) for _ in range(3)] == [3, 3, 1]
+
+
+def test_deletions_that_are_rare_do_not_make_later_backups_copy(site: Site) -> None:
+    site.fill()
+    (site.volume / "2026/zz").write_bytes(os.urandom(MIB // 2))
+    for _ in range(2):
+        assert (site.pauses_with(delete_one("2026")), site.pauses_with(), site.copied[-1]) == (2, 1, 0)
 
 
 def test_a_spoiled_attempt_that_may_not_be_deleted_is_never_safe(site: Site) -> None:
@@ -280,6 +326,14 @@ def test_files_beyond_the_limit_are_copied(site: Site, monkeypatch: pytest.Monke
     assert site.copied == [4 * MIB]
 
 
+def test_a_lower_limit_of_mounts_is_respected(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.fill()
+    present = len(Path("/proc/self/mountinfo").read_bytes().splitlines())
+    (site.machine.folder / "limit").write_text(f"{present + 2}\n")
+    monkeypatch.setattr(_loans, "_MOUNT_MAX", site.machine.folder / "limit", raising=False)
+    assert site.pauses_with() == 1 and site.copied == [12 * MIB]
+
+
 def test_all_is_copied_if_files_cannot_be_mounted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise OSError("no more mounts")
@@ -287,19 +341,32 @@ def test_all_is_copied_if_files_cannot_be_mounted(site: Site, monkeypatch: pytes
     monkeypatch.setattr(_mounts, "_mount_file", refuse)
     site.fill().back_up()
     assert site.copied == [12 * MIB]
+    assert [site.pauses_with(), site.pauses_with()] == [2, 1]
+
+
+def test_a_pause_that_is_too_long_anyway_is_not_repeated(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.fill()
+    with (site.volume / "2026/x").open("r+b") as file:
+        monkeypatch.setattr(capture, "mapped_inodes", lambda _, inode=os.fstat(file.fileno()).st_ino: {inode})
+    site.machine.back_up(max_pause=0.001)
+    assert site.pauses == 1
 
 
 def test_all_is_copied_if_a_late_change_makes_the_pause_too_long(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     catch_up = capture._catch_up
-    complete = capture._complete
-    limits = [600.0, 0.001]
+    copy_file = Mirror._copy
 
-    def after_change(mirrors: object) -> None:
+    def before_change(*given: object) -> None:
+        catch_up(*given)
         overwrite(site.volume)
-        catch_up(mirrors)
 
-    monkeypatch.setattr(capture, "_catch_up", after_change)
-    monkeypatch.setattr(capture, "_complete", lambda *given: complete(*given[:-1], limits.pop()))
+    def copy(self: Mirror, *given: object) -> bool:
+        if not site.copied and site.pauses == 1:
+            raise NotCaptured(Unsafe.TOO_SLOW, "the file is large")
+        return copy_file(self, *given)
+
+    monkeypatch.setattr(capture, "_catch_up", before_change)
+    monkeypatch.setattr(Mirror, "_copy", copy)
     site.fill().back_up()
     assert site.copied == [12 * MIB]
 
