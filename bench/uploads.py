@@ -29,6 +29,7 @@ _UPLOADS = "uploads"
 _UNIT = "capture"
 _FILE_BYTES = 100_000
 _NEW_FILES = 20
+_TURNS = 3
 #: The bytes of PostgreSQL for each unit of pgbench's scale, and those of its log and its templates.
 _SCALE_BYTES = 16_000_000
 _FIXED_BYTES = 200_000_000
@@ -41,6 +42,7 @@ _POLL_S = 0.02
 class _Cost(NamedTuple):
     moved_bytes: float
     seconds: float
+    cpu_s: float
     pause_s: float
     is_safe: bool
 
@@ -74,13 +76,15 @@ def uploads(lab: Lab) -> list[Row]:
 
 def _in_words(cost: _Cost) -> str:
     safety = "safe" if cost.is_safe else "unsafe"
-    return f"{safety}; {cost.moved_bytes / 1e9:.2f} GB, {cost.seconds:.1f} s, pause {cost.pause_s:.2f} s"
+    times = f"{cost.seconds:.1f} s ({cost.cpu_s:.1f} s of CPU), pause {cost.pause_s:.2f} s"
+    return f"{safety}; {cost.moved_bytes / 1e9:.2f} GB, {times}"
 
 
 def _median(costs: list[_Cost]) -> _Cost:
     return _Cost(
         moved_bytes=statistics.median(cost.moved_bytes for cost in costs),
         seconds=statistics.median(cost.seconds for cost in costs),
+        cpu_s=statistics.median(cost.cpu_s for cost in costs),
         pause_s=statistics.median(cost.pause_s for cost in costs),
         is_safe=all(cost.is_safe for cost in costs),
     )
@@ -103,11 +107,15 @@ def _measure(lab: Lab, version: str, disk_factor: float) -> list[_Cost]:
             subprocess.run(["fallocate", "-l", str(lacking), bank.data.parents[1] / "ballast"], check=True)
         wait_until("the uploads are no longer new", lambda: time.monotonic() - uploaded > WRITE_S)
         bank.start_load()
-        _back_up(bank)
+        lab.say(f"the first backup: {_in_words(_back_up(bank))}")
         costs = []
-        for first in range(files, files + lab.effort.few * _NEW_FILES, _NEW_FILES):
+        for first in range(files, files + _TURNS * _NEW_FILES, _NEW_FILES):
             _upload(bank, range(first, first + _NEW_FILES))
             costs.append(_back_up(bank))
+            lab.say(_in_words(costs[-1]))
+        has_borrowed = "needed no copy" in _log(bank)
+        if has_borrowed and disk_factor != 1:
+            raise RuntimeError(f"the backup has not run version {version}")
     shutil.rmtree(folder)
     return costs
 
@@ -135,17 +143,19 @@ def _back_up(bank: Bank) -> _Cost:
         process = wait_until("the backup", lambda: _process(bank))
         began = time.monotonic()
         moved = 0
+        ticks = 0
         with suppress(OSError):  # it has ended
             while True:
                 counters = dict(line.split(": ") for line in (process / "io").read_text().splitlines())
                 moved = int(counters["rchar"]) + int(counters["wchar"])
+                ticks = sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:15]))
                 time.sleep(_POLL_S)
         seconds = time.monotonic() - began
         started.result()
     wait_until("the end of its service", lambda: bank.hosts.units()[f"{_UNIT}.service"]["active"] != "activating")
     listed = [bank.hosts.json("volume", "backups", volume, bank.repository) for volume in (VOLUME, _UPLOADS)]
     is_safe = all(rows and rows[-1]["safe"] for rows in listed)
-    return _Cost(moved, seconds, sum(_pauses(bank)[pauses:]), is_safe)
+    return _Cost(moved, seconds, ticks / os.sysconf("SC_CLK_TCK"), sum(_pauses(bank)[pauses:]), is_safe)
 
 
 def _process(bank: Bank) -> Path | None:
@@ -158,5 +168,8 @@ def _process(bank: Bank) -> Path | None:
 
 
 def _pauses(bank: Bank) -> list[float]:
-    log = bank.hosts.argosy("unit", "logs", "-n", "1000", _UNIT).stdout
-    return [float(seconds) for seconds in re.findall(r"pause of (\S+) s", log)]
+    return [float(seconds) for seconds in re.findall(r"pause of (\S+) s", _log(bank))]
+
+
+def _log(bank: Bank) -> str:
+    return bank.hosts.argosy("unit", "logs", "-n", "1000", _UNIT).stdout
