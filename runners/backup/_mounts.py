@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import stat
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +16,7 @@ from contextlib import ExitStack, contextmanager
 from functools import cache
 
 from ..volumes.paths import open_folder, path_of
-from ._loans import Inode, Loans, inode_of, version_of
+from ._loans import Inode, Loans, Version, inode_of, version_of
 from .mirror import TREE
 from .tree import REPLACED, Entry, walk
 
@@ -60,8 +61,8 @@ def read_with_loans(volume: int, copy: int, loans: Loans, read: Reader) -> set[I
             raise _Interrupted
 
     def work() -> set[Inode]:
-        with _mounted(volume, copy, loans, check) as tree:
-            if changed := _changed(tree, loans):
+        with _mounted(volume, copy, loans, check) as (tree, changed):
+            if changed:
                 return changed
             read(tree, check)
             return _changed(tree, loans)
@@ -74,19 +75,23 @@ def read_with_loans(volume: int, copy: int, loans: Loans, read: Reader) -> set[I
 
 
 def _changed(tree: str, loans: Loans) -> set[Inode]:
-    """Return the files that have another version, or were not found and so are not mounted."""
+    """Return the files that have another version, or are no longer mounted."""
     changed = set[Inode]()
-    for inode, places in loans.places.items():
-        for place in places:
-            info = os.lstat(f"{tree}/{place}")
-            if inode_of(info) != inode or version_of(info) != loans.versions[inode]:
-                changed.add(inode)
+    folder = os.open(tree, os.O_DIRECTORY)
+    try:
+        for inode, places in loans.places.items():
+            for place in places:
+                info = os.lstat(place, dir_fd=folder)
+                if inode_of(info) != inode or version_of(info) != loans.versions[inode]:
+                    changed.add(inode)
+    finally:
+        os.close(folder)
     return changed
 
 
 @contextmanager
-def _mounted(volume: int, copy: int, loans: Loans, check: Callable[[], None]) -> Iterator[str]:
-    """Move this thread to a new namespace for good, and yield the path of the completed tree."""
+def _mounted(volume: int, copy: int, loans: Loans, check: Callable[[], None]) -> Iterator[tuple[str, set[Inode]]]:
+    """Move this thread to a new namespace for good. Yield the tree's path, and the files that have changed already."""
     _enter_namespace()
     with ExitStack() as undo:
         scratch = _reopen(copy, undo)
@@ -95,25 +100,32 @@ def _mounted(volume: int, copy: int, loans: Loans, check: Callable[[], None]) ->
         source = _bind_privately(path_of(_reopen(volume, undo)), scratch, _SOURCE, undo)
         _mount("", path_of(source), _REMOUNT | _BIND | _READ_ONLY | _NO_ATIME)  # The files' mounts inherit this.
         waiting = dict(loans.places)
+        os.fchdir(tree)  # The thread has its own working directory by now.
         for entry in walk(source):  # This finds a file also if its directory has been renamed.
             check()
-            if places := waiting.pop(inode_of(entry.info), None):
-                _mount_file(entry, [f"{path_of(tree)}/{place}" for place in places])
-        yield f"{path_of(scratch)}/{TREE}"
+            inode = inode_of(entry.info)
+            if inode in waiting and _mount_file(entry, loans.versions[inode], waiting[inode]):
+                del waiting[inode]
+        os.chdir("/")
+        yield f"{path_of(scratch)}/{TREE}", set(waiting)
 
 
-def _mount_file(entry: Entry, places: list[str]) -> None:
+def _mount_file(entry: Entry, version: Version, places: list[str]) -> bool:
+    """Mount a file at paths in the working directory, and return True, unless it has changed."""
     try:
         file = os.open(entry.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=entry.parent)
         try:
-            if os.path.samestat(os.fstat(file), entry.info) and os.path.isfile(path_of(file)):
+            info = os.fstat(file)
+            if os.path.samestat(info, entry.info) and stat.S_ISREG(info.st_mode) and version_of(info) == version:
                 for place in places:
                     _mount(path_of(file), place, _BIND)
+                return True
         finally:
             os.close(file)
     except OSError as error:
         if error.errno not in REPLACED:
             raise
+    return False
 
 
 def _enter_namespace() -> None:

@@ -16,11 +16,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import NamedTuple
 
 from ..volumes.paths import path_of, remove_entry
-from ._loans import Inode, Loans, inode_of, version_of
+from ._loans import Inode, Loans, version_of
 from .tree import REPLACED, Entry, walk
 
 #: Bytes that are compared at a time: two blocks fit in a processor's cache.
 BLOCK_BYTES = 128 * 1024
+_ZEROS = bytes(BLOCK_BYTES)
 #: The directory with the finished copy, and the one with the contents.
 TREE = "tree"
 _POOL = "pool"
@@ -61,21 +62,31 @@ class Mirror:
     def __init__(self, source: int, target: int, check_room: Callable[[], None], loans: Loans | None = None) -> None:
         """``check_room`` is called before anything is written.  ``loans`` is kept up to date."""
         self._loans = loans or Loans()
-        self._borrowed: dict[str, Inode] = {}  # by the keys of ``_nodes``
+        self._borrowed: set[Inode] = set()
         self._source = source
         self._target = target
         self._check_room = check_room
-        self._nodes: dict[str, _Node] = {}  # by their paths in the pool
-        self._names: dict[str, str] = {}  # by path, parents first: the keys of ``_nodes``
+        self._nodes: dict[Inode, _Node] = {}
+        self._names: dict[str, Inode] = {}  # by path, parents first
         self._blocks = bytearray(BLOCK_BYTES), bytearray(BLOCK_BYTES)
+        #: The bytes that the last pass has read and the next must read again, and all others that it has moved.
+        self.recurring_bytes = 0
+        self.passing_bytes = 0
         os.mkdir(_POOL, dir_fd=target)
 
     def update(self, how: Pass) -> str:
         """Make one pass; returns a path that has changed since the last one, or an empty string."""
         changed = ""
         names = {}
+        self.recurring_bytes = 0
+        self.passing_bytes = 0
         for entry in walk(self._source):
-            key = names[entry.path] = f"{_POOL}/{entry.info.st_dev}-{entry.info.st_ino}"
+            info = entry.info
+            key = names[entry.path] = info.st_dev, info.st_ino
+            known = self._nodes.get(key)
+            is_same = known and known.is_settled and known.version == (info.st_ctime_ns, info.st_size)
+            if is_same and key[1] not in how.mapped and key[1] not in how.suspect:
+                continue
             try:
                 changed = entry.path if self._refresh(entry, key, how) else changed
             except OSError as error:
@@ -91,24 +102,26 @@ class Mirror:
         """Free the space of files that the last pass did not find."""
         for key in self._nodes.keys() - self._names.values():
             del self._nodes[key]
-            self._borrowed.pop(key, None)
+            self._borrowed.discard(key)
             with suppress(FileNotFoundError):
-                os.unlink(key, dir_fd=self._target)
+                os.unlink(_pooled(key), dir_fd=self._target)
 
     def finish(self) -> None:
         """Build :data:`TREE`, after a pass that found no change."""
         root = path_of(self._target)
         for number, (path, key) in enumerate(self._names.items()):
-            self._check_room()
+            if key not in self._borrowed or not number % _LINKS_MAX:
+                self._check_room()
+            if key in self._borrowed:
+                _link_empty(f"{_POOL}/empty-{number // _LINKS_MAX}", f"{TREE}{path[1:]}", self._target)
+                self._loans.places.setdefault(key, []).append(path[2:])
+                continue
             node = self._nodes[key]
             place = f"{root}/{TREE}{path[1:]}"
-            if key in self._borrowed:
-                _link_empty(f"{root}/{_POOL}/empty-{number // _LINKS_MAX}", place)
-                self._loans.places.setdefault(self._borrowed[key], []).append(path[2:])
-            elif stat.S_ISDIR(node.mode):
+            if stat.S_ISDIR(node.mode):
                 os.mkdir(place)
             elif stat.S_ISREG(node.mode):
-                os.link(f"{root}/{key}", place)
+                os.link(f"{root}/{_pooled(key)}", place)
             elif stat.S_ISLNK(node.mode):
                 os.symlink(node.link, place)
             else:
@@ -118,14 +131,11 @@ class Mirror:
             if key not in self._borrowed:
                 _set_attributes(f"{root}/{TREE}{path[1:]}", self._nodes[key])
 
-    def _refresh(self, entry: Entry, key: str, how: Pass) -> bool:
-        """Read an inode unless it is known to be unchanged; returns whether it has changed."""
+    def _refresh(self, entry: Entry, key: Inode, how: Pass) -> bool:
+        """Read an inode that may have changed; returns whether it has."""
         info = entry.info
-        known = self._nodes.get(key)
         version = (info.st_ctime_ns, info.st_size)
         is_mapped = info.st_ino in how.mapped
-        if known and known.version == version and known.is_settled and not (is_mapped or info.st_ino in how.suspect):
-            return False
         if self._borrow(info, key, how):
             return True
         known = self._nodes.get(key)
@@ -144,49 +154,56 @@ class Mirror:
             attributes=_attributes(path),
         )
         differs = stat.S_ISREG(info.st_mode) and self._copy(entry, key, how)
+        if is_settled:
+            self.passing_bytes += info.st_blocks * 512
+        else:
+            self.recurring_bytes += info.st_blocks * 512
         self._nodes[key] = node
         return differs or known is None or known._replace(is_settled=is_settled) != node
 
-    def _borrow(self, info: os.stat_result, key: str, how: Pass) -> bool:
+    def _borrow(self, info: os.stat_result, key: Inode, how: Pass) -> bool:
         """Record a file without its content, and return True, unless it must be copied from now on."""
-        inode = inode_of(info)
-        version = self._loans.versions.get(inode)
+        version = self._loans.versions.get(key)
         if version is None:
             return False
         if version == version_of(info) and info.st_ino not in how.mapped and info.st_ino not in how.suspect:
-            self._borrowed[key] = inode
+            self._borrowed.add(key)
             self._nodes[key] = _Node(version, True, info.st_mode, (0, 0), 0, 0, "", ())
             return True
-        del self._loans.versions[inode]
+        del self._loans.versions[key]
         self._loans.has_recalled |= how.is_paused
-        self._borrowed.pop(key, None)
+        self._borrowed.discard(key)
         self._nodes.pop(key, None)
         return False
 
-    def _copy(self, entry: Entry, key: str, how: Pass) -> bool:
+    def _copy(self, entry: Entry, key: Inode, how: Pass) -> bool:
         """Write the blocks of a file that differ, which keeps its holes; returns whether there were any."""
         with ExitStack() as files:
             with _pinned(entry) as inode:
                 source = os.open(path_of(inode), os.O_RDONLY | os.O_NONBLOCK)
             files.callback(os.close, source)
             self._check_room()
-            target = os.open(key, os.O_RDWR | os.O_CREAT, 0o600, dir_fd=self._target)
+            target = os.open(_pooled(key), os.O_RDWR | os.O_CREAT, 0o600, dir_fd=self._target)
             files.callback(os.close, target)
             size = entry.info.st_size
             offset = 0
             differs = False
             (new, old) = self._blocks
+            is_new = not os.fstat(target).st_size
             os.ftruncate(target, size)
             while (offset := min(_next_data(source, offset, size), _next_data(target, offset, size))) < size:
                 how.check()
                 if size - offset < BLOCK_BYTES:
                     new, old = bytearray(size - offset), bytearray(size - offset)
-                if os.preadv(source, [new], offset) != os.preadv(target, [old], offset):
+                if os.preadv(source, [new], offset) < len(new):
                     raise OSError(errno.ENOENT, "it was truncated")
-                if new != old:
+                if not is_new and os.preadv(target, [old], offset) < len(old):
+                    raise OSError(errno.EIO, "its copy could not be read")
+                if new != (_ZEROS[: len(new)] if is_new else old):
                     self._check_room()
                     if os.pwrite(target, new, offset) != len(new):
                         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+                    self.passing_bytes += len(new)
                     differs = True
                 offset += len(new)
             return differs
@@ -205,12 +222,16 @@ def _pinned(entry: Entry) -> Iterator[int]:
         os.close(inode)
 
 
-def _link_empty(empty: str, place: str) -> None:
+def _pooled(inode: Inode) -> str:
+    return f"{_POOL}/{inode[0]}-{inode[1]}"
+
+
+def _link_empty(empty: str, place: str, folder: int) -> None:
     try:
-        os.link(empty, place)
+        os.link(empty, place, src_dir_fd=folder, dst_dir_fd=folder)
     except FileNotFoundError:
-        os.mknod(empty)
-        os.link(empty, place)
+        os.mknod(empty, dir_fd=folder)
+        os.link(empty, place, src_dir_fd=folder, dst_dir_fd=folder)
 
 
 def _link(entry: Entry) -> str:

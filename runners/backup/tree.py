@@ -36,7 +36,15 @@ def walk(parent: int, name: str = ".", path: str = ".") -> Iterator[Entry]:
             folder = open_folder(name, parent)
             try:
                 for child in os.listdir(folder):
-                    if not child.startswith(STAGING_PREFIX):
+                    if child.startswith(STAGING_PREFIX):
+                        continue
+                    try:
+                        info = os.lstat(child, dir_fd=folder)
+                    except FileNotFoundError:
+                        continue
+                    if stat.S_ISREG(info.st_mode):  # A generator for each file would lengthen the pause.
+                        yield Entry(f"{path}/{child}", folder, child, info)
+                    else:
                         yield from walk(folder, child, f"{path}/{child}")
             finally:
                 os.close(folder)

@@ -51,6 +51,8 @@ class Site:
         patch.setattr(capture, "paused", self._pause)
         patch.setattr(repository, "save_files", self._save)
         patch.setattr(_loans, "WRITE_S", 0.0)
+        # Each new disk has the same inode numbers, so a file that another test has mapped would be copied here.
+        patch.setattr(capture, "all_processes", lambda: {os.getpid(), *machine.pids})
 
     def fill(self, kind: str = "ext4", mib: int = 64) -> Site:
         if kind != "tmpfs":

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from runners.backup import capture
 from runners.backup.mirror import BLOCK_BYTES, TREE, Mirror, Pass
 from runners.backup.processes import mapped_inodes
 from runners.backup.tree import Entry, walk
@@ -85,6 +86,33 @@ def test_the_copy_equals_its_source_after_any_changes(source: Path, mirror: Mirr
     assert mirror.update(RECENT) == ""
     mirror.finish()
     assert described(source.parent / TREE) == described(source)
+
+
+def test_a_new_file_is_read_once_and_keeps_its_zeros_as_holes(source: Path, mirror: Mirror) -> None:
+    content = os.urandom(8 * BLOCK_BYTES) + bytes(8 * BLOCK_BYTES + 5)
+    (source / "db").write_bytes(content)
+    before = int(Path("/proc/self/io").read_text().split()[1])
+    mirror.update(RECENT)
+    assert int(Path("/proc/self/io").read_text().split()[1]) - before < 1.5 * len(content)
+    mirror.finish()
+    copy = source.parent / TREE / "db"
+    assert copy.read_bytes() == content and copy.stat().st_blocks * 512 < 10 * BLOCK_BYTES
+
+
+@pytest.mark.parametrize(("has_arrived", "passes"), [(False, 1), (True, 2)])
+def test_passes_before_the_pause_end_once_they_cannot_shorten_it(
+    source: Path, mirror: Mirror, monkeypatch: pytest.MonkeyPatch, has_arrived: bool, passes: int
+) -> None:
+    (source / "db").write_bytes(os.urandom(BLOCK_BYTES))
+    mirror.update(RECENT)
+    if has_arrived:
+        (source / "film").write_bytes(os.urandom(8 * BLOCK_BYTES))
+    made = []
+    monkeypatch.setattr(capture, "SHORT_S", 0.0)
+    monkeypatch.setattr(capture, "WRITE_S", 3600.0)
+    monkeypatch.setattr(mirror, "prune", lambda: made.append(1))
+    capture._catch_up({"data": mirror})
+    assert len(made) == passes
 
 
 def test_a_write_through_a_mapping_that_has_ended_is_copied(source: Path, mirror: Mirror) -> None:
