@@ -17,8 +17,8 @@ from fleet.backups import _readings
 from fleet.backups.jobs import NotCaptured, Unsafe
 from fleet.backups.notes import Fact
 from runners.backup import _borrowing, _loans, _mounts, capture, repository
-from runners.backup.mirror import Mirror
-from runners.backup.tree import walk
+from runners.backup.mirror import Mirror, Pass
+from runners.backup.tree import Entry, walk
 from tests.previous import FORMAT_0_10, unpack_previous
 
 from .machine import MIB, Machine, each_restic, machine, saved
@@ -362,10 +362,10 @@ def test_all_is_copied_if_a_late_change_makes_the_pause_too_long(site: Site, mon
         catch_up(*given)
         overwrite(site.volume)
 
-    def copy(self: Mirror, *given: object) -> bool:
-        if not site.copied and site.pauses == 1:
+    def copy(self: Mirror, entry: Entry, inode: _loans.Inode, how: Pass) -> bool:
+        if how.is_paused and site.pauses == 1:
             raise NotCaptured(Unsafe.TOO_SLOW, "the file is large")
-        return copy_file(self, *given)
+        return copy_file(self, entry, inode, how)
 
     monkeypatch.setattr(capture, "_catch_up", before_change)
     monkeypatch.setattr(Mirror, "_copy", copy)
