@@ -215,7 +215,7 @@ class Volumes(Protocol):
         raise VolumeError("this host cannot restore in place")
 
     def save(self, volume: str, repository: Repository, spared: str) -> str:
-        """Back up an unused volume, and return the backup's id, or raise :class:`NotSaved`.
+        """Back up an unused volume, and return the backup's id, or raise :class:`NotSaved`. An empty one gets none.
 
         Such backups of the volume that have expired are deleted, except for ``spared``.
         """

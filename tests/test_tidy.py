@@ -37,7 +37,7 @@ FLOORS = """
     protocol ports pace unit_keys volume_pauses backups.listings
     replica raft_peer store_client
     record_index stored_geography stored_units stored_verdicts stored_versions fleet_indexes
-    secret_keys backups.repositories notify_urls lock_manager events blobs volume_worker agent images local
+    secret_keys backups.repositories notify_urls lock_manager events blobs _volume_steps volume_worker agent images local
     backups.errors leader network ingress storage
     unit unit_manager machine figures update
     operator

@@ -12,6 +12,7 @@ from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate
 from fleet.backups._kept_images import BACKUP_IMAGES, KeptImages
+from fleet.backups.tasks import RESTORES, RestoreRecord
 from fleet.cluster.failure_domains import Location, domains_of
 from fleet.images import copies
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
@@ -133,8 +134,16 @@ def _with_images(store: Store, low: bytes, high: bytes) -> list[bytes]:
     return [value for value in store.live.distinct_values(low, high) if b"Image" in value]
 
 
-def _values(store: Store, low: bytes, high: bytes) -> list[bytes]:
-    return [item.value for _, item in store.range(low, high)]
+def _kept_images(is_short: bool, store: Store, low: bytes, high: bytes) -> list[tuple[bytes, int]]:
+    """Return the records of backups' images, each with the one release that counts, or with 0 if all do."""
+    if not is_short:
+        return [(item.value, 0) for _, item in store.range(low, high)]
+    found = []
+    for key, item in store.range(low, high):
+        request = store.live.get(key_of(RESTORES, name_in(BACKUP_IMAGES, key)))
+        if request is not None:
+            found.append((item.value, RestoreRecord.load(request.value).release))
+    return found
 
 
 def _limits(store: Store, low: bytes, high: bytes) -> list[tuple[str, int]]:
@@ -171,7 +180,7 @@ async def usage_of(turns: Turns, read: Read, recent: int = 0) -> Usage:
     """The images that the stored records name; they are read in short turns.
 
     With ``recent``, only so many of each application's newest releases count, and of each unit's newest versions.
-    Without it, the images of kept backups count too.
+    Of the kept backups, only those that are being restored count then.
     """
     usage = Usage()
     pace = Pace(turns)
@@ -189,8 +198,9 @@ async def usage_of(turns: Turns, read: Read, recent: int = 0) -> Usage:
                     seen.add(text)
                     usage.add(text)
                     await pace.spend(len(text))
-    for value in () if recent else await in_parts(turns, read, BACKUP_IMAGES, _values):
+    for value, release in await in_parts(turns, read, BACKUP_IMAGES, partial(_kept_images, bool(recent))):
         await pace.spend(len(value))
         for entry in KeptImages.load(value).entries:
-            usage.add_name(entry.image)
+            if release in (0, entry.release):
+                usage.add_name(entry.image)
     return usage

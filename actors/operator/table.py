@@ -297,6 +297,7 @@ _ROWS = (
     _define(app_backup_verbs.CHECK, ADMINISTER, app_restores.check, is_logged=False),
     _define(app_backup_verbs.FETCH, ADMINISTER, app_restores.fetch, is_logged=False),
     _define(app_backup_verbs.STOP, ADMINISTER, app_restores.stop, is_logged=False),
+    _define(app_backup_verbs.SAVE, ADMINISTER, app_restores.save, is_logged=False),
     _define(app_backup_verbs.SWITCH, ADMINISTER, app_restores.switch),
     _define(app_backup_verbs.RELEASE, ADMINISTER, app_restores.release),
     _define(app_backup_verbs.END, ADMINISTER, app_restores.end, is_logged=False),

@@ -27,8 +27,8 @@ no_keep_option = click.option("--no-keep", is_flag=True, help="Discard the repla
 in_place_option = click.option(
     "--in-place",
     is_flag=True,
-    help="For a disk without room for a second copy: stop the services, back up the present data if possible, "
-    "empty the volume, and restore into it.",
+    help="For a disk without room for a second copy: stop the services, back up the present data, "
+    "empty the volume, and restore into it. If that backup fails, nothing is deleted; --no-keep skips it.",
 )
 no_block_option = click.option("--no-block", is_flag=True, help="Do not wait for the operation to finish.")
 tests_option = click.option(

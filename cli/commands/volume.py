@@ -411,10 +411,16 @@ def volume_backups(session: ClientSession, name: str, repository: str | None, ma
         ("TIME", lambda row: _utc(row.time)),
         ("CLUSTER", lambda row: cluster_label(row.cluster, row.is_own)),
         ("COMPLETE", lambda row: row.is_complete),
-        ("CONTENT", lambda row: f"dump of {row.dump}" if row.dump else "files"),
+        ("CONTENT", _content),
         ("SAFETY", lambda row: "safe" if row.is_safe else f"unsafe: {row.unsafe or 'it is incomplete'}"),
     ]
     return Answer(rows, Table.of(snapshots, columns))
+
+
+def _content(backup: Snapshot) -> str:
+    if backup.dump:
+        return f"dump of {backup.dump}"
+    return "files before a restore" if backup.series == backups.BEFORE_RESTORE else "files"
 
 
 @volume.command("dump")

@@ -65,6 +65,10 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     #: Whether the service has switched, and has not ended since. Hosts before 0.9.0 drop it.
     awaits_volumes: bool = False
     in_place: bool = False
+    #: The release in the backup, whose images must not give way meanwhile.
+    release: int = 0
+    #: The operations that a restore with ``--in-place`` has last let empty their volumes.
+    emptying: tuple[str, ...] = ()
 
 
 def backup_unit(application: str, is_extra: bool = False) -> str:

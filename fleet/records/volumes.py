@@ -189,7 +189,11 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     #: The bytes by which the new data exceeds the old, and those that earlier operations on the machine still need.
     growth: int = 0
     promised_bytes: int = 0
-    #: A message about the backup of the old data. While it is empty, that backup is still to be attempted.
+    #: Whether the whole backup has been read. A held operation also waits once at that point.
+    is_read: bool = False
+    #: Whether the old data is still to be backed up.
+    saves: bool = False
+    #: A message about the backup of the old data, or of the data before an unfinished restore that this one repeats.
     way_back: str = ""
 
     # -- about kept local data; see ``fleet/volumes/kept.py`` --------------------------------------

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
-from ..records import VolumeOperation
+from ..records import VolumeOperation, VolumePhase
 from ..sizes import format_size
 
 #: The end of a refusal for lack of room.
 ADVICE = "; --in-place empties the volume first, and needs no room for a second copy"
+#: The note about data that is deleted without a backup.
+GIVEN_UP = "there is no way back to the former data: --no-keep gives it up"
 
 
 def about_incomplete(volume: str) -> str:
@@ -36,11 +38,22 @@ def lack_of_room(operation: VolumeOperation, present: int, free: int) -> str:
 
 
 def way_back(volume: str, snapshot: str) -> str:
-    """Return the note about the backup of the data that is about to be deleted."""
+    """Return the note about the backup of the data that is about to be deleted. An empty volume has no ``snapshot``."""
+    if not snapshot:
+        return "the volume is empty, so there is no former data to back up"
     command = f"argosy volume restore {volume} REPOSITORY --snapshot {snapshot[:8]} --in-place"
     return f"the former data is backed up, and '{command}' brings it back"
 
 
-def no_way_back(reason: str) -> str:
-    """Return the note for data that is deleted without a backup."""
-    return f"there is no way back to the former data: {reason}"
+def about_failed_backup(problem: str) -> str:
+    """Return why a restore ends before it has deleted anything, and the remedies."""
+    return (
+        f"the present data could not be backed up ({problem}), so there would be no way back to it; correct that, or "
+        "add --no-keep to delete it without a backup"
+    )
+
+
+def way_back_of_unfinished(operations: Sequence[VolumeOperation], volume: str, application: str) -> str:
+    """Return the way back that a half restored application has got for a volume that is restored already, if any."""
+    done = [other for other in operations if other.volume == volume and other.phase is VolumePhase.DONE]
+    return done[-1].way_back if done and done[-1].application == application else ""

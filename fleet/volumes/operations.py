@@ -32,6 +32,7 @@ for ``MACHINE_WAIT_S``, the outcome depends on the phase:
 A restore with ``--in-place`` *empties* its volume. Its ``checking`` also reads the whole backup, its ``copying`` backs
 up the old data, and its ``switching`` deletes that and fetches the new. Nothing can undo this. So the volume's record
 is marked as ``emptied`` on entering ``switching``, and bars all units until this restore or a later one is ``done``.
+If it belongs to an application, it is also held at the end of ``checking``, while the units still run.
 
 The reasons are in docs/decisions/volumes.md#the-leader-moves-and-restores-volumes.
 """
@@ -183,8 +184,8 @@ def copies_path(operation: VolumeOperation) -> bool:
 
 
 def is_waiting(operation: VolumeOperation) -> bool:
-    """Return whether a held operation has staged its data, and waits for the rest of its application."""
-    return operation.is_staged and operation.phase is COPYING
+    """Return whether a held operation has staged or read its data, and waits for the rest of its application."""
+    return operation.is_staged and operation.phase in (CHECKING, COPYING)
 
 
 def proceed(operation: VolumeOperation) -> VolumeOperation:
@@ -253,6 +254,8 @@ def advance(operation: VolumeOperation, facts: Facts) -> Update:
         return _complete(operation, facts)
     if operation.phase is COPYING and operation.is_held:
         return Update(replace(operation, is_staged=True, since=facts.now, done_bytes=operation.total_bytes))
+    if operation.phase is CHECKING and operation.is_held and operation.empties and not operation.is_read:
+        return Update(replace(operation, is_staged=True, is_read=True, since=facts.now))
     order = _order(operation)
     next_phase = order[order.index(operation.phase) + 1]
     advanced = replace(operation, phase=next_phase, since=facts.now, rate=0)

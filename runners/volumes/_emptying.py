@@ -71,12 +71,12 @@ def read_through(restic: Restic, snapshot: str, block_bytes: int, check: Check) 
 
 
 def save(restic: Restic, volume: str, folder: int, tags: Sequence[str], check: Check) -> str:
-    """Back up an unused volume without a copy, and return the backup's id.
+    """Back up an unused volume without a copy, and return the backup's id. An empty volume gets none.
 
     :class:`NotSaved` means that restic could not do it. Any other error is an interruption.
     """
     if not entries(folder):
-        raise NotSaved("the volume is empty")
+        return ""
     info = os.fstat(folder)
     root = f"{ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
     path = os.readlink(path_of(folder))

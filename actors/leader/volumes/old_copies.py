@@ -13,8 +13,9 @@ from fleet.volumes import old_copies
 from kernel._defects import report_if_defect
 from kernel.errors import code_of
 
+from ..._volume_steps import Progress, Step
 from ...replica.messages import Query
-from ...volume_worker import NotNow, Progress, Step, TakeTicket, Workers
+from ...volume_worker import NotNow, TakeTicket, Workers
 from ..leader_actor import WRITE_S, LeaderActor
 from .volume_work import ANSWER_S
 

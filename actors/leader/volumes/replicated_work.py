@@ -9,7 +9,7 @@ from fleet.records import VolumeOperation, VolumePhase
 from fleet.volumes.operations import Work, copies_path
 from kernel.ports import Room
 
-from ...volume_worker import Action, Progress
+from ..._volume_steps import Action, Progress
 from .volume_work import VolumeWork
 
 

@@ -235,7 +235,9 @@ class _Run:
             failure = operations.fail(stored.operation, stored.facts, problem)
             return (stored, failure) if failure is not None else None
         if work is Work.COPY and operation.empties:
-            with_results = replace(stored.operation, way_back=with_results.way_back, notes=with_results.notes)
+            with_results = replace(
+                stored.operation, saves=False, way_back=with_results.way_back, notes=with_results.notes
+            )
             return stored, operations.advance(with_results, stored.facts)
         return stored, operations.advance(with_results if work is Work.CHECK else stored.operation, stored.facts)
 

@@ -24,10 +24,11 @@ from kernel.errors import code_of
 from kernel.ports import Room, VolumeError
 from kernel.replicated import Stored
 
+from ..._volume_steps import Action, Mounted, Progress, Step
 from ...blobs import transfer
 from ...blobs.pieces import Piece
 from ...images.messages import UNAVAILABLE
-from ...volume_worker import POLL_S, ROOM_S, Action, MakeRoom, Mounted, Progress, Step, TakeTicket, Workers
+from ...volume_worker import POLL_S, ROOM_S, MakeRoom, TakeTicket, Workers
 
 #: Seconds to wait for a machine's answer.
 ANSWER_S = POLL_S + 4.0
@@ -148,6 +149,8 @@ class VolumeWork:
 
     async def _check_emptying(self) -> VolumeOperation:
         """Make sure that the backup can be read, and that it fits in the place of the present data."""
+        if self._operation.is_read:
+            return self._operation
         volume = self._operation.volume
         target = self._operation.target
         operation, found = await self._find(self._operation, volume)
@@ -169,16 +172,16 @@ class VolumeWork:
         return present
 
     async def _save(self) -> VolumeOperation:
-        """Try to back up the data that is about to be deleted, and return the operation with the outcome."""
+        """Back up the data that is about to be deleted, and return the operation with the way back to it."""
         operation = self._operation
         way_back = operation.way_back
         if way_back in operation.notes:  # A held operation repeats this phase, while others use the room already.
             return operation
-        if not way_back:
+        if operation.saves:
             saved = await self._step(operation.target, operation.volume, "save")
-            way_back = _emptying.no_way_back(f"it was not backed up ({saved.warning})")
-            if saved.snapshot:
-                way_back = _emptying.way_back(operation.volume, saved.snapshot)
+            if saved.warning:
+                raise VolumeError(_emptying.about_failed_backup(saved.warning))
+            way_back = way_back or _emptying.way_back(operation.volume, saved.snapshot)
         await self._require_room()  # The repository may be on the same disk.
         return replace(operation, way_back=way_back, notes=(*operation.notes, way_back))
 

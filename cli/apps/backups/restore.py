@@ -14,8 +14,9 @@
 7. Begin the backup's release, and wait until it is live. ``--data-only`` skips this, and starts nothing.
 8. Delete the request. After an error this is done too, once held operations are canceled and listed units started.
 
-With ``--in-place`` the application is stopped before step 4 already. That step then only reads each backup and saves
-the present data, so no volume is emptied before all are ready. Step 6 empties them, and fetches the data.
+With ``--in-place``, step 4 only reads each backup. Step 5 ends by saving the present data, so no volume is emptied
+before all are ready. Step 6 empties them, and fetches the data. A run that follows one which was interrupted in that
+step waits for it without a limit, and goes on with step 7 if it has succeeded.
 
 A crash or a power cut leaves this behind:
 
@@ -43,6 +44,7 @@ volume's machine is down when step 6 begins, no volume is switched, and the appl
 from __future__ import annotations
 
 import logging
+import math
 import threading
 import time
 from collections.abc import Iterator
@@ -135,25 +137,24 @@ class _Restore:
 
     def carry_out(self) -> int:
         """Take the steps, and return the number of the release that has begun, or 0 with ``--data-only``."""
-        self._settle_operations()
+        self._settle_operations(math.inf if self._request.in_place else STOP_WAIT_S)
         try:
+            if self._are_volumes_refilled():
+                return self._begin_release()
             checked = self._check()
             self._supply()
             self._fetch_images(checked)
-            if self._request.in_place:
-                logger.info("stopping %s", self._name)
-                self._stop_application()
             operations = [self._stage(volume, machine, checked) for volume, machine in checked.homes.items()]
             # Staging may have taken hours, in which the cluster may have changed.
             self._supply()
             self._session.call(verbs.CHECK(self._name, self._inventory))
-            action = (
-                "emptying and restoring the volumes of %s"
-                if self._request.in_place
-                else "stopping %s, and putting its data in place"
+            logger.info(
+                "stopping %s%s", self._name, "" if self._request.in_place else ", and putting its data in place"
             )
-            logger.info(action, self._name)
             self._stop_application()
+            if self._request.in_place:
+                self._save_present_data(operations)
+                logger.info("emptying and restoring the volumes of %s", self._name)
         except ArgosyError as error:
             raise self._failure(error, has_switched=self._request.has_switched) from None
 
@@ -164,7 +165,7 @@ class _Restore:
             return self._begin_release()
         except ArgosyError as error:
             with suppress(Failed):  # Whether the data is mixed is only known once the other operations have ended.
-                self._settle_operations()
+                self._settle_operations(STOP_WAIT_S)
             raise self._failure(error, has_switched=True) from None
 
     def _failure(self, error: ArgosyError, has_switched: bool) -> Failed:
@@ -175,10 +176,18 @@ class _Restore:
             return Failed(f"{error}; {self._name} stays stopped, with data of the backup: repeat the restore")
         return Failed(f"{error}; no data was replaced")
 
-    def _settle_operations(self) -> None:
+    def _settle_operations(self, seconds: float) -> None:
         """End what an interrupted or failed run has left, and wait until its volumes are free (step 1)."""
         end = verbs.END(self._name, may_resume=True)
-        wait(lambda: _obstacle("these volumes are still busy", self._session.call(end)), STOP_WAIT_S)
+        wait(lambda: _obstacle("these volumes are still busy", self._session.call(end)), seconds)
+
+    def _are_volumes_refilled(self) -> bool:
+        """Return whether the operations that an earlier run has let empty the volumes have all succeeded."""
+        phases = {self._operation(operation_id).phase for operation_id in self._request.emptying}
+        return phases == {VolumePhase.DONE}
+
+    def _operation(self, operation_id: str) -> OperationRow:
+        return answer(self._session, volume_verbs.OPERATION(operation_id), OperationRow)
 
     def _check(self) -> Checked:
         """Have the cluster check the backup and choose the machines, and log its warnings (step 2)."""
@@ -254,7 +263,7 @@ class _Restore:
         operation = self._session.fetch(volume_verbs.RESTORE.query_of(arguments))
         action = "reading the whole backup of %s on %s" if operation.empties else "copying %s to %s"
         logger.info(action, volume, operation.machine)
-        self._await_volume(operation.id)
+        self._await_volume(operation.id, held_in=VolumePhase.CHECKING if operation.empties else VolumePhase.COPYING)
         return operation.id
 
     def _stop_application(self) -> None:
@@ -263,13 +272,24 @@ class _Restore:
         timeout_s = STOP_WAIT_S + long_grace_periods(unit_files)
         wait(lambda: _obstacle("these units have not stopped", self._session.call(verbs.STOP(self._name))), timeout_s)
 
-    def _await_volume(self, operation_id: str, is_rebuild: bool = False) -> None:
-        """Wait until an operation is held with its data staged, or is done. Raise :class:`Failed` if it fails."""
+    def _save_present_data(self, operations: list[str]) -> None:
+        """Have the volumes backed up one by one, so that the last check of the room comes after all (step 5)."""
+        for operation_id in operations:
+            self._session.call(verbs.SAVE(self._name, [operation_id]))
+            self._await_volume(operation_id)
+        self._supply()
+        self._session.call(verbs.CHECK(self._name, self._inventory))
+        self._stop_application()  # Somebody may have started a unit meanwhile.
+
+    def _await_volume(
+        self, operation_id: str, is_rebuild: bool = False, held_in: VolumePhase = VolumePhase.COPYING
+    ) -> None:
+        """Wait until an operation is held in a phase, or is done. Raise :class:`Failed` if it fails."""
         report_at = time.monotonic() + PROGRESS_S
 
         def activity() -> str:
             nonlocal report_at
-            operation = answer(self._session, volume_verbs.OPERATION(operation_id), OperationRow)
+            operation = self._operation(operation_id)
             if operation.phase == VolumePhase.FAILED:
                 raise Failed(f"{operation.volume}: {operation.summary}")
             if time.monotonic() > report_at:
@@ -278,9 +298,11 @@ class _Restore:
             if operation.phase == VolumePhase.DONE:
                 self._note_restored(operation, is_rebuild)
                 return ""
-            if operation.is_waiting and operation.empties:
+            if not operation.is_waiting or operation.phase != held_in:
+                return operation.activity
+            if operation.empties and held_in is VolumePhase.COPYING:
                 self._log_notes(operation, is_rebuild)
-            return "" if operation.is_waiting else operation.activity
+            return ""
 
         wait(activity)
 

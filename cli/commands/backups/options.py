@@ -125,7 +125,7 @@ def confirm_takeover(takeover: Takeover, yes: bool) -> None:
 
 def about_emptying(volumes: str, no_keep: bool) -> str:
     """Say what ``--in-place`` will do to these volumes, before the restore begins."""
-    fate = "without a backup" if no_keep else "after an attempt to back it up, even if that fails"
+    fate = "without a backup" if no_keep else "after backing it up"
     return (
         f"this deletes the present data of {volumes} {fate}; the services stay stopped until the restore has finished"
     )

@@ -98,8 +98,7 @@ def restore_on_full_disk(base: Path) -> None:
 
     port.prepare(VOLUME, "c", Room(0, replaces=True))
     port.empty(VOLUME, "c")
-    with pytest.raises(NotSaved, match="is empty"):
-        port.save(VOLUME, repository, "")
+    assert port.save(VOLUME, repository, "") == ""
     (data / "folder").mkdir()
     assert port.read_through(VOLUME, repository, port.save(VOLUME, repository, "")) == 0
 

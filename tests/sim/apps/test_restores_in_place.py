@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import pytest
 
 from actors.local import identity
 from actors.operator.verbs import app_backup as verbs
+from actors.operator.verbs import volume as volume_verbs
 from fleet.backups.volume_backups import BEFORE_RESTORE
 from kernel.errors import Failed
 from kernel.ports import NotSaved, Space, VolumeError
@@ -32,6 +34,10 @@ def broken(*_: object) -> NoReturn:
     raise VolumeError("restic: connection refused")
 
 
+def refuse(*_: object) -> NoReturn:
+    raise NotSaved("read-only file system")
+
+
 def ways_back(shell: Shell) -> list[bytes]:
     return [data for snapshot, data in shell.fleet.repositories[REPOSITORY] if snapshot.series == BEFORE_RESTORE]
 
@@ -52,6 +58,7 @@ def test_the_error_names_the_option_and_the_printed_command_undoes_it(shell: She
     assert case.disk == {DATA: b"saved rows"} and is_running(shell)
     case.restored("latest", "--in-place", "--no-keep")
     assert case.disk == {DATA: b"saved rows"} and ways_back(shell) == [b"today"]
+    assert "files before a restore" in shell.ok("volume", "backups", DATA, REPOSITORY)
     shell.ok(*said.split("'argosy ")[-1].split("'")[0].replace("REPOSITORY", REPOSITORY).split())
     assert case.disk == {DATA: b"today"}
 
@@ -68,14 +75,21 @@ def test_a_failed_preparation_deletes_nothing(shell: Shell, monkeypatch, fault: 
     assert case.disk == {DATA: b"today"} and is_running(shell)
 
 
-def test_it_says_that_there_is_no_way_back(shell: Shell, monkeypatch) -> None:
-    def refuse(*_: object) -> NoReturn:
-        raise NotSaved("read-only file system")
-
+def test_data_that_cannot_be_backed_up_is_deleted_only_with_no_keep(shell: Shell, monkeypatch) -> None:
     case = VolumeCase(shell)
     monkeypatch.setattr(SimVolumes, "save", refuse)
-    assert "no way back to the former data: it was not backed up" in case.restored("aaaa", "--in-place")
+    result = case.restore("aaaa", "--in-place")
+    assert result.exit_code == 1 and "read-only file system" in result.output and "add --no-keep" in result.output
+    assert case.disk == {DATA: b"today"} and is_running(shell)
+    assert "no way back to the former data" in case.restored("aaaa", "--in-place", "--no-keep")
     assert case.disk == {DATA: b"saved rows"}
+
+
+def test_an_empty_volume_needs_no_backup(shell: Shell) -> None:
+    case = VolumeCase(shell)
+    case.disk[DATA] = b""
+    assert "the volume is empty" in case.restored("aaaa", "--in-place")
+    assert case.disk == {DATA: b"saved rows"} and not ways_back(shell)
 
 
 @pytest.mark.parametrize("options", [["--in-place"], []])
@@ -102,6 +116,7 @@ def test_nothing_uses_an_emptied_volume_until_a_restore_has_finished(shell: Shel
     shell.fleet.machines[0].start()
     shell.world.run(120)
     assert not [row for row in shell.ask("unit.list", {}) if row["active"] in ("active", "activating")]
+    assert "incomplete" in shell.run("doctor").output
     units = [row["unit"] for row in shell.ask("unit.list", {})]
     assert len(units) == 2 and all("incomplete" in shell.ok("unit", "why", unit) for unit in units)
     said = case.restored("aaaa", *options)
@@ -189,3 +204,69 @@ def test_an_application_stays_stopped_until_the_restore_is_repeated(shell: Shell
     case.run()
     case.await_running_with(b"saved")
     assert ways_back(shell) == [b"present"] * len(NAMES)
+
+
+def test_an_application_runs_until_all_its_backups_are_read(shell: Shell, monkeypatch) -> None:
+    case = Case(shell, monkeypatch)
+    case.back_up(FILES)
+    read = []
+
+    def fail_at_last(_: SimVolumes, volume: str, *__: object) -> int:
+        read.append(volume)
+        return broken() if len(read) == len(NAMES) else 5
+
+    monkeypatch.setattr(SimVolumes, "read_through", fail_at_last)
+    case.before(verbs.STOP, lambda: pytest.fail("it was stopped"))
+    case.request("--in-place")
+    with pytest.raises(Failed, match="no data was replaced"):
+        case.run()
+    assert not ways_back(shell)
+    case.await_running_with(b"present")
+
+
+def test_a_failed_backup_of_one_volume_leaves_all_as_they_are(shell: Shell, monkeypatch) -> None:
+    case = Case(shell, monkeypatch)
+    case.back_up(FILES)
+    save = SimVolumes.save
+
+    def refuse_last(*arguments: Any) -> str:
+        return refuse() if len(ways_back(shell)) == len(NAMES) - 1 else save(*arguments)
+
+    monkeypatch.setattr(SimVolumes, "save", refuse_last)
+    case.request("--in-place")
+    with pytest.raises(Failed, match=r"--no-keep.*no data was replaced"):
+        case.run()
+    case.await_running_with(b"present")
+
+
+@pytest.mark.parametrize("is_slow", [False, True])
+def test_an_interrupted_service_waits_for_the_volumes_and_empties_none_twice(
+    shell: Shell, monkeypatch, is_slow
+) -> None:
+    case = Case(shell, monkeypatch)
+    case.back_up(FILES)
+    case.before(verbs.SWITCH, lambda: case.before(volume_verbs.OPERATION, interrupt))
+    case.request("--in-place")
+    with pytest.raises(KeyboardInterrupt):
+        case.run()
+    if is_slow:  # The downloads outlast the time that units get to stop.
+        monkeypatch.setattr("cli.apps.backups.restore.STOP_WAIT_S", 0)
+    case.run()
+    case.await_running_with(b"saved")
+    assert ways_back(shell) == [b"present"] * len(NAMES)
+
+
+def test_a_repeated_restore_names_the_way_back_to_the_data_before_the_first(shell: Shell, monkeypatch, caplog) -> None:
+    case = Case(shell, monkeypatch)
+    case.back_up(FILES)
+    fetch = SimVolumes.fetch
+    case.request("--in-place")
+    with monkeypatch.context() as patch:
+        patch.setattr(SimVolumes, "fetch", lambda *args: broken() if args[1].endswith("d1") else fetch(*args))
+        with pytest.raises(Failed, match="stays stopped"):
+            case.run()
+    first = set(re.findall(r"'argosy volume restore .*'", caplog.text))
+    caplog.clear()
+    case.request("--in-place")
+    case.run()
+    assert len(first) == len(NAMES) and first <= set(re.findall(r"'argosy volume restore .*'", caplog.text))

@@ -22,6 +22,7 @@ from cli.images.project import fix_images
 from cli.images.push import push
 from cli.session import ClientSession, is_transient
 from fleet.apps.records import Contents, Part, release_key
+from fleet.backups import catalog
 from fleet.images import copies, names
 from fleet.images.manifest import digest_of
 from fleet.images.port import LocalImage
@@ -492,3 +493,18 @@ def test_old_images_give_way_to_the_copy_of_a_volume(open_yard: Open, monkeypatc
         yard.fleet.do("volume.restore", volume=volume, repository="/backups")
         yard.wait(lambda: yard.fleet.data["m1"][volume] == b"saved")
     assert engine.pulled == ["db:1", "db:2"]
+
+
+def test_the_images_of_a_backup_do_not_give_way_to_its_own_restore(open_yard: Open) -> None:
+    yard = open_yard(1)
+    engine = yard.engines["m1"]
+    _deploy_versions(yard, 4)
+    yard.fleet.do("app.backup-keep-images", name="shop", repository="/backups", releases=[1, 2])
+    tags = tuple(catalog.manifest_tags(1, [], False))
+    yard.fleet.repositories["/backups"] = [(Snapshot("bbbb", catalog.MANIFEST, 1.0, series="app-shop", tags=tags), b"")]
+    yard.fleet.do("secret.set", name="restic-password", value=b"x")
+    yard.ok("app", "restore", "shop", "/backups", "--no-block")
+    engine.pulled = [f"db:{number}" for number in range(4)]
+    engine.is_short = True
+    yard.wait(lambda: "db:1" not in engine.pulled)
+    assert engine.pulled == ["db:0", "db:2", "db:3"]

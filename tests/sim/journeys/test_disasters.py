@@ -7,6 +7,7 @@ import re
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 
 from actors.volume_worker import VolumeWorker
@@ -79,3 +80,34 @@ def test_a_backup_records_its_images_and_is_repeated_once_others_have_given_way(
         assert json.loads(site.ok("app", "backups", "blog", "--json"))[-1]["safe"]
         record = site.fleet.leader().host.raft.view.store.live[key_of(BACKUP_IMAGES, "blog")]
         assert len(KeptImages.load(record.value).entries) == 2
+
+
+def lost_server(folder: Path) -> Site:
+    with ExitStack() as stack:
+        old = new_server(stack, folder)
+        old.containers.write("blog", "posts")
+        old.ok("app", "backup", "blog", ADDRESS)
+    return old
+
+
+def test_the_restore_of_a_volume_does_not_take_the_empty_backup_either(tmp_path: Path) -> None:
+    old = lost_server(tmp_path)
+    with ExitStack() as stack:
+        new = new_server(stack, tmp_path, old)
+        new.ok("app", "backup", "blog", ADDRESS)
+        refused = new.run("volume", "restore", "blog.rows", ADDRESS)
+        assert refused.exit_code == 1
+        new.ok("volume", "restore", "blog.rows", ADDRESS, *re.findall(r"--snapshot \w+", refused.output)[0].split())
+        assert b"posts" in new.fleet.data["m1"]["blog.rows"]
+
+
+@pytest.mark.parametrize("command", ["app restore blog {} --data-only", "volume restore blog.rows {}"])
+def test_data_that_was_restored_without_a_release_is_not_called_lost(tmp_path: Path, command: str) -> None:
+    old = lost_server(tmp_path)
+    with ExitStack() as stack:
+        new = new_server(stack, tmp_path, old)
+        new.ok(*command.format(ADDRESS).split())
+        deploy(new, tmp_path, 1)
+        assert "brings it back" not in new.run("app", "backup", "blog", ADDRESS).output
+        new.ok("app", "restore", "blog")
+        assert b"posts" in new.fleet.data["m1"]["blog.rows"]

@@ -178,6 +178,7 @@ VERBS = {
         app.backup-history app.backup-repository
         app.backup-secret app.backup-task app.clone-fail app.clone-fill app.clone-secret app.clone-tend
         app.restore-check app.restore-end app.restore-fetch app.restore-release app.restore-renew app.restore-secret
+        app.restore-save
         app.restore-stop app.restore-switch app.restore-tag cluster.backup-key cluster.rebuild-advance
         cluster.rebuild-copy cluster.rebuild-examine cluster.rebuild-list cluster.rebuild-open
     """,

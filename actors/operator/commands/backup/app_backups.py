@@ -35,6 +35,7 @@ from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing
 
 from ..._changes.admission import cancellation_warnings
+from ..._state import _former_data as former_data
 from ..._state.app_records import catch_up, remembered_of
 from ..._state.clones import refuse_clone
 from ..._state.repositories import read_snapshots, sample_ids
@@ -86,32 +87,12 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
         refuse_deletions(catalog.takeover(snapshots, name, rules, call.wall()))
     await check_others(call, address, map(fleet.find_machine, inventory.volumes))
     begun = await app_tasks.launch(call, texts, *destination.writes, request=Request(Kind.BACKUP, (name,)))
-    begun = replace(begun, warnings=[*begun.warnings, *_about_first_backup(fleet, name, snapshots, inventory.release)])
+    begun = replace(
+        begun, warnings=[*begun.warnings, *former_data.about_first_backup(fleet, name, snapshots, inventory.release)]
+    )
     return replace(
         begun, warnings=[*begun.warnings, *destination.warnings, *await volatile_paths.warnings(call, texts)]
     )
-
-
-def _forsaken_backup(fleet: FleetMirror, name: str, snapshots: list[Snapshot], release: int) -> AppBackup | None:
-    """Return a former cluster's last backup, if the application began anew here and no restore precedes ``release``.
-
-    Once its first release has left the record, the application has a history of its own.
-    """
-    record = fleet.find(AppRecord, APPS, name)
-    releases = record.releases if record is not None else ()
-    if (releases and releases[0].number > 1) or any(past.backup and past.number <= release for past in releases):
-        return None
-    return catalog.predecessor(catalog.backups_of(snapshots, name))
-
-
-def _about_first_backup(fleet: FleetMirror, name: str, snapshots: list[Snapshot], release: int) -> Iterator[str]:
-    """Yield a warning if a new cluster's first backup is about to hide the data of a lost one."""
-    is_first = not any(backup.is_from_here for backup in catalog.backups_of(snapshots, name))
-    if is_first and (former := _forsaken_backup(fleet, name, snapshots, release)) is not None:
-        yield (
-            f"the repository has another cluster's backups of {name}, and this backup does not contain their data; "
-            f"'argosy app restore {name} --snapshot {former.id[:8]}' brings it back"
-        )
 
 
 def refuse_deletions(outcome: Takeover) -> None:
@@ -201,13 +182,8 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
         backup = catalog.choose(snapshots, name, args.snapshot)
     except ValueError as error:
         raise Failed(str(error)) from None
-    is_guess = args.snapshot == "latest" and backup.is_from_here
-    if is_guess and (former := _forsaken_backup(fleet, name, snapshots, backup.release)) is not None:
-        raise Failed(
-            f"the latest backup of {name} was made here without a restore before it, so it lacks the data of the "
-            f"cluster that used this repository earlier: --snapshot {former.id[:8]} restores that cluster's last "
-            f"backup, and --snapshot {backup.id[:8]} this one's"
-        )
+    if args.snapshot == "latest":
+        former_data.refuse_guess(fleet, name, snapshots, backup)
     manifest = next(snapshot for snapshot in snapshots if snapshot.id == backup.id)
     settings = SavedSettings.of_snapshot(manifest)
 
@@ -305,6 +281,7 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
         no_keep=args.no_keep,
         old_routes=args.old_routes,
         in_place=args.in_place,
+        release=plan.backup.release,
         window=plan.window,
         migration=app.damaged_by if app is not None else 0,
     )

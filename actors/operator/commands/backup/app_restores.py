@@ -31,6 +31,7 @@ from fleet.records import (
     StorageChoice,
     VolumeCopy,
     VolumeOperation,
+    VolumePhase,
     key_of,
 )
 from fleet.troubles import architectures
@@ -369,6 +370,17 @@ async def _want(call: Call, units: list[str], desired: Desired) -> None:
     await call.fleet.catch_up(UNITS, revision)
 
 
+async def save(call: Call, args: SwitchArguments) -> None:
+    """Let operations that have read their backups go on to save the present data (step 5 with ``--in-place``)."""
+    keys = [key_of(VOLUME_OPERATIONS, operation_id) for operation_id in args.operations]
+    items = await call.read(lambda store: {key: store.live[key] for key in keys if key in store.live})
+    for key, item in items.items():
+        operation = VolumeOperation.load(item.value)
+        if operation.phase is VolumePhase.CHECKING and operation.is_staged:
+            write = commands.put(key, replace(operation, is_staged=False).dump())
+            await _commit(call, args.name, [commands.modified_at(key, item.mod)], [write])
+
+
 async def switch(call: Call, args: SwitchArguments) -> None:
     """Let the held operations replace the data, provided that all of them are still ready (step 6).
 
@@ -378,9 +390,10 @@ async def switch(call: Call, args: SwitchArguments) -> None:
     request, request_guard = await _request(call, args.name)
     operation_changes = _let_proceed(call.fleet, args.operations)
     window_changes = await window_for_restore(call, args.name, request.window)
+    emptying = tuple(args.operations) if request.in_place else ()
     request_change = (
         request_guard,
-        _put(args.name, replace(request, stopped=(), has_switched=True, awaits_volumes=True)),
+        _put(args.name, replace(request, stopped=(), has_switched=True, awaits_volumes=True, emptying=emptying)),
     )
     changes = [request_change, *window_changes, *operation_changes]
     for batch in batches(changes, lambda _: 0, _SWITCH_BATCH, 1):
@@ -398,7 +411,8 @@ def _let_proceed(fleet: FleetMirror, operation_ids: list[str]) -> list[tuple[com
         operation = VolumeOperation.load(item.value)
         if not operation.is_held:  # The command is being repeated.
             continue
-        if operation.canceled or not operations.is_waiting(operation) or not fleet.is_alive(operation.target):
+        is_ready = operations.is_waiting(operation) and operation.phase is VolumePhase.COPYING
+        if operation.canceled or not is_ready or not fleet.is_alive(operation.target):
             raise Failed(f"the volume {operation.volume} is no longer ready on {operation.target_name}")
         changes.append((commands.modified_at(key, item.mod), commands.put(key, operations.proceed(operation).dump())))
     return changes

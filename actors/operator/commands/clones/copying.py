@@ -26,11 +26,11 @@ from fleet.volumes import writers
 from kernel._defects import report_if_defect
 from kernel.errors import Failed, code_of
 
+from ...._volume_steps import Action, Mounted, Progress, Step
 from ....backups.repositories import open_repository
 from ....images.messages import UNAVAILABLE
 from ....leader.volumes import storage_ledger
 from ....storage import moments
-from ....volume_worker import Action, Mounted, Progress, Step
 from ..._changes.admission import admit
 from ..._state.app_records import find_app
 from ..._state.volumes import all_copies, is_replicated

@@ -20,9 +20,9 @@ from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
 from fleet.unitfile import secrets
 from kernel.errors import Failed
 
+from ...._volume_steps import Mounted, Step
 from ....images.messages import UNAVAILABLE
 from ....leader.volumes import storage_ledger
-from ....volume_worker import Mounted, Step
 from ..._state.app_records import catch_up
 from ..._state.clones import find_clone
 from ..._state.task_states import task_of

@@ -12,10 +12,11 @@ from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from kernel.errors import BadRequest, Failed, code_of
 from kernel.ports import VolumeError
 
+from ...._volume_steps import Progress, Step
 from ....images.messages import UNAVAILABLE
 from ....leader.volumes.volume_work import ANSWER_S
 from ....replica.messages import NO_LEADER, TIMED_OUT
-from ....volume_worker import ChangeSnapshots, Progress, Step, TakeTicket, Workers
+from ....volume_worker import ChangeSnapshots, TakeTicket, Workers
 from ...call import Call
 from ...verbs.app_clone import Clone
 from ..volume.volume_operations import require_mounter

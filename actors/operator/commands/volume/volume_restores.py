@@ -14,6 +14,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleet.apps import volume_conversions as conversions
+from fleet.apps.records import APPS, AppRecord
 from fleet.backups import volume_backups as backups
 from fleet.backups.parts import files_for
 from fleet.conflicts import Kind
@@ -33,6 +34,7 @@ from ....backups.repositories import open_repository
 from ....leader.scheduling import inventory
 from ....leader.volumes import storage_ledger
 from ..._changes.admission import cancellation_warnings
+from ..._state import _former_data as former_data
 from ..._state.repositories import read_snapshots, repository_of
 from ..._state.volumes import all_copies, find_copy, is_emptied
 from ...call import Call
@@ -61,6 +63,8 @@ async def plan(call: Call, args: RestoreArguments) -> RestoreSource:
         backup = files_for(listing, args.volume, args.snapshot)
     except ValueError as error:
         raise Failed(str(error)) from None
+    if args.snapshot == "latest":
+        former_data.refuse_guess_for_volume(call.fleet, listing, backup)
     copy = all_copies(call.fleet).get((args.volume, draft.source))
     warnings = second_copies(call.fleet, replace(draft, units=tuple(copy.units))) if copy is not None else ()
     return RestoreSource(backup.id, backup.volume, backup.time, warnings + cancellations)
@@ -100,12 +104,18 @@ def _with_emptying(
         if args.application:
             return draft
         raise BadRequest("--in-place restores a backup into a local volume on the machine that has it; leave it out")
-    way_back = _emptying.no_way_back("--no-keep gives it up") if args.no_keep else ""
+    others = inventory.volume_operations(fleet.items)
+    app = fleet.find(AppRecord, APPS, args.application) if args.application else None
+    way_back = ""
+    if app is not None and app.half_restored is not None:
+        way_back = _emptying.way_back_of_unfinished(others, args.volume, args.application)
     if is_incomplete:  # What is there now is not worth a backup.
-        earlier = (other for other in reversed(inventory.volume_operations(fleet.items)) if other.volume == args.volume)
+        earlier = (other for other in reversed(others) if other.volume == args.volume)
         unknown = f"'argosy volume backups {args.volume}' lists the former data, if an earlier attempt has backed it up"
         way_back = next((other.way_back for other in earlier if other.way_back), unknown)
-    return replace(draft, empties=True, way_back=way_back)
+    if args.no_keep:
+        way_back = way_back or _emptying.GIVEN_UP
+    return replace(draft, empties=True, saves=not args.no_keep and not is_incomplete, way_back=way_back)
 
 
 def kept_of(fleet: FleetMirror, volume: str) -> list[Kept]:

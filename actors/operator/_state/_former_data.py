@@ -1,0 +1,76 @@
+"""Keeps the backups of an application that began anew in this cluster from passing for a lost cluster's data.
+
+Records of releases and restores expire, so this is a guess. It only warns, or asks which backup is meant.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+
+from fleet.apps.records import APPS, AppRecord
+from fleet.backups import catalog
+from fleet.backups.catalog import AppBackup
+from fleet.records import VolumePhase
+from kernel.backups import Snapshot
+from kernel.errors import Failed
+
+from ...leader.scheduling import inventory
+from ..fleet_mirror import FleetMirror
+
+
+def about_first_backup(fleet: FleetMirror, name: str, snapshots: Sequence[Snapshot], release: int) -> Iterator[str]:
+    """Yield a warning if a new cluster's first backup is about to hide the data of a lost one."""
+    backups = catalog.backups_of(snapshots, name)
+    is_first = not any(backup.is_from_here for backup in backups)
+    if is_first and (former := _forsaken_backup(fleet, name, backups, release, math.inf)) is not None:
+        yield (
+            f"the repository has another cluster's backups of {name}. Unless you have restored their data, this "
+            f"backup lacks it, and 'argosy app restore {name} --snapshot {former.id[:8]}' brings it back"
+        )
+
+
+def refuse_guess(fleet: FleetMirror, name: str, snapshots: Sequence[Snapshot], latest: AppBackup) -> None:
+    """Raise :class:`Failed` if the operator must choose between an application's latest backup and a lost cluster's."""
+    former = _forsaken_backup(fleet, name, catalog.backups_of(snapshots, name), latest.release, latest.time)
+    if latest.is_from_here and former is not None:
+        raise Failed(_question(name, former.id, latest.id))
+
+
+def refuse_guess_for_volume(fleet: FleetMirror, snapshots: Sequence[Snapshot], latest: Snapshot) -> None:
+    """Do the same for a volume's latest backup, if that is a part of an application's."""
+    name = catalog.application_of(latest.series)
+    backups = catalog.backups_of(snapshots, name) if name else []
+    for backup in backups:
+        if backup.is_from_here and any(part.id == latest.id for part in backup.parts):
+            former = _forsaken_backup(fleet, name, backups, backup.release, backup.time)
+            if former is not None and latest.volume in former.volumes:
+                raise Failed(_question(latest.volume, former.id, backup.id))
+
+
+def _question(subject: str, former: str, latest: str) -> str:
+    return (
+        f"the latest backup of {subject} was made here, and no restore is known before it, so it may lack the data of "
+        f"the cluster that used this repository earlier: --snapshot {former[:8]} restores that cluster's last backup, "
+        f"and --snapshot {latest[:8]} this one's"
+    )
+
+
+def _forsaken_backup(
+    fleet: FleetMirror, name: str, backups: list[AppBackup], release: int, time: float
+) -> AppBackup | None:
+    """Return a former cluster's last backup, if the application began anew here and was not restored by then.
+
+    Once its first release has left the record, the application has a history of its own.
+    """
+    record = fleet.find(AppRecord, APPS, name)
+    releases = record.releases if record is not None else ()
+    if (releases and releases[0].number > 1) or any(past.backup and past.number <= release for past in releases):
+        return None
+    former = catalog.predecessor(backups)
+    restored = {  # --data-only and 'volume restore' leave no release.
+        operation.volume
+        for operation in inventory.volume_operations(fleet.items)
+        if operation.repository and operation.phase is VolumePhase.DONE and operation.since <= time
+    }
+    return None if former is not None and restored and restored >= former.volumes.keys() else former
