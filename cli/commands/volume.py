@@ -21,6 +21,7 @@ from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.volume import RestoreArguments, SnapshotRow, VolumeRow
 from actors.storage.messages import REPAIR_S
 from fleet._url_passwords import without_password
+from fleet.backups import _denser
 from fleet.backups import timers as backup_timers
 from fleet.backups import volume_backups as backups
 from fleet.backups.jobs import PAUSE_S, PAUSE_S_MAX, BackupJob, Flaw
@@ -358,6 +359,7 @@ def volume_backup(
         die(without_password(str(error)), USAGE)
     if change.take_over:
         confirm_takeover(backups.takeover(_backups(session, name, repository, ""), name, policy, time.time()), yes)
+    print_warnings(_denser.warnings(policy, stored_timer, every, time.time()))
     if repository.startswith("/"):
         warn(f"unless {repository} is a network share, these backups are lost with the volume's machine")
     if older:
@@ -456,24 +458,30 @@ def volume_fetch(
     """Download one file or folder from a volume's backup.
 
     PATH begins at the top of the volume. DESTINATION is a folder or a new name on this computer, by default the current
-    folder. Nothing is overwritten, and the cluster needs no room. --snapshot also accepts an ID from
-    `argosy app backups`.
+    folder, or - for a tar archive with the owners. Nothing is overwritten, and the cluster needs no room. --snapshot
+    also accepts an ID from `argosy app backups`.
     """
     from .backups import _fetch
 
     query = backup_verbs.OPEN_FILES.query(
         volume=name, repository=repository, snapshot=snapshot, machine=machine or "", path=path
     )
+    if destination == "-" and sys.stdout.isatty():
+        die("an archive is not printed to a terminal; pipe it to 'argosy app cp', or redirect it to a file", USAGE)
     try:
-        target = _fetch.target_of(name, path, destination)
+        target = None if destination == "-" else _fetch.target_of(name, path, destination)
         opened = session.fetch(query, REPOSITORY_S)
         warn(f"backup {opened.snapshot[:8]} has the data of {opened.volume} as of {_utc(opened.time)}")
         if opened.warning:
             print_warnings([opened.warning])
-        _fetch.save(_pieces(session, opened.machine, opened.session), target)
+        pieces = _pieces(session, opened.machine, opened.session)
+        if target is None:
+            _fetch.write_archive(pieces, click.get_binary_stream("stdout"))
+        else:
+            _fetch.save(pieces, target)
+            click.echo(f"saved {target}")
     except OSError as error:
         die(str(error), FAILED)
-    click.echo(f"saved {target}")
 
 
 def _pieces(session: ClientSession, machine: str, transfer: str) -> Iterator[bytes]:

@@ -24,6 +24,7 @@ _PART_TAG = "argosy-part="
 _RELEASE_TAG = "argosy-release="
 _OMITS_TAG = "argosy-omits-data"
 _APART_TAG = "argosy-apart"
+_WAY_BACK_TAG = "argosy-way-back="
 #: Seconds after which a snapshot without a manifest cannot belong to a backup that is still being made.
 ORPHAN_S = 2 * 24 * 3600.0
 
@@ -197,6 +198,11 @@ def about_origin(snapshots: Sequence[Snapshot], application: str, chosen: AppBac
     ]
 
 
+def way_back_tag(backup: str) -> str:
+    """Return the tag with which a manifest names an earlier backup that a rollback with data can restore."""
+    return _WAY_BACK_TAG + backup
+
+
 def expired(
     snapshots: Sequence[Snapshot],
     application: str,
@@ -215,6 +221,10 @@ def expired(
     if counted and (mark := counted[-1].failed_migration):
         # The backup from before this migration is marked too if an earlier one had left the same window open.
         kept.update([number for number, one in enumerate(counted) if one.failed_migration != mark][-1:])
+    if counted and policy.daily:  # Or a frequent schedule would end the way back from a release within hours.
+        named = own[counted[-1].id].tags
+        since = now - policy.daily * 86400
+        kept.update(number for number, one in enumerate(counted) if one.time > since and way_back_tag(one.id) in named)
     needed = _ids([*(counted[number] for number in kept), *(one for one in backups if one.id not in own)])
     known = _ids(backups)
     newest = backups[-1].time if backups else 0.0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ..backups import _denser
 from ..backups._history import BackupCost, BackupHistory
 from ..backups.policy import KEEP_ALL, KEEP_DAILY, Policy
 from ..backups.timers import interval_of
@@ -69,7 +70,10 @@ def suggestion(application: str, policy: Policy, interval: float, costs: Sequenc
         return ""
     effect = "would lose less data in a disaster" if not 0 < interval < fitting else "would burden it less"
     dumps = f" and dumps of {_in_words(dump_s)}" if dump_s else ""
-    command = argosy("app", "backup", application, "--every", every, *(() if _keeps_a_week(policy) else _NIGHTS))
+    rules = _denser.missing_rule(policy, interval, fitting)
+    if not _keeps_a_week(policy):
+        rules["daily"] = max(rules.get("daily", 0), KEEP_DAILY)
+    command = argosy("app", "backup", application, "--every", every, *_denser.options(rules))
     return (
         f"the last backups of {application} took up to {_in_words(seconds)}, with a pause of {pause_s:.2f} s{dumps}; "
         f"'{command}' fits that, and {effect}"

@@ -64,7 +64,7 @@ class _Stats(msgspec.Struct):
 def check(snapshots: Sequence[Snapshot], days: int, is_urgent: bool = False, is_frequent: bool = False) -> Flaw | None:
     """Check the part of the repository that is due; raises :class:`VolumeError` if that cannot be done.
 
-    A small repository is due after each backup, unless the backups are frequent.
+    A small repository is due after each backup, unless the backups are frequent and a recent check has succeeded.
     """
     before = backup_notes.last_check(snapshots, time.time())[1].outcome
     if (part := backup_notes.due_part(snapshots, days, time.time(), is_urgent)) is None:
@@ -74,18 +74,17 @@ def check(snapshots: Sequence[Snapshot], days: int, is_urgent: bool = False, is_
     size = _size(_intact(snapshots))
     is_small = size is not None and size <= SMALL_BYTES
     part = WHOLE if is_small else Part(part.first, part.parts)
-    is_daily = is_frequent or not is_small
-    if is_daily and before is not Outcome.DAMAGED:  # or all backups that end meanwhile would check the same part
+    if not is_small and before is not Outcome.DAMAGED:  # or all backups that end meanwhile would check the same part
         _note(part, Outcome.BEGUN)
     try:
         flaw = _examine(part, is_small)
         if flaw is None:
             repository.list_as_restore()
     except VolumeError:
-        if before is not Outcome.DAMAGED and is_daily:
+        if before is not Outcome.DAMAGED and not is_small:
             _note(part, Outcome.FAILED)
         raise
-    if is_daily or flaw is not None:
+    if is_frequent or not is_small or flaw is not None:
         _note(part, Outcome.DONE if flaw is None else Outcome.DAMAGED)
     elif before not in (None, Outcome.SMALL):
         _note(part, Outcome.SMALL)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import logging
+import re
 import time
 from collections.abc import Callable
 from contextlib import suppress
 
 from fleet.backups import expiry
+from fleet.backups import notes as backup_notes
 from fleet.backups.jobs import Flaw
 from fleet.backups.policy import KEEP_ALL, Policy
 from kernel.backups import Snapshot
@@ -22,6 +24,8 @@ logger = logging.getLogger("argosy.backup")
 OVERDUE_MAX = 10
 #: Seconds for which a frequent schedule leaves an expired backup in the repository.
 PRUNE_INTERVAL_S = 23 * 3600.0
+#: How file systems and object stores say that they are full.
+_FULL = re.compile(r"no space left|quota|insufficient storage|storage ?full|minimum free|cap exceeded", re.IGNORECASE)
 
 
 def after_backup(
@@ -48,6 +52,24 @@ def after_backup(
 def repairs_cause(policy: Policy, error: str) -> bool:
     """Whether a backup has failed because of damage, and that is repaired now."""
     return integrity.suggests_damage(error) and _check(repository.snapshots(), policy, True) is Flaw.REPAIRED
+
+
+def makes_room(policy: Policy, is_own: Callable[[Snapshot], bool], error: str) -> bool:
+    """After a frequent backup has failed for lack of room: delete the expired ones now, and return whether any went."""
+    if policy.keep == KEEP_ALL or not _FULL.search(error):
+        return False
+    try:
+        snapshots = repository.snapshots()
+        if backup_notes.last_check(snapshots, time.time())[1].outcome is backup_notes.Outcome.DAMAGED:
+            return False  # The oldest backups may be the best now.
+        expired = expiry.expired(snapshots, time.time(), lambda one: policy if is_own(one) else Policy.of_snapshot(one))
+        repository.forget(expired)
+    except VolumeError as refusal:
+        logger.warning("warning: the expired backups could not be deleted to make room: %s", refusal)
+        return False
+    if expired:
+        logger.info("the repository was full, so the backup is repeated")
+    return bool(expired)
 
 
 def _check(

@@ -87,6 +87,9 @@ def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
     series = catalog.series_of(task.application)
     backups: list[tuple[AppBackup, BackupCost | None]] = []
 
+    def is_own(snapshot: Snapshot) -> bool:
+        return snapshot.series == series
+
     def add_backup() -> None:
         backups.append(_make_backup(session, task, unit))
         if _has_made_room(session, backups[-1][0]):
@@ -98,10 +101,10 @@ def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
         add_backup()
     except (Failed, VolumeError) as error:
         was_repaired = upkeep.repairs_cause(task.rules, str(error))
-        if not was_repaired:
+        if not was_repaired and not (task.is_frequent and upkeep.makes_room(task.rules, is_own, str(error))):
             raise
         add_backup()
-    flaw = upkeep.after_backup(task.rules, lambda snapshot: snapshot.series == series, add_backup, task.is_frequent)
+    flaw = upkeep.after_backup(task.rules, is_own, add_backup, task.is_frequent)
     if was_repaired and flaw is not Flaw.DAMAGED:
         flaw = Flaw.REPAIRED
     backup, cost = backups[-1]
@@ -349,6 +352,7 @@ class _Attempt:
             )
         logger.info("saving release %d, with its files and secrets", inventory.release)
         tags += [f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()]
+        tags += map(catalog.way_back_tag, inventory.ways_back)
         self._save_stream(MANIFEST, lambda: [manifest], tags)
 
     def _find_parts(self, inventory: Inventory) -> list[Snapshot]:

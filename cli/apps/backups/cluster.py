@@ -23,6 +23,7 @@ from fleet.rebuild import envelope
 from fleet.rebuild.catalog import CLUSTER_STATE, KEY_TAG
 from fleet.records import NONCE_BYTES
 from fleet.version import VERSION
+from kernel.backups import Snapshot
 from kernel.errors import Failed
 from kernel.ports import VolumeError
 from runners.backup import repository, upkeep
@@ -41,15 +42,17 @@ def back_up_cluster(session: ClientSession, task: BackupTask) -> int:
         _save(session, task)
     except VolumeError as error:
         was_repaired = upkeep.repairs_cause(task.rules, str(error))
-        if not was_repaired:
+        if not was_repaired and not (task.is_frequent and upkeep.makes_room(task.rules, _is_own, str(error))):
             raise
         _save(session, task)
-    flaw = upkeep.after_backup(
-        task.rules, lambda snapshot: snapshot.volume == CLUSTER_STATE, lambda: _save(session, task), task.is_frequent
-    )
+    flaw = upkeep.after_backup(task.rules, _is_own, lambda: _save(session, task), task.is_frequent)
     if was_repaired and flaw is not Flaw.DAMAGED:
         flaw = Flaw.REPAIRED
     return exit_status(None, flaw)
+
+
+def _is_own(snapshot: Snapshot) -> bool:
+    return snapshot.volume == CLUSTER_STATE
 
 
 def _save(session: ClientSession, task: BackupTask) -> None:

@@ -1,4 +1,4 @@
-"""Saves one file or folder of a backup on this machine."""
+"""Saves one file or folder of a backup on this machine, or prints it as an archive."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ import os
 import posixpath
 import tarfile
 from collections.abc import Iterator
-from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+from pathlib import Path, PurePosixPath
+from tempfile import TemporaryDirectory, TemporaryFile
+from typing import IO, TYPE_CHECKING
 
 from ...apps.unpacking import unpack
 
@@ -58,3 +58,25 @@ def save(pieces: Iterator[bytes], target: Path) -> None:
         for _ in pieces:  # Only the end of the transfer tells that restic has succeeded.
             pass
         Path(folder, target.name).rename(target)
+
+
+def write_archive(pieces: Iterator[bytes], output: IO[bytes]) -> None:
+    """Write an archive whose names begin at the fetched path.  Raises ``OSError``.
+
+    Nothing is written until all has arrived, because the reader would replace a whole file by a part.
+    """
+    with TemporaryFile() as received:
+        received.writelines(pieces)
+        received.seek(0)
+        try:
+            with tarfile.open(fileobj=received, mode="r:") as source, tarfile.open(fileobj=output, mode="w|") as copy:
+                parent = None
+                for member in source:
+                    path = PurePosixPath(member.name.lstrip("/"))
+                    parent = parent or path.parent
+                    if path.parts:  # The backup has no owner and mode for the top of the volume.
+                        member.name = str(path.relative_to(parent))
+                        member.pax_headers = {}  # They may repeat the old name.
+                        copy.addfile(member, source.extractfile(member) if member.isfile() else None)
+        except tarfile.TarError as error:
+            raise OSError(f"the backup's archive cannot be read: {error}") from None

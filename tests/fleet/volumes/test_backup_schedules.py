@@ -83,3 +83,19 @@ def test_the_suggested_schedule_fits_the_time_the_pause_and_the_dumps(cost, ever
     assert f"--every {every} --keep-daily 30'" in suggestion("shop", Policy(), DAY, costs, NOW)
     assert "burden it less" in suggestion("shop", NEW, 60, costs, NOW)
     assert not suggestion("shop", NEW, interval_of(every, NOW), costs, NOW)
+
+
+@pytest.mark.parametrize(
+    ("policy", "interval", "options"),
+    [
+        (Policy(90), DAY, " --keep-daily 90"),
+        (Policy(weekly=8), DAY, " --keep-daily 30"),
+        (Policy(7), DAY, " --keep-daily 30"),
+        (Policy(12), 7 * DAY, " --keep-daily 30 --keep-weekly 12"),
+        (Policy(7, daily=7), DAY, ""),
+        (NEW, HOUR, ""),
+    ],
+    ids=str,
+)
+def test_the_suggested_command_keeps_the_present_history(policy, interval, options):
+    assert f"--every 15m{options}' fits" in suggestion("shop", policy, interval, [BackupCost(1, 0, 0)], NOW)

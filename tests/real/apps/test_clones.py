@@ -5,18 +5,21 @@ from __future__ import annotations
 import os
 import re
 import signal
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from copy import copy
+from pathlib import Path
 
 import pytest
 
 from ...waiting import wait_until
+from ..cluster import argosy_command, environment
 from ..network.machine import child_of
 from ..network.site import missing
 from .backups import site_with
 from .billing import app, clone_under_load, deploy, remove_clone, sql
-from .project import Project
+from .project import RELEASE_S, Project
 from .stock_images import POSTGRES
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
@@ -52,6 +55,32 @@ def test_a_clone_has_the_data_takes_a_preview_and_stays_sealed(billing: Project)
         port = re.search(r":(\d+)", client.stdout.readline())[1]
         assert "billing" in site.client.ok("curl", "--silent", "--noproxy", "*", f"http://127.0.0.1:{port}/")
     remove_clone(billing, "trial")
+
+
+def test_the_guide_brings_back_one_file_and_one_table(billing: Project, tmp_path: Path) -> None:
+    site = billing.site
+    guide = (Path(__file__).parents[3] / "docs/guides/restoring.md").read_text()
+
+    def follow(beginning: str) -> int:
+        (line,) = re.findall(rf"`(argosy {beginning}[^`]*)`", guide)
+        line = line.replace("shop", "billing").replace("--from-backup ID", "--from-backup latest")
+        line = line.replace("argosy ", f"{argosy_command()} --timeout={RELEASE_S} ")
+        variables = environment(site.folder, ARGOSY_CONTEXT=str(site.folder / "h1/context.toml"))
+        return subprocess.call(site.client.command("sh", "-c", line), env=variables, stdin=subprocess.DEVNULL)
+
+    billing.read("web", "cd /uploads; mkdir 2024; printf logo > 2024/logo.png; chmod 600 2024/*; chown -R 33:34 2024")
+    sql(site, "billing", "create table members as select 'ann' as name")
+    billing.run(0, "backup", str(tmp_path / "repository"))
+    billing.read("web", "rm /uploads/2024/logo.png")
+    assert follow("volume fetch") == 0
+    assert billing.read("web", "cd /uploads/2024; stat -c %u:%g:%a logo.png; cat logo.png") == "33:34:600\nlogo"
+
+    assert follow("app clone") == 0
+    assert follow("app exec past") != 0, "a table that exists must not get its rows twice"
+    assert sql(site, "billing", "select name from members") == "ann"
+    sql(site, "billing", "drop table members")
+    assert follow("app exec past") == follow("app remove past") == 0
+    assert sql(site, "billing", "select name from members") == "ann"
 
 
 def test_a_deleted_row_is_fetched_from_a_backup_and_a_damaged_one_says_so(billing: Project) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import os
+import tarfile
 from collections.abc import Iterator
 
 import pytest
 
-from cli.commands.backups._fetch import save, target_of
+from cli.commands.backups._fetch import save, target_of, write_archive
 from kernel.ports import VolumeError
 from runners.backup.dumps import Dumps
 
@@ -18,17 +20,17 @@ __all__ = ["each_restic", "machine"]
 pytestmark = test_integrity.pytestmark
 
 
-def fetch(machine: Machine, path: str) -> None:
+def pieces(machine: Machine, path: str) -> Iterator[bytes]:
     dumps = Dumps()
     session = dumps.open_files(machine.repository, saved()[-1].id, path)
+    offset = 0
+    while piece := dumps.read(session, offset):
+        yield piece
+        offset += len(piece)
 
-    def pieces() -> Iterator[bytes]:
-        offset = 0
-        while piece := dumps.read(session, offset):
-            yield piece
-            offset += len(piece)
 
-    save(pieces(), target_of("shop.data", path, str(machine.folder / "here")))
+def fetch(machine: Machine, path: str) -> None:
+    save(pieces(machine, path), target_of("shop.data", path, str(machine.folder / "here")))
 
 
 def test_files_and_folders_arrive_whole_or_not_at_all(machine, each_restic):
@@ -60,3 +62,24 @@ def test_files_and_folders_arrive_whole_or_not_at_all(machine, each_restic):
     with pytest.raises(VolumeError, match="could not be fetched"):
         fetch(machine, "/up loads/[é]*/large")
     assert sorted(os.listdir(here)) == before
+
+
+def test_an_archive_has_the_owners_and_is_printed_only_when_whole(machine):
+    def owners(path: str) -> dict[str, int]:
+        write_archive(pieces(machine, path), output := io.BytesIO())
+        with tarfile.open(fileobj=io.BytesIO(output.getvalue())) as archive:
+            return {member.name: member.uid for member in archive}
+
+    folder = machine.lib / "a/2024/é"
+    folder.mkdir(parents=True)
+    (folder / "logo").write_bytes(os.urandom(2 * MIB))
+    os.chown(folder, 32, 32)
+    os.chown(folder / "logo", 33, 33)
+    assert machine.back_up() == 0
+    assert owners("/2024/é") == {"é": 32, "é/logo": 33}
+    assert owners("/2024/é/logo") == {"logo": 33}
+    assert owners("/") == {"2024": 0, "2024/é": 32, "2024/é/logo": 33}
+    test_integrity.flip(test_integrity.largest(machine.folder / "repository"), MIB)
+    with pytest.raises(VolumeError):
+        write_archive(pieces(machine, "/2024"), output := io.BytesIO())
+    assert not output.getvalue()

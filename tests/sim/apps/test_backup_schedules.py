@@ -139,3 +139,42 @@ def test_a_failed_night_is_reported_and_retried_three_times(site):
     assert site.run("app", "backup", "blog").exit_code == 1 and site.clock.time() - began < 60
     wait(site, 2 * HOUR)
     assert outage.attempts == 6, "a backup by hand is not retried"
+
+
+@pytest.mark.parametrize(("days", "is_kept"), [(2, True), (31, False)])
+def test_frequent_backups_do_not_push_out_the_way_back_from_a_release(site, tmp_path, days, is_kept):
+    site.ok("app", "backup", "blog", ADDRESS, "--every", "15m", "--keep", "2", "--keep-daily", "30")
+    file = tmp_path / "blog/compose.yaml"
+    file.write_text(file.read_text().replace('"image"', '"hostname": "second", "image"'))
+    site.ok("app", "deploy", "blog", "--backup", cwd=tmp_path)
+    for seconds in (900, 900, 900, days * DAY, DAY):
+        wait(site, seconds)
+    assert (site.run("app", "rollback", "blog", "--data", "--yes").exit_code == 0) == is_kept
+
+
+@pytest.mark.parametrize(
+    "command", [("app", "backup", "blog"), ("cluster", "backup"), ("volume", "backup", "blog.rows")], ids=" ".join
+)
+def test_a_denser_schedule_names_the_history_that_it_would_cost(site, command):
+    def schedule(*options: str) -> str:
+        done = site.run(*command, ADDRESS, "--every", *options)
+        assert done.exit_code == 0, done.output
+        return done.output
+
+    assert "displace" not in schedule("daily", "--keep", "90") + schedule("03:00")
+    assert "add --keep-daily 90" in schedule("15m")
+    assert "displace" not in schedule("daily") + schedule("15m", "--keep-daily", "90")
+
+
+def test_the_backup_of_an_application_makes_room_in_a_full_repository(site):
+    site.ok("app", "backup", "blog", ADDRESS, "--every", "15m", "--keep", "1")
+    save_dump = repository.save_dump
+
+    def save_if_there_is_room(*arguments):
+        if len(site.backups.ids("blog")) >= 3:
+            raise VolumeError("no space left on device")
+        save_dump(*arguments)
+
+    site._patch.setattr(repository, "save_dump", save_if_there_is_room)
+    for _ in range(4):
+        site.ok("app", "backup", "blog")

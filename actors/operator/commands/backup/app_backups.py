@@ -21,7 +21,7 @@ from fleet._url_passwords import without_password
 from fleet.apps import maintenance, way_back
 from fleet.apps.data_jobs import restore_unit
 from fleet.apps.records import APPS, AppRecord, Window
-from fleet.backups import catalog, tasks
+from fleet.backups import _denser, catalog, tasks
 from fleet.backups import timers as backup_timers
 from fleet.backups import volume_backups as backups
 from fleet.backups.catalog import MANIFEST, AppBackup
@@ -82,17 +82,14 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     snapshots = await read_snapshots(call, call.host.machine, address, create=False)
     manifests = _manifests(snapshots, name)
     texts = await unit_files(manifests)
+    rules = _changed_task(call, args, address, before, manifests).rules
     if args.spares_existing:
-        rules = _changed_task(call, args, address, before, manifests).rules
         refuse_deletions(catalog.takeover(snapshots, name, rules, call.wall()))
     await check_others(call, address, map(fleet.find_machine, inventory.volumes))
     begun = await app_tasks.launch(call, texts, *destination.writes, request=Request(Kind.BACKUP, (name,)))
-    begun = replace(
-        begun, warnings=[*begun.warnings, *former_data.about_first_backup(fleet, name, snapshots, inventory.release)]
-    )
-    return replace(
-        begun, warnings=[*begun.warnings, *destination.warnings, *await volatile_paths.warnings(call, texts)]
-    )
+    warnings = [*begun.warnings, *former_data.about_first_backup(fleet, name, snapshots, inventory.release)]
+    warnings += [*destination.warnings, *await volatile_paths.warnings(call, texts)]
+    return replace(begun, warnings=[*warnings, *_denser.warnings(rules, timer_text, args.every, call.wall())])
 
 
 def refuse_deletions(outcome: Takeover) -> None:

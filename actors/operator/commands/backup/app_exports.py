@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from brain.store import Store, prefix_end
+from fleet.apps import way_back
 from fleet.apps.project import scoped
 from fleet.apps.records import Contents
 from fleet.backups import image_tags, storage
@@ -61,8 +62,11 @@ async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
     saved = await live_inventory(call, args.name)
     settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
     beyond = await app_trust.in_another_cluster(call, args.name, saved, await specs_of(call, saved.contents))
-    migration = find_app(call.fleet, args.name).failed_migration
-    return replace(saved, settings=settings, beyond=beyond, failed_migration=migration)
+    record = find_app(call.fleet, args.name)
+    undoable = way_back.alternatives(record, call.wall())
+    ways_back = [release.backed_up for release in record.releases if release.backed_up and release.number in undoable]
+    migration = record.failed_migration
+    return replace(saved, settings=settings, beyond=beyond, failed_migration=migration, ways_back=ways_back)
 
 
 async def live_inventory(call: Call, name: str) -> Inventory:

@@ -13,7 +13,7 @@ from fleet._url_passwords import without_password
 from fleet.apps.clones.records import CLONES
 from fleet.apps.data_jobs import WHOLE_CLUSTER
 from fleet.apps.records import APPS
-from fleet.backups import tasks
+from fleet.backups import _denser, tasks
 from fleet.backups import timers as backup_timers
 from fleet.backups import volume_backups as backups
 from fleet.backups.policy import Policy, Takeover
@@ -61,8 +61,11 @@ async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
     if args.spares_existing:
         app_backups.refuse_deletions(await plan_takeover(call, args))
     await app_backups.check_others(call, address, [])
+    timer = fleet.unit(_TIMER)
+    rules = _changed_task(call, args, address, listed).rules
+    displaced = _denser.warnings(rules, timer.content if timer is not None else "", args.every, call.wall())
     task = await app_tasks.launch(call, files, *destination.writes)
-    warnings = [*task.warnings, *destination.warnings]
+    warnings = [*task.warnings, *destination.warnings, *displaced]
     warnings += [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]
     unsaved = _applications_without_schedule(fleet)
     if unsaved:
