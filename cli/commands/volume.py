@@ -476,7 +476,7 @@ def volume_fetch(
             print_warnings([opened.warning])
         pieces = _pieces(session, opened.machine, opened.session)
         if target is None:
-            _fetch.write_archive(pieces, click.get_binary_stream("stdout"))
+            _fetch.write_archive(pieces, sys.stdout.buffer)
         else:
             _fetch.save(pieces, target)
             click.echo(f"saved {target}")
