@@ -13,6 +13,11 @@ ADVICE = "; --in-place empties the volume first, and needs no room for a second 
 GIVEN_UP = "there is no way back to the former data: --no-keep gives it up"
 
 
+def is_about_room(problem: str) -> bool:
+    """Return whether an error of the system or of restic says that a disk is full. This only decides about advice."""
+    return "no space left on device" in problem.lower()
+
+
 def about_incomplete(volume: str) -> str:
     """Return why nothing may use a volume whose restore has begun to empty it, and the remedy."""
     return (

@@ -26,7 +26,7 @@ from fleet._url_passwords import scrubbed
 from fleet.backups.volume_backups import PASSWORD, READ_ONLY
 from kernel.ports import VolumeError
 
-from . import locks
+from . import _temporary, locks
 
 logger = logging.getLogger("argosy.backup")
 
@@ -170,7 +170,7 @@ class Restic:
         ``gives_up`` matches the errors that restic should not spend minutes retrying.  After those, at the
         monotonic time ``deadline``, or once ``is_stalled`` says so, the status is :data:`TIMED_OUT`.
         """
-        with tempfile.TemporaryFile() as output, ExitStack() as files:
+        with tempfile.TemporaryFile(dir=_temporary.substitute()) as output, ExitStack() as files:
             ours, theirs = map(files.enter_context, socket.socketpair())
             # restic inherits both ends, so only shutdown(2) ends its input: the death of this process does not
             with self._started(arguments, theirs, output, folder, ours.fileno()) as call:
@@ -282,12 +282,13 @@ class Restic:
         if is_locking and locks.can_name():
             command += locks.named(holder.name)
         may_have_lock = False
+        temporary = _temporary.substitute()
         try:
             with (
-                tempfile.TemporaryFile() as errors,
+                tempfile.TemporaryFile(dir=temporary) as errors,
                 subprocess.Popen(
                     [*command, "restic", *self._options, *arguments],
-                    env=self.environment,
+                    env={"TMPDIR": temporary, **self.environment} if temporary else self.environment,
                     cwd=folder,
                     stdin=stdin.fileno() if isinstance(stdin, socket.socket) else stdin,
                     stdout=stdout,

@@ -18,6 +18,7 @@ from kernel.ports import NotSaved, VolumeError
 
 from ..restic import layout
 from ..restic.process import Call, Check, Restic
+from ._footprint import Footprint
 from .paths import path_of
 from .staging import entries
 
@@ -52,22 +53,22 @@ class _Output(io.RawIOBase):
         return len(data)
 
 
-def read_through(restic: Restic, snapshot: str, block_bytes: int, check: Check) -> int:
-    """Read every file of a backup, which restic verifies. Return the bytes that their last blocks leave unused."""
-    unused = 0
+def read_through(restic: Restic, snapshot: str, block_bytes: int, check: Check) -> Footprint:
+    """Read every file of a backup, which restic verifies. Return what it takes besides the files' data."""
+    footprint = Footprint(block_bytes)
     restic.remove_dead_locks()
     with restic.reading(["dump", snapshot, "/"], check) as call:
         output = io.BufferedReader(_Output(call, check), _PIECE_BYTES)
         try:
             with tarfile.open(fileobj=output, mode="r|") as archive:
                 while (member := archive.next()) is not None:
-                    unused += -member.size % block_bytes
+                    footprint.add(member.name, member.isdir(), len(os.fsencode(member.linkname)), member.size)
                     vars(archive)["members"].clear()  # It would remember every file.
         except tarfile.TarError as error:
             raise VolumeError(f"backup {snapshot[:8]} cannot be read: {error}") from None
         while output.read(_PIECE_BYTES):  # Only the end shows restic's exit status.
             pass
-    return unused
+    return footprint
 
 
 def save(restic: Restic, volume: str, folder: int, tags: Sequence[str], check: Check) -> str:

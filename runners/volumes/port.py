@@ -6,6 +6,7 @@ tar(1) carries owners, modes, links, extended attributes and holes.  No link ins
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import re
 import shutil
@@ -16,7 +17,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, TypeVar
@@ -40,7 +41,7 @@ from ..containers import engine_volumes, folders
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from ..restic import layout
 from ..storage.lineage import read_lineage
-from . import _emptying, host_paths, restic, traffic
+from . import _emptying, _footprint, host_paths, restic, traffic
 from .attributes import set_attributes
 from .duplicates import copy_folder
 from .mounted import copy_live, copy_rest, mirror
@@ -324,8 +325,10 @@ class MachineVolumes:
     def read_through(self, volume: str, repository: Repository, snapshot: str) -> int:
         with self._fetching(volume) as fetch, self._open(volume) as directory:
             block_bytes = os.fstatvfs(directory.folder).f_frsize
-            unused = _emptying.read_through(restic.driver(repository, self._base), snapshot, block_bytes, fetch.check)
-        return restic.size(repository, snapshot) + unused
+            backup = _emptying.read_through(restic.driver(repository, self._base), snapshot, block_bytes, fetch.check)
+            present = _footprint.of_folder(directory.folder)
+            _footprint.require_inodes(volume, directory.folder, backup, present)
+        return restic.size(repository, snapshot) + _footprint.extra_bytes(backup, present)
 
     def save(self, volume: str, repository: Repository, spared: str) -> str:
         driver = restic.driver(repository, self._base)
@@ -344,14 +347,19 @@ class MachineVolumes:
             return _emptying.save(driver, volume, directory.folder, tags, fetch.check)
 
     def empty(self, volume: str, operation: str) -> None:
-        with self._staging(volume, operation) as staging:
-            if staging.is_complete:
-                return
+        with self._open(volume) as directory:
+            with suppress(NotStaged), Staging.open(directory, operation) as staging:
+                if staging.is_complete:
+                    return
             self._locator.check_unused(volume)
-            staging.take_entries()
+            with _unless_full(), Staging.open(directory, operation, create=True) as staging:
+                staging.take_entries()
+            for name in entries(directory.folder):  # Even moving them needs room.
+                remove_entry(name, directory.folder)
             if self._seen is not None:
                 self._seen.note_emptied(volume)
-            staging.begin(uuid4().hex)
+            with Staging.open(directory, operation, create=True) as staging:
+                staging.begin(uuid4().hex)
 
     def fetched(self, volume: str) -> int:
         return self._fetches.get(volume, _Fetch()).size
@@ -512,7 +520,10 @@ class MachineVolumes:
                 return False
             if not room.replaces:
                 check_empty(directory)
-            with Staging.open(directory, operation, create=True) as staging:
+            free = 0
+            # A restore in place asks for no room, and can make its staging directory once the volume is empty.
+            tolerance = _unless_full() if room.replaces and not room.size else nullcontext()
+            with tolerance, Staging.open(directory, operation, create=True) as staging:
                 free = shutil.disk_usage(path_of(staging.folder)).free
             if free < room.size:
                 raise VolumeError(f"volume {volume} needs {format_size(room.size)}, and {format_size(free)} are free")
@@ -608,6 +619,16 @@ def _reported(volume: str) -> Iterator[None]:
         raise VolumeError(f"volume {volume}: {error.strerror or error}") from None
     except (EngineUnavailable, Refused, ValueError, subprocess.SubprocessError) as error:
         raise VolumeError(f"volume {volume}: {error}") from None
+
+
+@contextmanager
+def _unless_full() -> Iterator[None]:
+    """End the block without an error if the disk has no room for it."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
 
 
 def _tar(folder: int, *arguments: str) -> tuple[subprocess.Popen[bytes], IO[bytes]]:

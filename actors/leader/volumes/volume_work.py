@@ -79,7 +79,7 @@ class VolumeWork:
             if operation.kind == "move":
                 await self._copy(volume)
             elif not operation.returns:  # Kept data is on the target already.
-                await self._step(target, volume, "duplicate" if operation.copy_of else "fetch")
+                await self._stage(volume)
         elif work is Work.SWITCH:
             if operation.returns:
                 await self._step(target, volume, "borrow")
@@ -95,6 +95,21 @@ class VolumeWork:
                 await self._step(target, volume, "clean" if operation.phase is VolumePhase.DONE else "discard")
         else:
             await self._step(operation.source, volume, "delete")
+
+    async def _stage(self, volume: str) -> None:
+        """Copy a backup or another volume to the staging directory."""
+        operation = self._operation
+        try:
+            await self._step(operation.target, volume, "duplicate" if operation.copy_of else "fetch")
+        except VolumeError as error:
+            if _emptying.is_about_room(str(error)):
+                raise VolumeError(f"{error}{self._advice()}") from None
+            raise
+
+    def _advice(self) -> str:
+        """Return the end of an error for lack of room, which names ``--in-place`` if that suits the operation."""
+        operation = self._operation
+        return _emptying.ADVICE if operation.repository and is_in_place(operation) and not operation.stored else ""
 
     async def open_import(self) -> str:
         """Open the stream of an import on the target; returns its ticket."""
@@ -188,11 +203,11 @@ class VolumeWork:
     async def _prepare(self, volume: str, room: Room) -> Progress:
         """Check that new data fits on the target, without bringing the disk to where kept data is deleted."""
         operation = self._operation
-        advice = _emptying.ADVICE if operation.repository and is_in_place(operation) and not operation.stored else ""
+        advice = self._advice()
         try:
             prepared = await self._step(operation.target, volume, "prepare", room)
         except VolumeError as error:
-            if advice and await self._lacks_room(volume, room):
+            if advice and (_emptying.is_about_room(str(error)) or await self._lacks_room(volume, room)):
                 raise VolumeError(f"{error}{advice}") from None
             raise
         if operation.spares and room.size and not prepared.is_shared:

@@ -71,7 +71,7 @@ def restore_on_full_disk(base: Path) -> None:
     saved = contents(data)
     first = port.save(VOLUME, repository, "")
     needed = port.read_through(VOLUME, repository, first)
-    assert needed == port.measure(VOLUME)[0]
+    assert 0 < needed - port.measure(VOLUME)[0] < 10 * 4096  # The directories need room, too.
 
     (data / "0").unlink()
     (data / "filler").write_bytes(os.urandom(port.space(VOLUME).free))
@@ -100,7 +100,7 @@ def restore_on_full_disk(base: Path) -> None:
     port.empty(VOLUME, "c")
     assert port.save(VOLUME, repository, "") == ""
     (data / "folder").mkdir()
-    assert port.read_through(VOLUME, repository, port.save(VOLUME, repository, "")) == 0
+    assert port.read_through(VOLUME, repository, port.save(VOLUME, repository, "")) < 10 * 4096
 
 
 if __name__ == "__main__":

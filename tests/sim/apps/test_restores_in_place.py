@@ -270,3 +270,42 @@ def test_a_repeated_restore_names_the_way_back_to_the_data_before_the_first(shel
     case.request("--in-place")
     case.run()
     assert len(first) == len(NAMES) and first <= set(re.findall(r"'argosy volume restore .*'", caplog.text))
+
+
+@pytest.mark.parametrize("step", ["prepare", "fetch"])
+def test_a_disk_that_turns_out_to_be_full_names_the_option(shell: Shell, monkeypatch, step: str) -> None:
+    def overflow(*_: object) -> NoReturn:
+        raise VolumeError("No space left on device")
+
+    case = VolumeCase(shell)
+    monkeypatch.setattr(SimVolumes, step, overflow)
+    assert "--in-place" in case.restore("aaaa").output and case.disk == {DATA: b"today"}
+
+
+@pytest.mark.parametrize(("victim", "step"), [("leader", "fetch"), ("a1", "fetch")])
+def test_an_application_is_restored_although_a_machine_fails_at_its_second_volume(
+    monkeypatch, victim: str, step: str
+) -> None:
+    with open_site(size=3) as shell:
+        case = Case(shell, monkeypatch)
+        case.back_up(FILES)
+        original = getattr(SimVolumes, step)
+        calls = []
+
+        def fail_briefly() -> None:
+            machine = shell.fleet.leader() if victim == "leader" else shell.fleet.machines[-1]
+            assert machine is not None
+            machine.crash(power=True)
+            shell.world.call_later(8, machine.start)
+
+        def counted(*arguments: object) -> object:
+            calls.append(step)
+            if len(calls) == 2:
+                shell.world.call_later(0, fail_briefly)
+            return original(*arguments)
+
+        monkeypatch.setattr(SimVolumes, step, counted)
+        case.request("--in-place")
+        case.run()
+        case.await_running_with(b"saved")
+        assert set(ways_back(shell)) == {b"present"}
