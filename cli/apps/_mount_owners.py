@@ -109,7 +109,7 @@ class _Chooser:
         if heir is not None and not heir.can_write(default):
             access = Access(heir.uid, heir.groups[0], _FOLDER_MODE)
             self._add_drop_in(path, f"[Volume {path.source}]\nUser={access.uid}\nGroup={access.gid}\n")
-        self._explain(path, users, default, access)
+        self._explain(path, users, default._replace(uid=0), access)  # The translation may have chosen the owner.
 
     def _may_need_owner(self, path: WritablePath, heir: User) -> bool:
         """Whether a writer that starts as root may change to the checkout's owner, because its image has that user."""
@@ -124,11 +124,8 @@ class _Chooser:
         """Keep the lines that have given an existing volume its owner, and warn of writers that are new to it."""
         writers = [mount.unit for mount in path.mounts if mount.writes]
         earlier = [unit for unit in writers if self._has_written(unit, volume)]
-        pattern = re.compile(rf"^\[Volume {re.escape(path.source)}\]\nUser=\d+\nGroup=\d+\n", re.MULTILINE)
-        found = next(filter(None, map(pattern.search, self._deployed.texts.values())), None)
-        has_other_user = bool(writers) and all(self._has_other_user(unit) for unit in writers)
-        if found and not has_other_user:
-            self._add_drop_in(path, found[0])
+        if not all(self._has_other_user(mount.unit) for mount in path.mounts):
+            self._keep_owner_lines(path)
         if earlier == writers:
             return
         users = self._users(path)
@@ -138,6 +135,23 @@ class _Chooser:
             if user.uid and user.uid not in known:
                 problem = f"the user {user.uid} may be unable to write to {path.shown}, whose volume keeps its owner"
                 self._warn(user.service, f"{problem}; to change that, run {self._chown(path, user)}")
+
+    def _keep_owner_lines(self, path: WritablePath) -> None:
+        """Repeat the owner that the live release gives a volume. Another would only restart all that mount it."""
+        section = rf"^\[Volume {re.escape(path.source)}\]\n"
+        if chosen := self._find_live(re.compile(rf"{section}User=\d+\nGroup=\d+\n", re.MULTILINE)):
+            self._add_drop_in(path, chosen[0])
+        pattern = re.compile(rf"({section}VolumeName=[^.\n]+\n)((?:(?:User|Group)=\d+\n)*)", re.MULTILINE)
+        translated = self._find_live(pattern)
+        if translated is None:
+            return
+        for name in {self._file_names[mount.unit] for mount in path.mounts}:
+            file = self.files[name]
+            dropins = [replace(one, content=pattern.sub(rf"\g<1>{translated[2]}", one.content)) for one in file.dropins]
+            self.files[name] = replace(file, dropins=dropins)
+
+    def _find_live(self, pattern: re.Pattern[str]) -> re.Match[str] | None:
+        return next(filter(None, map(pattern.search, self._deployed.texts.values())), None)
 
     def choose_for_file(self, path: WritablePath) -> None:
         """Choose the owner of a file, if all units that share its copy start anew anyway."""

@@ -164,3 +164,31 @@ def test_each_kind_of_service_gets_its_owners_whatever_its_paths_are_called(
     write(desk, Web_1={"volumes": mounts} | keys, other={"volumes": []})
     plan = desk.run("app plan .", 1)
     assert plan.count("belongs to the user 4000") == 2 and "unable" not in plan
+
+
+def test_the_plan_names_an_owner_that_comes_from_the_compose_file(desk: Desk) -> None:
+    write(desk, web={"user": "33:34"})
+    assert "./uploads belongs to the user 33 in the containers" in desk.run("app plan .", 1)
+
+
+@pytest.mark.parametrize(
+    ("other", "before", "after"),
+    [
+        ({"user": "33"}, "33:34", "33"),
+        ({"user": "root"}, "root", "33"),
+        ({"user": "root", "volumes": ["./uploads:/uploads:ro"]}, "33", "35"),
+        ({"user": "root", "volumes": ["./uploads:/uploads:ro"]}, "www", "root"),
+    ],
+    ids=["group", "first-owner", "reader", "reader-by-name"],
+)
+def test_another_user_of_one_service_restarts_no_other_that_shares_its_folder(
+    desk: Desk, other: dict[str, object], before: str, after: str
+) -> None:
+    folder: dict[str, object] = {"volumes": ["./uploads:/uploads"]}
+    write(desk, api=folder | {"user": before}, web=folder | other)
+    desk.run("app deploy .")
+    live = read_deployed(ClientSession(), "shop").texts["shop-web.service"]
+    write(desk, api=folder | {"user": after}, web=folder | other)
+    desk.run("app deploy .")
+    assert read_deployed(ClientSession(), "shop").texts["shop-web.service"] == live
+    assert "nothing to change" in desk.run("app plan .")
