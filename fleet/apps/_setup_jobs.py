@@ -19,7 +19,7 @@ from ..volumes import of_images, writes
 from ._predecessors import predecessor
 from .differences import service_of
 from .parts import Seen, reachable
-from .records import Contents, Part
+from .records import Contents, Part, Release
 from .replicas import instance_spec
 from .storage import mounts
 
@@ -86,9 +86,9 @@ def find(
     return found
 
 
-def find_in_copy(contents: Contents) -> dict[str, Due]:
-    """Return the jobs that are due if all services start anew, with copies of their volumes."""
-    return find(contents, contents, contents.parts, {}, is_return=True)
+def find_in_copy(contents: Contents, seen: Mapping[str, Seen]) -> dict[str, Due]:
+    """Return the jobs that are due if all services start anew, with copied or restored volumes."""
+    return find(contents, contents, contents.parts, seen, is_return=True)
 
 
 def _has_completed(part: Part, seen: Seen) -> bool:
@@ -146,6 +146,19 @@ def about_omission(application: str, job: str, due: Due, units: Iterable[str], w
     return (
         f"{level}: {_cause(application, due)}, but {service_of(application, job)} does not run after that, because "
         f"{why}; if it has to, run '{command}' afterwards"
+    )
+
+
+def about_failures(application: str, release: Release) -> str:
+    """Return the warning about the setup jobs without which a release has gone on; empty if there are none."""
+    failed = list(release.failed_setups.items())
+    if not failed:
+        return ""
+    jobs = ", ".join(f"{service_of(application, job)} ({why})" for job, why in failed[:_NAMED_MAX])
+    command = shlex.join(["argosy", "unit", "restart", *release.failed_setups])
+    return (
+        f"release {release.number} has gone on without the job {jobs}, so a service may be unprepared. "
+        f"'argosy app logs {application}' shows why; to try again, run '{command}'"
     )
 
 

@@ -212,6 +212,8 @@ class Release(Record, frozen=True, omit_defaults=True):
     retried: str = ""
     #: The units of the jobs whose work its rollback has lost; see ``_setup_jobs.py``.  Those hosts drop them, too.
     due_jobs: tuple[str, ...] = ()
+    #: The setup jobs without which it has gone on, each with the reason of its failure.  Those hosts drop them, too.
+    failed_setups: dict[str, str] = {}
 
     @property
     def commit(self) -> Commit | None:
@@ -231,7 +233,7 @@ class Release(Record, frozen=True, omit_defaults=True):
 
     @property
     def is_proven(self) -> bool:
-        """Whether its contents were live before, so that it needs neither its jobs nor canaries."""
+        """Whether its contents were live before, so that it needs neither its migrations nor canaries."""
         return bool(self.restores or self.backup or self.clone_of or self.conversion)
 
     @property
@@ -411,6 +413,9 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     #: Whether its services with an HTTP route start first unless their files choose an order.  None if nobody has
     #: decided, because a host before 0.9.0 has created or written the record; they stop first then.
     starts_first: bool | None = None
+    #: The setup jobs that have failed when this clone was made, and so may need what its seal shuts out.  Hosts before
+    #: 0.11.0 drop them.
+    sealed_out: tuple[str, ...] = ()
 
     @property
     def kept(self) -> set[int]:

@@ -164,7 +164,7 @@ class _Turn(RollbackTurn):
         for name in self._deployment.waits:
             part = facts.new.parts[name]
             seen = self._require_owned(name)
-            if changes[name] is not Change.CREATE or self._skips_run(name):
+            if changes[name] is not Change.CREATE or self._skips_run(name) or self._is_optional(name):
                 continue
             desired = Desired.INACTIVE if name.endswith(".timer") else Desired.LOADED
             edits: list[Edit] = [Put(name, part)] if not seen.hash and name not in part.units else []
@@ -371,7 +371,11 @@ class _Turn(RollbackTurn):
         """
         waits = self._deployment.waits
         for name in waits:
-            if self._stage(name) in (Stage.STARTED, Stage.UP, Stage.DONE):
+            if self._stage(name) not in (Stage.STARTED, Stage.UP, Stage.DONE):
+                continue
+            if self._is_optional(name):
+                self._watch_optional(name)
+            else:
                 self._watch(name)
         # Parts that take over storage come last: a part that gives it up need not be stopped if its rollout has begun.
         for name in sorted(waits, key=lambda name: name in self._givers):
@@ -533,6 +537,41 @@ class _Turn(RollbackTurn):
             since = self._now if progress.stage is Stage.STARTED and part.serves_early else progress.since
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)
 
+    def _is_optional(self, name: str) -> bool:
+        """Return whether a part is a setup job that is still being tried, and whose failure does not fail the release.
+
+        A new clone or a restore has nothing better to return to, and the job may need a network that it lacks there.
+        A later release of a clone is not to blame for an unchanged job that has failed from the start.
+        """
+        if name not in self._deployment.repeats or name in self._release.failed_setups:
+            return False
+        is_unchanged = self._release.changes[name] is Change.START
+        return self._release.is_proven or (is_unchanged and name in self._record.sealed_out)
+
+    def _watch_optional(self, name: str) -> None:
+        """Check an optional job, and give it up if it fails or outlasts its deadline."""
+        try:
+            self._watch(name)
+        except ReleaseFailure as failure:
+            if failure.cause is Cause.COMMAND:
+                raise
+            self._give_up(name, failure.why)
+            return
+        progress = self._progress[name]
+        deadline = self._facts.new.parts[name].policy.deadline
+        if progress.stage is Stage.STARTED and self._now - progress.since > deadline:
+            self._give_up(name, f"it did not end within {deadline:g} s")
+
+    def _give_up(self, name: str, why: str) -> None:
+        """Record the failure of an optional job, and have its run count as skipped, so that its dependents start."""
+        failed = self._release.failed_setups | {name: why[: wording.LINE_CHARS_MAX]}
+        self._amend_release(replace(self._release, failed_setups=failed))
+        if self._release.clone_of:
+            self._record = replace(self._record, sealed_out=tuple(failed))
+        repeats = self._deployment.repeats | {name: self._facts.new.parts[name].units}
+        self._deployment = replace(self._deployment, repeats=repeats)
+        self._progress[name] = Progress(Stage.BEGUN, self._now)
+
     def _terms(self, name: str, unit: str, restarts_max: int) -> Replacement:
         """Return the terms on which a unit of a part starts, without a deadline."""
         facts = self._facts
@@ -608,7 +647,7 @@ class _Turn(RollbackTurn):
         is_inherited = name in self._deployment.inherited and part == self._facts.old.parts.get(name)
         is_old = (self._release.is_proven or is_inherited) and name not in self._deployment.repeats
         second_try = self._deployment.second_try
-        has_run = second_try is not None and name in second_try.jobs
+        has_run = name in self._release.failed_setups or (second_try is not None and name in second_try.jobs)
         return part.is_job and (is_old or has_run or not part.units)
 
 

@@ -522,8 +522,8 @@ class Releases(IndexedActor):
             part = new.parts.get(part_name)
             if part is None or not part.has_image or change not in (Change.CREATE, Change.UPDATE):
                 continue
-            if part.is_job and part.units and newest.is_proven and part_name not in record.deployment.repeats:
-                continue  # A release that was live before does not run its jobs again.
+            if part.is_job and part.units and newest.is_proven:
+                continue  # A release that was live before does not depend on its jobs.
             machines_by_unit = {unit: self.machines_of(PLACES, unit) for unit in seen[part_name].runs}
             likely_machine = record.deployment.fetch_on.get(part_name)
             if not any(machines_by_unit.values()) and likely_machine:

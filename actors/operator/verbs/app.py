@@ -216,7 +216,7 @@ class ReleaseRow(Struct):
     culprit: str
     backup: str = ""  # that it has restored
     undoes: int | None = None  # of a rollback with data: the release from before which it has the data
-    warning: str = ""  # about the snapshots that it was to take
+    warning: str = ""  # about the snapshots that it was to take, and the setup jobs that have failed
     relapse: str = ""  # how the live release has failed after this one was rolled back
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
     rehearsal: int | None = None  # that it has passed

@@ -354,10 +354,12 @@ def _await_release(session: PatientSession, name: str, number: int) -> None:
 
     logger.info("starting %s as release %d", name, number)
     wait(lambda: "" if read_release().ended else "it is being deployed")
-    reason = read_release().reason
-    if reason:
+    ended = read_release()
+    if ended.reason:
         advice = f"'argosy app status {name}' shows what runs on it"
-        raise Failed(f"the data is restored, but release {number} has failed: {reason}; {advice}")
+        raise Failed(f"the data is restored, but release {number} has failed: {ended.reason}; {advice}")
+    if ended.warning:
+        logger.warning("warning: %s", ended.warning)
     for service in answer(session, app_verbs.STATUS(name), app_verbs.AppProgress).services:
         if service.warning:
             logger.warning("warning: %s: %s", service.unit, service.warning)

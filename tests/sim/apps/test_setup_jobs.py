@@ -1,4 +1,4 @@
-"""A job that prepares a service runs again when a release replaces that service without its data."""
+"""A job that prepares a service runs again when a release, a clone or a restore starts that service empty."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from fleet.version import REPEATS_JOBS
 from kernel.sim import Faults, World
 
 from ...fleet.compose.projects import project, volume
+from ..shell import in_front_of
 from ..stage import Stage
+from .repository import Repository
 from .test_depends_on import CHECKED, COMPLETED, HEALTHY, VOLUMES, Composed
 
 FOLLOWS = HEALTHY | {"restart": True}
@@ -230,7 +232,7 @@ def test_a_rollback_only_names_it(shop: Prepared, before: dict[str, Any], is_due
     shop.started.clear()
     shop.note(shop.fleet.do("app.rollback", name="shop"))
     assert not shop.finish() and shop.started == ["broker", "broker healthy"]
-    assert ("a rollback or a restore runs no job" in shop.lines and REMEDY in shop.lines) == is_due
+    assert ("a rollback or a conversion runs no job" in shop.lines and REMEDY in shop.lines) == is_due
 
 
 def test_it_is_only_named_while_an_older_voter_may_lead(shop: Prepared, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -273,3 +275,64 @@ def test_a_clone_runs_it_unless_its_work_is_in_the_copied_data(shop: Prepared) -
     shop.stage.wait(lambda: "trial-app" in shop.started)
     others = [name.removeprefix("trial-") for name in shop.started if "db" not in name]
     assert others == ["broker", "broker healthy", "setup", "app"]
+
+
+@pytest.mark.parametrize(("hangs", "why"), [(False, "status 1"), (True, "it did not end within")])
+def test_a_clone_comes_up_without_a_job_that_its_seal_breaks(shop: Prepared, hangs: bool, why: str) -> None:
+    def outcome() -> dict[str, Any]:
+        shop.stage.wait(lambda: "trial-setup" in shop.started, 60)
+        if not hangs:
+            shop.stage.end("trial-setup")
+        shop.stage.wait(lambda: shop.fleet.do("app.releases", name="trial")[-1]["ended"], 700)
+        return dict(shop.fleet.do("app.releases", name="trial")[-1])
+
+    def deploy(**edits: dict[str, Any]) -> None:
+        shop.started.clear()
+        alone = {name: {"network_mode": "none"} | keys for name, keys in site(**edits).items()}
+        files = msgspec.to_builtins(units_of(project(alone)).files)
+        shop.fleet.do("app.clone-deploy", name="trial", files=files)
+
+    shop.ship(site())
+    shop.fleet.do("app.clone", name="shop", clone="trial")
+    first = outcome()
+    assert not first["reason"] and shop.started.count("trial-setup") == 1
+    assert "without the job setup" in first["warning"] and why in first["warning"]
+    assert "'argosy unit restart trial-setup.service'" in first["warning"]
+    assert shop.fleet.books.running["trial-app.service"] and not shop.fleet.books.running["trial-setup.service"]
+    if not hangs:
+        deploy(broker=NEW)
+        second = outcome()
+        assert not second["reason"] and "without the job setup" in second["warning"]
+        deploy(setup=NEW)
+        assert outcome()["reason"]
+
+
+@pytest.mark.parametrize(("is_lost", "fails"), [(True, False), (True, True), (False, False)])
+def test_a_restore_runs_it_unless_its_work_is_in_the_restored_data(
+    shop: Prepared, is_lost: bool, fails: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    migrate = {"depends_on": {"broker": HEALTHY, "db": HEALTHY}}
+    app = {"depends_on": dict.fromkeys(("setup", "migrate"), COMPLETED)}
+    assert not shop.ship(site(db=CHECKED | POSTGRES, migrate=migrate, app=app))
+    shop.fleet.data[shop.stage.where("shop-db")]["shop.data"] = b"rows"
+    repository = Repository(monkeypatch)
+    with in_front_of(shop.fleet) as shell:
+        repository.connect(shell)
+        repository.back_up()
+        if is_lost:
+            shell.ok("app", "remove", "shop", "--volumes")
+
+        def relay(verb: str, args: dict[str, Any]) -> Any:
+            if shop.fleet.books.running.get("shop-setup.service"):
+                shop.started.append("setup ends")
+                shop.stage.end("shop-setup") if fails else shop.complete("shop-setup.service")
+            return shell.ask(verb, args)
+
+        shop.started.clear()
+        shell.relay = relay
+        repository.restore()
+    assert [name for name in shop.started if name.startswith(("broker", "setup", "app", "migrate"))] == [
+        *IN_ORDER,
+        "app",
+    ]
+    assert (REMEDY in caplog.text) == fails

@@ -162,7 +162,8 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
         is_weak = spec.health is None and only_connects(spec.container)
         has_health = not is_weak and (spec.is_checked or any(state.health != "none" for state in states))
         is_changed = unit in app.releases[-1].changes
-        is_idle = not part.units or (part.is_job and (not is_changed or app.releases[-1].is_proven))
+        is_skipped = app.releases[-1].is_proven or unit in app.releases[-1].failed_setups
+        is_idle = not part.units or (part.is_job and (not is_changed or is_skipped))
         seconds = [state.since - state.began for state in states if state.began]
         seconds = seconds or [run.ended - run.began for state in states for run in state.runs[-1:]]
         found.append(

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import prefix_end
 from fleet._url_passwords import without_password
-from fleet.apps import maintenance, remembered, way_back
+from fleet.apps import _setup_jobs, maintenance, remembered, way_back
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.records import APPS, KEEP_MAX, KEEP_MIN, AppRecord, Deployment, Phase, Release, release_key
 from fleet.apps.release_history import trimmed
@@ -149,7 +149,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     units = [unit for row in own for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
     runs = [] if args.since else one_offs(fleet, name, (row.unit for row in own))
     instances = await rows_in_turns(call, (unit for unit in units + runs if not names.parse(unit).is_template))
-    row, history = _summary(fleet, name, record, services), _releases(record)
+    row, history = _summary(fleet, name, record, services), _releases(name, record)
     status = AppStatus(
         app=name,
         release=row.release,
@@ -185,7 +185,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
 
 def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:
     """The releases of an application, the newest last."""
-    return _releases(find_app(call.fleet, args.name))
+    return _releases(args.name, find_app(call.fleet, args.name))
 
 
 async def keep_releases(call: Call, args: KeepArguments) -> None:
@@ -231,7 +231,7 @@ async def show_failure_log(call: Call, args: AppArguments) -> list[LogStream]:
     return await read_failure_log(call, args.name, newest, LOG_LINES)
 
 
-def _releases(record: AppRecord) -> list[ReleaseRow]:
+def _releases(name: str, record: AppRecord) -> list[ReleaseRow]:
     def state(one: Release) -> str:
         if not one.ended:
             return "rolling-back" if one.failure else "deploying"
@@ -250,7 +250,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             culprit=one.culprit,
             backup=one.backup,
             undoes=one.undoes or None,
-            warning=_about_snapshots(one),
+            warning="; ".join(filter(None, (_about_snapshots(one), _setup_jobs.about_failures(name, one)))),
             relapse=one.relapse,
             interrupted=one.interrupted,
             rehearsal=one.rehearsal or None,

@@ -131,11 +131,12 @@ async def draft_release(
     part_of: frozenset[Kind] = frozenset(),
     has_window: bool = False,
     is_proven: bool = False,
-    is_new_clone: bool = False,
+    is_copy: bool = False,
 ) -> Draft:
     """Compare a release with the application as it is now; raises whatever prevents it.
 
     ``part_of`` has the kinds of running operations that the release is a step of. ``is_proven`` is as in its entry.
+    ``is_copy`` tells that all services start anew on copied data, as in a new clone or a restore.
     """
     fleet = call.fleet
     await parse_related(call, fleet.stored_units(), [])
@@ -152,17 +153,16 @@ async def draft_release(
     if record is not None and _is_deploying(record):
         return Draft(name, record, revision, new, seen, record.releases[-1].changes)
     _refuse_taken(fleet, name, record, new, seen)
-    for unit in new.parts:
-        if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
-            changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
+    changes |= _changes_by_hand(new, old, changes)
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
     if has_window:
         fleet.require(HAS_MAINTENANCE)
     needs_window = has_window and changes and (old.parts or await _is_in_maintenance(call, name, record))
     window = MaintenancePlan() if needs_window else None
     changes, window, due = _with_consequences(fleet, new, old, seen, changes, window, stops_all, is_proven)
-    due = _setup_jobs.find_in_copy(new) if is_new_clone else due
-    setup_jobs = _runnable(fleet, new, due, changes) if is_new_clone or not is_proven else ()
+    due = _setup_jobs.find_in_copy(new, seen) if is_copy else due
+    setup_jobs = _runnable(fleet, new, due, changes) if is_copy or not is_proven else ()
+    changes = dict.fromkeys(setup_jobs, Change.START) | changes
     refuse_other_names(known, files)
     replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
     for problem in path_volumes.stale_mounts(files.services.values(), replaced):
@@ -210,6 +210,12 @@ async def draft_release(
         setup_jobs=setup_jobs,
         is_proven=is_proven,
     )
+
+
+def _changes_by_hand(new: Contents, old: Contents, changed: Collection[str]) -> dict[str, Change]:
+    """Return an update for each part that was given its new file by hand, so that the release takes note of that."""
+    differing = (unit for unit, part in new.parts.items() if old.parts.get(unit) != part)
+    return {unit: Change.UPDATE for unit in differing if unit not in changed}
 
 
 def _refuse_taken(

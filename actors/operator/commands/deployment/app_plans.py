@@ -137,7 +137,7 @@ def _about_due_jobs(call: Call, draft: Draft) -> Iterator[str]:
         if job in draft.setup_jobs:
             yield _setup_jobs.about_run(draft.name, job, due)
         elif draft.is_proven and not due.keepers:
-            yield _setup_jobs.about_omission(draft.name, job, due, units, "a rollback or a restore runs no job")
+            yield _setup_jobs.about_omission(draft.name, job, due, units, "a rollback or a conversion runs no job")
         elif not due.keepers and not draft.new.parts[job].is_job:
             if _runs_too_early(draft, job, due):
                 why = "it is not declared as a job, as with 'deploy: {mode: replicated-job}' or Type=oneshot"

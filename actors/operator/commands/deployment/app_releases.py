@@ -310,10 +310,11 @@ async def _begin(
     # A release that replaces data keeps the replaced data, so it needs no snapshots.
     replaces_data = request is not None or data is not None
     is_proven = bool(restores) or replaces_data or clone is not None
+    is_copy = request is not None or clone is not None
     part_of = _part_of(request, data, rehearsal)
     draft_now = partial(draft_release, call, name, files, new, search, part_of=part_of, has_window=has_window)
     for _ in range(EDIT_TRIES):
-        draft = await draft_now(stops_all=data is not None, is_proven=is_proven, is_new_clone=clone is not None)
+        draft = await draft_now(stops_all=data is not None, is_proven=is_proven, is_copy=is_copy)
         if based_on and draft.is_new and draft.record is not None and draft.record.current != based_on:
             raise Failed(f"{name} was deployed meanwhile, and stays as it is; repeat the command")
         remembered = await remembered_of(call, name) if clone is None else None
