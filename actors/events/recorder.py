@@ -313,8 +313,8 @@ class EventRecorder(StoreClient):
     async def _fetch(self, member: str, first: int, last: int) -> Stretch | None:
         try:
             answer = await self.ask(self._router.ref(member, "control"), cluster_verbs.EVENTS_HERE(first, last), 10.0)
-            stretch = msgspec.convert(answer, Stretch)
-        except Exception as error:  # it has none of them, is away, or has a version without an archive
+            stretch = msgspec.convert(answer, Stretch) if answer is not None else None
+        except Exception as error:  # It is away, or has a version without an archive.
             report_if_defect(error)
             return None
-        return stretch if first <= stretch.first <= stretch.last <= last else None
+        return stretch if stretch is not None and first <= stretch.first <= stretch.last <= last else None

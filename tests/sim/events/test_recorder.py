@@ -258,3 +258,16 @@ def test_an_application_has_its_releases_and_the_units_that_were_undone(
         }
         for foreign in ({"units": ["web"]}, {"after": {"web.service@m1": ""}}, {"after": {"shop-x.service@m1": ""}}):
             assert "not a unit of the application" in shop.refusal("unit.logs", **logs, **foreign)
+
+
+def test_events_that_no_voter_has_are_named_as_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A machine that joins a recovered cluster asks for revisions that the recovery has skipped."""
+    with recorded(tmp_path, 2) as stage:
+        run_web(stage)
+        stage.world.run(12)
+        monkeypatch.setattr(stage.archives["m2"], "copy", lambda first, last: None)
+        stage.archives["m1"].close()
+        (tmp_path / "m1" / "events.db").write_bytes(b"damage" * 1000)
+        assert "not a database" in notices(stage.events())
+        stage.world.run(120)
+        assert "may be missing" in notices(stage.events())
