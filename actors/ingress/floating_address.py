@@ -44,7 +44,8 @@ class FloatingAddress(StoreClient):
 
     def _activate(self) -> None:
         if not self._settings:
-            self._settings = [self.mirror(key, is_single=True) for key in (FLOATING, FRONT, self._reach_key)]
+            floating = self.mirror(FLOATING, on_change=self._on_floating, is_single=True)
+            self._settings = [floating, *(self.mirror(key, is_single=True) for key in (FRONT, self._reach_key))]
             self.mirror(SERVING, on_change=self._on_serving)
             self.start_task(self._watch(self._settings))
 
@@ -61,8 +62,16 @@ class FloatingAddress(StoreClient):
     def _on_serving(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """A machine that is cut off takes the address at the provider, at once or when its network returns."""
         if item is None or before is None:
-            for seconds in REPEAT_AFTER_S:
-                self.after(seconds, self._announcer.repeat_command)
+            self._repeat_command()
+
+    def _on_floating(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """A recovered cluster writes the same settings again when it hears from a machine that it has left behind."""
+        if item is not None and before is not None and item.value == before.value:
+            self._repeat_command()
+
+    def _repeat_command(self) -> None:
+        for seconds in REPEAT_AFTER_S:
+            self.after(seconds, self._announcer.repeat_command)
 
     @handles(PrepareProxy)
     async def _on_prepare(self, _: PrepareProxy) -> str:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Store
+from fleet.ingress.floating import FLOATING
 from fleet.ingress.records import CONFIG, IngressConfig
 from fleet.notify.heartbeat import HEARTBEAT, Heartbeat
 from fleet.records import MACHINES, key_of
@@ -50,6 +51,8 @@ def reclaim(store: Store, returned: Collection[str], cluster: str) -> tuple[list
             values[HOLDER] = replace(holder, released_by=tuple(sorted({*holder.released_by, *servers}))).dump()
     if (item := store.live.get(DNS_SETTINGS)) and DnsSettings.load(item.value).cluster == cluster:
         values[DNS_SETTINGS] = item.value
+    if item := store.live.get(FLOATING):
+        values[FLOATING] = item.value
     return _transaction(store, values)
 
 

@@ -8,8 +8,11 @@ from typing import Any
 import pytest
 
 from actors.agent import ingress_rights
+from actors.ingress.inheritance import reclaim
 from actors.ingress.messages import INGRESS, AnnounceStop
 from actors.operator.commands.traffic import ingress
+from actors.replica.messages import Propose
+from brain import commands
 from cli.doctor.examination import Examination
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.floating import FLOATING, Holding
@@ -157,6 +160,17 @@ def test_the_command_is_repeated_when_a_lost_machine_returns(edge: Edge) -> None
     voter.repeats = 0
     edge.machine("a1").start()
     edge.wait(lambda: voter.repeats == 2, 60)
+
+
+def test_the_command_is_repeated_when_a_machine_from_before_a_recovery_is_heard(edge: Edge) -> None:
+    voter: Any = edge.proxies["m1"].announcer
+    edge.ask("ingress.enable", floating_command="true")
+    edge.world.run(60)
+    voter.repeats = 0
+    raft = edge.machine("m1").host.raft
+    raft.ask(Propose(commands.txn(*reclaim(raft.view.store, ["lost"], "recovered"))), block=False)
+    edge.world.run(300)
+    assert voter.repeats == 2
 
 
 def test_the_ingress_of_a_lost_machine_is_not_listed_and_holds_up_no_rollout(edge: Edge) -> None:
