@@ -65,6 +65,13 @@ def _warn_of_consequences(survivor: Survivor, is_confirmed: bool) -> None:
             "the replicated volumes will stay unavailable. Either repeat this command with --last-copy, to continue "
             f"with the copy on {survivor.name}, or {_FROM_BACKUPS}. Keep all data directories until then"
         )
+    if survivor.predecessor:
+        warn(
+            show.cell(
+                f"{survivor.predecessor} will stop all its units as soon as it reaches {survivor.name}, even if it is "
+                "serving visitors now. If only the link between them is broken, repair that instead"
+            )
+        )
     if is_confirmed:
         warn(_STAY_OFF)
     else:

@@ -17,6 +17,7 @@ from pathlib import Path
 from actors.storage.access import cluster_of, status_of
 from brain import commands
 from brain.store import prefix_end
+from fleet.cluster._standby import heirs
 from fleet.cluster.lineage import LINEAGE, MACHINES_MAX, Lineage, LostMachine, Recovery
 from fleet.records import MACHINES, VOLUMES, MachineRecord, name_in
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
@@ -65,6 +66,10 @@ class Survivor:
             record = MachineRecord.load(value)
             self._others.setdefault(machine, LostMachine(machine, record.name, record.address))
         del self._others[membership.machine]
+        is_heir = membership.machine in heirs(sorted(config.voters), sorted(config.learners))
+        replaced = [self._others[voter].name for voter in config.voters if is_heir and voter in self._others]
+        #: The name of the only voter, if this host is its standby.  It steps aside when it learns of the recovery.
+        self.predecessor = "".join(replaced)
         #: The machines that stay in the cluster.  The log also names members that were removed.
         self._staying = {*config.everyone, *dict(self._scan(MACHINES))} if self._refusal else set()
         self._lineage = self._next_lineage()

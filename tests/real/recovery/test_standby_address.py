@@ -10,6 +10,7 @@ import pytest
 from ...clouds import TOKEN
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import argosy_command
+from ..ingress.test_keepalived import needs_keepalived
 from ..network.site import Site, founded, missing
 from ..provider import ADDRESS, ENDPOINT, Provider
 from .takeover import final_status
@@ -17,23 +18,33 @@ from .takeover import final_status
 pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(bool(missing()), reason=missing())]
 
 
+def add_standby(site: Site) -> None:
+    site.join(2)
+    wait_until("the standby", (site.folder / "h2/identity/ca.key").exists)
+    wait_until("the first server's note", (site.folder / "h1/standbys.json").exists)
+
+
+def take_over(site: Site) -> None:
+    site.cut_power(1)
+    site.kill(2)
+    options = f"--data-dir={site.folder}/h2", "--confirm=h2", "--old-machines-are-off"
+    done = site[2].run(argosy_command(), "cluster", "recover", *options)
+    assert done.returncode == 0, done.stderr
+    assert "h1 will stop all its units as soon as it reaches h2" in done.stderr
+    site.start(2)
+
+
 def test_the_second_server_takes_the_floating_address_back(tmp_path: Path) -> None:
     with (
         founded(Site(tmp_path, 2, None), 1) as site,
         closing(Provider({machine.name: machine for machine in site.machines.values()}, site.client)) as provider,
     ):
-        site.join(2)
-        wait_until("the standby", (tmp_path / "h2/identity/ca.key").exists)
-        wait_until("the first server's note", (tmp_path / "h1/standbys.json").exists)
+        add_standby(site)
         (tmp_path / "token").write_text(TOKEN)
         floating = "--floating-provider=hetzner", f"--floating-address={ADDRESS}", f"--floating-endpoint={ENDPOINT}"
         site.ok("ingress", "enable", *floating, "--floating-token-file=token")
         assert provider.holder == "h1"
-        site.cut_power(1)
-        site.kill(2)
-        recover = "cluster", "recover", f"--data-dir={tmp_path}/h2", "--confirm=h2", "--old-machines-are-off"
-        site[2].ok(argosy_command(), *recover)
-        site.start(2)
+        take_over(site)
         wait_until("the takeover", lambda: provider.holder == "h2")
 
         site.may_exit.add("h1")
@@ -45,3 +56,27 @@ def test_the_second_server_takes_the_floating_address_back(tmp_path: Path) -> No
         site.network.heal("h1")
         assert site.running[1].wait(4 * PATIENCE_S) == final_status()
         wait_until("the address's return", lambda: provider.holder == "h2")
+
+
+@needs_keepalived
+def test_the_second_server_repeats_the_floating_command(tmp_path: Path) -> None:
+    routed = tmp_path / "routed"
+    routed.touch()
+
+    def holder() -> str:
+        return routed.read_text().strip()
+
+    with founded(Site(tmp_path, 2, None), 1) as site:
+        add_standby(site)
+        site.ok("ingress", "enable", "--floating-command", f"echo $ARGOSY_MACHINE_NAME >{routed}")
+        take_over(site)
+        wait_until("the takeover", lambda: holder() == "h2")
+
+        site.may_exit.add("h1")
+        site.power_on_without_host(1)
+        site.network.cut("h1")
+        site.start(1)
+        wait_until("the first server's claim", lambda: holder() == "h1", 2 * PATIENCE_S)
+        site.network.heal("h1")
+        assert site.running[1].wait(4 * PATIENCE_S) == final_status()
+        wait_until("the address's return", lambda: holder() == "h2")
