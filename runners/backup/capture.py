@@ -101,16 +101,21 @@ def _first_pass(source: int, target: int, require_room: Callable[[int], None], l
 
 
 def _catch_up(mirrors: Mapping[str, Mirror]) -> None:
-    """Make passes until one is short, or has mostly done what the pause must do again anyway."""
-    for _ in range(PASSES_MAX - 1):
+    """Make passes until one is short, or has mostly done what the pause must do again anyway.
+
+    The pause need not read a file again that one of the remaining passes finds settled, such as a finished upload.
+    """
+    for passes_left in reversed(range(PASSES_MAX - 1)):
         began = time.monotonic()
         how = Pass(WRITE_S, mapped_inodes(all_processes()))
         for mirror in mirrors.values():
             mirror.update(how)
             mirror.prune()
-        passing = sum(mirror.passing_bytes for mirror in mirrors.values())
-        recurring = sum(mirror.recurring_bytes for mirror in mirrors.values())
-        if time.monotonic() - began < SHORT_S or 2 * passing <= recurring:
+        seconds = time.monotonic() - began
+        settling = sum(mirror.settling_bytes(WRITE_S - passes_left * seconds) for mirror in mirrors.values())
+        passing = sum(mirror.passing_bytes for mirror in mirrors.values()) + settling
+        recurring = sum(mirror.recurring_bytes for mirror in mirrors.values()) - settling
+        if seconds < SHORT_S or 2 * passing <= recurring:
             return
 
 

@@ -72,6 +72,8 @@ class Mirror:
         #: The bytes that the last pass has read and the next must read again, and all others that it has moved.
         self.recurring_bytes = 0
         self.passing_bytes = 0
+        #: The age and the bytes of each file that the next pass must read only because it has changed lately.
+        self._recent: list[tuple[float, int]] = []
         os.mkdir(_POOL, dir_fd=target)
 
     def update(self, how: Pass) -> str:
@@ -80,6 +82,7 @@ class Mirror:
         names = {}
         self.recurring_bytes = 0
         self.passing_bytes = 0
+        self._recent = []
         for entry in walk(self._source):
             info = entry.info
             key = names[entry.path] = info.st_dev, info.st_ino
@@ -97,6 +100,10 @@ class Mirror:
         before = self._names
         self._names = names
         return changed or ("" if names == before else ".")
+
+    def settling_bytes(self, age: float) -> int:
+        """Return the recurring bytes of the files that were not mapped, and had been unchanged for so many seconds."""
+        return sum(size for found, size in self._recent if found > age)
 
     def prune(self) -> None:
         """Free the space of files that the last pass did not find."""
@@ -139,7 +146,8 @@ class Mirror:
         if self._borrow(info, key, how):
             return True
         known = self._nodes.get(key)
-        is_settled = not is_mapped and abs(time.time() - info.st_ctime) > how.recent_s
+        age = time.time() - info.st_ctime
+        is_settled = not is_mapped and abs(age) > how.recent_s
         path = f"{path_of(entry.parent)}/{entry.name}"
         link = _link(entry) if stat.S_ISLNK(info.st_mode) else ""
         owner = info.st_uid, info.st_gid
@@ -158,6 +166,8 @@ class Mirror:
             self.passing_bytes += info.st_blocks * 512
         else:
             self.recurring_bytes += info.st_blocks * 512
+            if not is_mapped:
+                self._recent.append((age, info.st_blocks * 512))
         self._nodes[key] = node
         return differs or known is None or known._replace(is_settled=is_settled) != node
 

@@ -11,6 +11,7 @@ import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -113,6 +114,26 @@ def test_passes_before_the_pause_end_once_they_cannot_shorten_it(
     monkeypatch.setattr(mirror, "prune", lambda: made.append(1))
     capture._catch_up({"data": mirror})
     assert len(made) == passes
+
+
+@pytest.mark.parametrize(("age", "passes"), [(0, 1), (15, 3)])
+def test_passes_go_on_if_that_spares_the_pause_a_finished_upload(
+    source: Path, mirror: Mirror, monkeypatch: pytest.MonkeyPatch, age: int, passes: int
+) -> None:
+    (source / "film").write_bytes(os.urandom(8 * BLOCK_BYTES))
+    written = (source / "film").stat().st_ctime
+    made = []
+
+    def now() -> float:
+        return written + age + 9 * len(made)
+
+    for module in ("capture", "mirror"):
+        monkeypatch.setattr(f"runners.backup.{module}.time", SimpleNamespace(time=now, monotonic=now))
+    mirror.update(Pass(capture.WRITE_S))
+    monkeypatch.setattr(mirror, "prune", lambda: made.append(1))
+    capture._catch_up({"data": mirror})
+    assert len(made) == passes
+    assert bool(mirror.recurring_bytes) == (passes == 1)
 
 
 def test_a_write_through_a_mapping_that_has_ended_is_copied(source: Path, mirror: Mirror) -> None:
