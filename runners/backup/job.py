@@ -122,7 +122,7 @@ class BackupRun:
     def _tend_repository(self) -> Flaw | None:
         """Take step 6, and return the worst flaw. The backup is repeated after a repair of the repository."""
         rules = self._job.rules
-        if self._job.is_frequent and upkeep.makes_room(rules, self._is_own, " ".join(self._failed.values())):
+        if self._job.is_frequent and upkeep.makes_room(rules, self._is_own, "\n".join(self._failed.values())):
             self._save()
         was_repaired = upkeep.repairs_cause(rules, " ".join(self._failed.values()))
         if was_repaired:

@@ -42,6 +42,12 @@ CLUSTER_VARIABLE = "ARGOSY_BACKUP_CLUSTER"
 NOT_REMOVED = re.compile(
     r"Remove\(<(?!lock)\w+/\w+>\).*(403|[Ff]orbidden|[Dd]enied|not permitted)|unable to remove (?!lock)"
 )
+#: A line in which restic says that a file system or an object store is full, unless that is its temporary folder.
+FULL = re.compile(
+    r"restic: (?!.*restic-temp-pack).*"
+    r"(no space left|quota|insufficient storage|storage ?full|minimum free|cap exceeded)",
+    re.IGNORECASE,
+)
 #: restic's exit status if it has left files out.
 _PARTIAL = 3
 
@@ -157,7 +163,13 @@ def tag(snapshot: str, add: str = "", remove: str = "") -> None:
 def forget(expired: Sequence[Snapshot]) -> None:
     """Delete backups, and the data that only they have; raises ``Locked`` while the repository is in use."""
     if expired:
-        result = restic().run(["forget", "--quiet", "--prune", *(one.id for one in expired)], gives_up=NOT_REMOVED)
+        try:
+            result = restic().run(["forget", "--quiet", "--prune", *(one.id for one in expired)], gives_up=NOT_REMOVED)
+        except VolumeError as error:
+            if not FULL.search(str(error)) or {one.id for one in expired} & {one.id for one in snapshots()}:
+                raise
+            # restic deletes no data until it has rewritten the files that are partly in use, which needs room.
+            result = restic().run(["prune", "--quiet", "--max-repack-size=0"], gives_up=NOT_REMOVED)
         if NOT_REMOVED.search(result.errors):
             raise VolumeError(result.message)
         # 'argosy app backups' lists an application's backup by the id of its manifest, and not by those of its parts.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -24,8 +23,6 @@ logger = logging.getLogger("argosy.backup")
 OVERDUE_MAX = 10
 #: Seconds for which a frequent schedule leaves an expired backup in the repository.
 PRUNE_INTERVAL_S = 23 * 3600.0
-#: How file systems and object stores say that they are full.
-_FULL = re.compile(r"no space left|quota|insufficient storage|storage ?full|minimum free|cap exceeded", re.IGNORECASE)
 
 
 def after_backup(
@@ -56,13 +53,15 @@ def repairs_cause(policy: Policy, error: str) -> bool:
 
 def makes_room(policy: Policy, is_own: Callable[[Snapshot], bool], error: str) -> bool:
     """After a frequent backup has failed for lack of room: delete the expired ones now, and return whether any went."""
-    if policy.keep == KEEP_ALL or not _FULL.search(error):
+    if policy.keep == KEEP_ALL or not repository.FULL.search(error):
         return False
     try:
         snapshots = repository.snapshots()
         if backup_notes.last_check(snapshots, time.time())[1].outcome is backup_notes.Outcome.DAMAGED:
             return False  # The oldest backups may be the best now.
         expired = expiry.expired(snapshots, time.time(), lambda one: policy if is_own(one) else Policy.of_snapshot(one))
+        if expired and _check(snapshots, policy, is_urgent=True) is not None:
+            return False  # The newest backups of a frequent schedule have not been checked before.
         repository.forget(expired)
     except VolumeError as refusal:
         logger.warning("warning: the expired backups could not be deleted to make room: %s", refusal)

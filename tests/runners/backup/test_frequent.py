@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import logging
 import os
+import subprocess
 import time
 from types import SimpleNamespace
+
+import pytest
 
 from fleet.backups._history import cost_of
 from fleet.backups.catalog import AppBackup
 from fleet.backups.jobs import Flaw
 from fleet.backups.policy import Policy
-from runners.backup import integrity, upkeep
+from kernel.ports import VolumeError
+from runners.backup import integrity, repository, upkeep
 
 from . import test_integrity
-from .machine import MIB, machine, saved
+from .machine import MIB, each_restic, machine, saved
 
-__all__ = ["machine"]
+__all__ = ["each_restic", "machine"]
 pytestmark = test_integrity.pytestmark
 
 
@@ -50,9 +54,47 @@ def test_expired_backups_give_way_when_the_repository_is_full(machine, monkeypat
     assert (machine.restored(saved()[-1]) / "rows").read_bytes() == rows
 
 
+def test_a_repository_without_room_to_rewrite_its_files_still_gets_room(machine, monkeypatch, each_restic):
+    small = machine.lib / "b"
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=14m", "none", small], check=True)
+    machine.use(str(small / "repository"), monkeypatch)
+    (machine.lib / "a/kept").write_bytes(os.urandom(5 * MIB))  # It shares a file of the repository with the first rows.
+    for _ in range(5):
+        (machine.lib / "a/rows").write_bytes(rows := os.urandom(2 * MIB))
+        assert machine.back_up(policy=Policy(1), is_frequent=True) == 0
+    assert (machine.restored(saved()[-1]) / "rows").read_bytes() == rows
+
+
 def test_the_next_backup_repeats_the_failed_check_of_a_small_repository(machine, monkeypatch):
     (machine.lib / "a/rows").write_text("rows")
     with monkeypatch.context() as outage:
         outage.setattr(integrity, "_read", lambda *_: integrity._Findings([], False, "connection reset by peer"))
         assert machine.back_up(policy=Policy(), is_frequent=True) == Flaw.NOT_CHECKED.status
     assert machine.back_up(policy=Policy(), is_frequent=True) == 0
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "pg_dump: could not write to file base/pgsql_tmp/1: No space left on device",
+        "pg_dump: permission denied for table quota",
+        "restic: Fatal: unable to save snapshot: write /tmp/restic-temp-pack-12: no space left on device",
+    ],
+)
+def test_only_a_full_repository_makes_expired_backups_give_way(monkeypatch, error):
+    monkeypatch.setattr(repository, "snapshots", lambda: pytest.fail("the repository has room"))
+    assert not upkeep.makes_room(Policy(1), lambda _: True, f"restic: connection reset\n{error}")
+
+
+def test_a_full_repository_keeps_the_good_backups_if_the_newest_is_damaged(machine, monkeypatch):
+    def refuse(*_):
+        raise VolumeError("restic: Fatal: unable to save snapshot: Write: no space left on device")
+
+    for size in (1, 2, 3 * MIB):
+        (machine.lib / "a/rows").write_bytes(os.urandom(size))
+        assert machine.back_up(policy=Policy(1), is_frequent=True) == 0
+    good = saved()[-2]
+    test_integrity.flip(test_integrity.largest(machine.folder / "repository"), MIB)
+    monkeypatch.setattr(repository, "save_files", refuse)
+    assert machine.back_up(policy=Policy(1), is_frequent=True) == 1
+    assert good.id in [one.id for one in saved()]

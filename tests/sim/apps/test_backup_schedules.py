@@ -172,7 +172,7 @@ def test_the_backup_of_an_application_makes_room_in_a_full_repository(site):
 
     def save_if_there_is_room(*arguments):
         if len(site.backups.ids("blog")) >= 3:
-            raise VolumeError("no space left on device")
+            raise VolumeError("restic: Fatal: unable to save snapshot: no space left on device")
         save_dump(*arguments)
 
     site._patch.setattr(repository, "save_dump", save_if_there_is_room)
