@@ -94,7 +94,12 @@ def _list(folder: Path, store: Store, address: str) -> list[Snapshot]:
 
 
 def _subject(snapshot: Snapshot) -> str:
-    """Say what a snapshot is a backup of.  The result is empty for the parts of an application's backup."""
+    """Say what a snapshot is a backup of.  The result is empty for the parts of an application's backup.
+
+    It is also empty for the data that a restore has replaced, which no restore chooses by itself.
+    """
+    if snapshot.series == backups.BEFORE_RESTORE:
+        return ""
     if application := application_of(snapshot.series):
         return f"application {application}" if snapshot.volume == MANIFEST else ""
     return "the cluster's state" if snapshot.volume == CLUSTER_STATE else f"volume {snapshot.volume}"
