@@ -35,7 +35,8 @@ _TAG_CHARS_MAX = 100_000
 #: Holes of fewer bytes in all are not worth restoring.
 HOLE_BYTES_MIN = 1024 * 1024
 _PIECE_BYTES = 1024 * 1024
-_BLOCK = bytes(4096)
+BLOCK_BYTES = 4096
+_BLOCK = bytes(BLOCK_BYTES)
 _PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 
 
@@ -57,6 +58,8 @@ class Layout(Struct, frozen=True, omit_defaults=True):
     sparse: list[SparseFile] = []
     holes: int = 0  # the bytes of those in other files
     links: dict[bytes, bytes] = {}  # by path: the targets that are not UTF-8
+    further_names: int = 0  # the hard links, without the first name of each file
+    further_unused: int = 0  # what the last blocks of 4 KiB would leave unused if those were copies
 
     def tags(self) -> list[str]:
         """Its tag; none if even the attributes alone are too large."""
@@ -81,6 +84,8 @@ def scan(path: str) -> Layout:
     """The layout of a directory, whose files may change meanwhile."""
     size = 0
     holes = 0
+    further_names = 0
+    further_unused = 0
     linked = set[int]()
     sparse: list[tuple[int, SparseFile]] = []
     links: dict[bytes, bytes] = {}
@@ -91,7 +96,10 @@ def scan(path: str) -> Layout:
                 with suppress(OSError):
                     if not _is_utf8(target := os.readlink(entry.name, dir_fd=entry.parent)):
                         links[os.fsencode(entry.path[1:])] = os.fsencode(target)
-            elif stat.S_ISREG(info.st_mode) and info.st_ino not in linked:
+            elif stat.S_ISREG(info.st_mode) and info.st_ino in linked:
+                further_names += 1
+                further_unused += -info.st_size % BLOCK_BYTES
+            elif stat.S_ISREG(info.st_mode):
                 if info.st_nlink > 1:
                     linked.add(info.st_ino)
                 empty = _hole_bytes(entry) if info.st_blocks * 512 + len(_BLOCK) <= info.st_size else 0
@@ -100,7 +108,8 @@ def scan(path: str) -> Layout:
                     sparse.append((empty, _sparse_file(entry)))
                     sparse = sorted(sparse, key=lambda pair: -pair[0])[:SPARSE_FILES_MAX]
         holes -= sum(empty for empty, _ in sparse)
-        return Layout(size, attributes_of(folder), [file for _, file in sparse], holes, links)
+        files = [file for _, file in sparse]
+        return Layout(size, attributes_of(folder), files, holes, links, further_names, further_unused)
 
 
 def _is_utf8(text: str) -> bool:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from kernel.ports import VolumeError
 
 from ..backup.tree import walk
+from ..restic.layout import BLOCK_BYTES, Layout
 from .paths import path_of
 
 #: The blocks and the inodes that a restore's own directories take.
@@ -47,6 +48,12 @@ class Footprint:
             self.inner_bytes += self.block_bytes
         self.unused_bytes += -file_bytes % self.block_bytes
         self.inodes += 1 / names
+
+    def discount_hard_links(self, layout: Layout) -> None:
+        """Correct the sums of a backup, because restic's archive shows each name of a file as a copy."""
+        self.inodes -= layout.further_names
+        if self.block_bytes >= BLOCK_BYTES:
+            self.unused_bytes = max(0, self.unused_bytes - layout.further_unused)
 
 
 def of_folder(folder: int) -> Footprint:

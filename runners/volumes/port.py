@@ -326,6 +326,8 @@ class MachineVolumes:
         with self._fetching(volume) as fetch, self._open(volume) as directory:
             block_bytes = os.fstatvfs(directory.folder).f_frsize
             backup = _emptying.read_through(restic.driver(repository, self._base), snapshot, block_bytes, fetch.check)
+            if (recorded := restic.layout_of(repository, snapshot)) is not None:
+                backup.discount_hard_links(recorded)
             present = _footprint.of_folder(directory.folder)
             _footprint.require_inodes(volume, directory.folder, backup, present)
         return restic.size(repository, snapshot) + _footprint.extra_bytes(backup, present)

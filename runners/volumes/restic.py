@@ -106,10 +106,15 @@ def _snapshots(entries: list[listing.Entry], cluster: str) -> list[Snapshot]:
     return backup_notes.applied(sorted(found, key=lambda snapshot: (snapshot.time, snapshot.volume)))
 
 
+def layout_of(repository: Repository, snapshot: str) -> Layout | None:
+    """Return the layout that a backup has recorded, if any."""
+    listed = read_listing(_query(repository, ["snapshots", "--no-lock", "--json", snapshot], SIZE_S))
+    return layouts.of_snapshot(listed[0]) if listed else None
+
+
 def size(repository: Repository, snapshot: str) -> int:
     """The bytes that the restore of a backup needs."""
-    listed = read_listing(_query(repository, ["snapshots", "--no-lock", "--json", snapshot], SIZE_S))
-    if listed and (layout := layouts.of_snapshot(listed[0])) is not None:
+    if (layout := layout_of(repository, snapshot)) is not None:
         return layout.size + (layout.holes if layout.holes and not _restores_holes(driver(repository), layout) else 0)
     output = _query(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
     return msgspec.json.decode(output.splitlines()[-1], type=_Stats).total_size

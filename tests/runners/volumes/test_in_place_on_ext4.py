@@ -99,7 +99,15 @@ def add_folders(folder: Path) -> None:
         (folder / str(number) / "link").symlink_to("x" * 100)
 
 
-@pytest.mark.parametrize("add", [add_uploads, add_folders])
+def add_hard_links(folder: Path) -> None:
+    for name in ("store", "links"):
+        (folder / name).mkdir()
+    add_uploads(folder / "store")
+    for path in (folder / "store").iterdir():
+        os.link(path, folder / "links" / path.name)
+
+
+@pytest.mark.parametrize("add", [add_uploads, add_folders, add_hard_links])
 def test_a_backup_that_just_passes_the_check_fits(disk: Disk, add) -> None:
     add(disk.data)
     saved = disk.contents()
@@ -153,3 +161,15 @@ def test_there_is_a_way_back_although_the_temporary_files_are_on_the_full_disk(d
     disk.restore(snapshot)
     assert disk.contents() == {disk.data / "rows": 5}
     assert disk.port.snapshots(disk.repository)[-1].id.startswith(way_back)
+
+
+def test_a_file_with_several_names_needs_its_room_once(disk: Disk) -> None:
+    add_hard_links(disk.data)
+    saved = disk.contents()
+    snapshot = disk.save()
+    other = disk.folder / "other"
+    fill(other)
+    os.truncate(other, other.stat().st_size - 32 * BLOCK)
+    assert disk.missing_bytes(snapshot) <= 0
+    disk.restore(snapshot)
+    assert disk.contents() == saved
