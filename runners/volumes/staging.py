@@ -209,7 +209,7 @@ def check_empty(directory: VolumeDirectory) -> None:
     if set(entries(directory.folder)) - {"lost+found"}:
         path = os.readlink(path_of(directory.folder))
         raise VolumeError(
-            f"there is other data in its place, {path}; move that away first, or restore with --overwrite"
+            f"there is other data in its place, {path}; move that away first; a restore can also --overwrite it"
         )
 
 

@@ -491,3 +491,18 @@ def test_a_move_waits_for_a_long_grace_period(monkeypatch: pytest.MonkeyPatch) -
         site.move()
         site.wait(lambda: site.starts)
         assert site.starts == [("a2", ROWS)]
+
+
+def test_an_operation_right_after_a_restore_waits_for_its_cleanup(monkeypatch: pytest.MonkeyPatch) -> None:
+    with site() as here:
+        with monkeypatch.context() as slow_disk:
+            slow_disk.setattr("runners.sim.volumes.STEP_S", 4.0)
+            here.restore()
+            here.reach("done")
+            assert here.operations()[-1].leftovers
+            move = Command("volume.start-move", {"volume": VOLUME, "machine": "a2"})
+            answer = here.fleet.machines[0].host.control.ask(move, block=False)
+            assert here.world.run_until(lambda: answer.done, 30)
+        assert answer.error is None
+        assert here.outcome().phase == "done"
+        assert here.data()["a2"][VOLUME] == BACKUP

@@ -62,6 +62,8 @@ from .volumes import commit_change
 
 #: Attempts to store a change while others change the same keys.
 ATTEMPTS_MAX = 5
+#: Seconds for which an operation waits until the one before it has deleted its files.
+_CLEANING_S = 10.0
 #: The most units for which an answer explains why they have not started.
 _EXPLAINED_MAX = 3
 
@@ -184,6 +186,7 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
 
 async def plan_operation(call: Call, draft: VolumeOperation) -> VolumeOperation:
     """Add its volumes and units to a draft (step 2). The plan is valid until ``LAST_VOLUME_OPERATION`` changes."""
+    await call.until(lambda: None if _find_cleaning(call.fleet, (draft.volume,)) else True, _CLEANING_S)
     async with view_of(call) as view:
         return _planned(call, view, draft)
 
@@ -239,11 +242,10 @@ def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOpera
     admit(call, Request(kind, volumes=(draft.volume,)))
     plan = _find_affected(fleet, view, draft)
     admit(call, Request(kind, volumes=plan.volumes))
-    for other in others:
-        if not set(plan.volumes).isdisjoint(other.volumes) and _is_cleaning(fleet, other):
-            raise Failed(
-                f"files of the last {operations.title(other)} of {other.volume} are still being deleted; try again"
-            )
+    if other := _find_cleaning(fleet, plan.volumes):
+        raise Failed(
+            f"files of the last {operations.title(other)} of {other.volume} are still being deleted; try again"
+        )
 
     is_single_restore = operations.title(draft) == "restore" and not draft.application
     to_restart = _dependents(view, draft.volume, plan.units) if is_single_restore else []
@@ -288,6 +290,14 @@ def _find_affected(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) 
         return plans.of_shared(view.state, Wanted(fleet), draft.volume, home, view.with_volumes)
     planner = _PLANNERS[draft.kind]
     return planner(view.state, Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes)
+
+
+def _find_cleaning(fleet: FleetMirror, volumes: Collection[str]) -> VolumeOperation | None:
+    """Return an operation that is still deleting files of one of these volumes."""
+    for other in inventory.volume_operations(fleet.items):
+        if not set(volumes).isdisjoint(other.volumes) and _is_cleaning(fleet, other):
+            return other
+    return None
 
 
 def _is_cleaning(fleet: FleetMirror, operation: VolumeOperation) -> bool:
