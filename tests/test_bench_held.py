@@ -1,7 +1,9 @@
 """The generated records of ``bench.held`` are those of a simulated start, and a voter can work with them."""
 
 import json
+from collections import Counter
 from contextlib import closing
+from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
@@ -9,14 +11,15 @@ from actors.replica.messages import Propose
 from bench.cores.charges import Charges
 from bench.cores.fleet import Fleet, Layout
 from bench.cores.timeline import Timeline
-from bench.held import application, machines, records
+from bench.held import application, machines, records, watches
 from bench.hollow_apps import Size
+from brain.store import prefix_end
 from fleet.apps.records import APPS
 from fleet.cluster.keyring import Keyring
 from fleet.files.records import SECRET_VERSIONS
 from fleet.images.holders import HOLDERS
 from fleet.images.records import IMAGES, TAGS
-from fleet.network.records import MEMBERS, SUBNETS
+from fleet.network.records import MEMBERS, SUBNETS, MemberRecord
 from fleet.records import ENDPOINTS, PLACES, SECRETS, STATES, name_in
 
 SIZE = Size(machines=3, containers=7, applications=2)
@@ -53,6 +56,11 @@ def contents(store, voters):
     }
 
 
+def watched_at(voter):
+    for agent, stream in voter.actors.system.find("desk").actor_inbox.actor._streams._streams.items():
+        yield agent, Counter((reader.log.key, reader.log.end) for reader in stream.readers.values())
+
+
 def start(fleet):
     fleet.start()
     fleet.ask("network.enable", container_range=machines.NETWORK.container_range, no_block=True)
@@ -73,6 +81,7 @@ def test_the_generated_records_are_those_of_a_simulated_start(tmp_path):
         start(fleet)
         started = contents(fleet.leader.replica.store, fleet.voters)
         homes = dict(fleet.ledger.homes)
+        watched = {agent: ranges for voter in fleet.voters for agent, ranges in watched_at(voter)}
     assert len(homes) == SIZE.containers
     generator = records.Generator(SIZE, lambda unit: int(homes[unit].removeprefix("agent")))
     generator.fill()
@@ -80,3 +89,16 @@ def test_the_generated_records_are_those_of_a_simulated_start(tmp_path):
     assert generated.keys() == started.keys()
     for key, value in started.items():
         assert generated[key] == value, key
+    for machine in records.machines_of(SIZE):
+        assert Counter(watches.ranges_of(machine, generator.store)) == watched[machine.id]
+
+
+@pytest.mark.thorough("It checks a benchmark, which no user runs.")
+def test_a_machine_with_200_containers_has_different_even_addresses_in_the_range():
+    generator = records.Generator(Size(machines=2, containers=400, applications=2))
+    generator.fill()
+    members = generator.store.range(MEMBERS, prefix_end(MEMBERS))
+    addresses = {IPv4Address(MemberRecord.load(item.value).address) for _, item in members}
+    assert len(addresses) == 400
+    assert all(address in IPv4Network(machines.NETWORK.container_range) for address in addresses)
+    assert {address.packed[-1] for address in addresses} == set(range(2, 254, 2))

@@ -16,7 +16,11 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import patch
 
+import msgspec
+
+from actors.leader.scheduling import inventory
 from brain import snapshot
 from fleet.cluster.limits import APPS_MAX
 from fleet.figures.board import interval_s
@@ -27,6 +31,7 @@ from ..cores.fleet import peak_gib
 from ..cores.timeline import Timeline
 from ..hollow_apps import Size
 from ..sampling import Sampler
+from .machines import SUBNET_ADDRESSES, TWO_SUBNETS_MACHINES
 from .records import Generator
 from .voter import Voter
 
@@ -39,6 +44,10 @@ _IDLE_S = 60.0
 _ALERTS_S = 32.0
 #: Virtual seconds between two rounds of alerts.
 _ROUND_S = 2.0
+#: The voters that share the agents: five, of which one is lost.
+_VOTERS = 4
+#: The most containers that are generated for each subnet of a machine. The other addresses are for replacements.
+_SUBNET_CONTAINERS = 100
 
 Figures = dict[str, object]
 
@@ -52,8 +61,9 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--profile", metavar="PATH", help="write the folded stacks of each step to PATH.STEP")
     parser.add_argument("--restart", action="store_true", help="only start, deploy and make a round of alerts")
     options = parser.parse_args()
-    if not 40 <= options.machines <= 16_000 or options.containers > 100 * options.machines:
-        parser.error("use 40 to 16,000 machines, and at most 100 containers for each")
+    each = _SUBNET_CONTAINERS * (2 if options.machines <= TWO_SUBNETS_MACHINES else 1)
+    if not 40 <= options.machines <= 16_000 or options.containers > each * options.machines:
+        parser.error(f"use 40 to 16,000 machines, and at most {each} containers for each")
     most = APPS_MAX - _REPEATS - 1  # The benchmark deploys the others.
     if not _REPEATS < options.applications <= min(options.containers // 3, most):
         parser.error(f"use {_REPEATS + 1} to {most:,} applications, and at least 3 containers for each")
@@ -112,7 +122,14 @@ def _alerts(voter: Voter) -> Figures:
 def _doctor(voter: Voter) -> Figures:
     reports = []
     first_s, cpu_s = (_cost(voter, lambda: reports.append(voter.doctor())) for _ in range(2))
-    return {"first_s": first_s, "cpu_s": cpu_s, "skipped": [gap.reason for gap in reports[-1].unchecked]}
+    limits = [f"{found.id}: {found.summary}" for found in reports[-1].problems if found.id.startswith("limit/")]
+    skipped = [gap.reason for gap in reports[-1].unchecked]
+    return {"first_s": first_s, "cpu_s": cpu_s, "near_limits": limits, "skipped": skipped}
+
+
+def _idle_cores(voter: Voter) -> float:
+    idle_s = max(_IDLE_S, interval_s(voter.size.machines))
+    return round(_cost(voter, lambda: voter.timeline.run(idle_s)) / idle_s, 3)
 
 
 def _restart(voter: Voter, path: Path) -> Iterator[tuple[str, Figures]]:
@@ -134,9 +151,11 @@ def _steps(voter: Voter, path: Path) -> Iterator[tuple[str, Figures]]:
     voter.await_scheduler()
     yield "start", {"loaded_s": round(loaded_s, 2), "cpu_s": round(time.process_time() - began, 2)}
     yield "review", {"cpu_s": _cost(voter, voter.await_rest)}
-    idle_s = max(_IDLE_S, interval_s(voter.size.machines))
-    cores = round(_cost(voter, lambda: voter.timeline.run(idle_s)) / idle_s, 3)
-    yield "rest", {"cores": cores, "store_mib": voter.host.replica.store.bytes_live >> 20}
+    yield "rest", {"cores": _idle_cores(voter), "store_mib": voter.host.replica.store.bytes_live >> 20}
+    before_s = voter.host.loop.used_s
+    watchers = voter.open_watches(_VOTERS)
+    opening = {"cpu_s": round(voter.host.loop.used_s - before_s, 2), "cores": _idle_cores(voter)}
+    yield "watches", opening | msgspec.structs.asdict(voter.watch_counts()) | {"refused": watchers.ended}
     yield "alerts", _alerts(voter)
     old = iter(voter.size.divided())
     figures = _repeated(voter, lambda: voter.status(next(old)))
@@ -145,7 +164,8 @@ def _steps(voter: Voter, path: Path) -> Iterator[tuple[str, Figures]]:
     new = (f"new{number}" for number in itertools.count())
     yield "deployment", _repeated(voter, lambda: voter.deploy(next(new), _CONTAINERS))
     yield "loss", _repeated(voter, voter.lose_machine)
-    yield "end", {"leases_lost": voter.lapses(), "unanswered": voter.agents.refused, "peak_gib": round(peak_gib(), 2)}
+    lost = {"leases_lost": voter.lapses(), "watches_ended": watchers.ended, "unanswered": voter.agents.refused}
+    yield "end", lost | {"watches": voter.watch_counts().watches, "peak_gib": round(peak_gib(), 2)}
 
 
 def _resident_gib() -> float:
@@ -159,6 +179,8 @@ def main() -> None:
     defects.watch()
     size = Size(options.machines, options.containers, options.applications)
     garbage_collector.relax()
+    if size.containers > _SUBNET_CONTAINERS * size.machines:  # No record tells the scheduler of the second subnets.
+        patch.object(inventory, "ADDRESSES_MAX", 2 * SUBNET_ADDRESSES).start()
     with tempfile.TemporaryDirectory(prefix="argosy-held-") as folder:
         path = _snapshot(size, options.cache or Path(folder))
         voter = Voter(size, Path(folder), Timeline())

@@ -34,6 +34,10 @@ from ..hollow_apps import EDGE, FRONTEND, route_of
 
 #: The default range for containers has only 8,192 subnets, so this one is twice as wide.
 NETWORK = NetworkConfig(Mode.WIREGUARD, "10.64.0.0/10", "10.160.0.0/16")
+#: The addresses for Compose containers in one subnet, which are the even ones.
+SUBNET_ADDRESSES = 126
+#: The most machines that can have two subnets each. A machine's second subnet is in the upper half of the range.
+TWO_SUBNETS_MACHINES = 8_192
 #: When everything was started, in seconds since 1970. It is an hour before the clock of a virtual host begins.
 STARTED_AT = 1_699_997_400.125
 
@@ -49,7 +53,7 @@ class Machine:
         #: The number of containers that have got an address.
         self.containers = 0
         self._peer = simulated_peer(number)
-        self._subnet = subnets_of(NETWORK.container_range)[number]
+        self._subnets = subnets_of(NETWORK.container_range)[number::TWO_SUBNETS_MACHINES]
 
     def registration(self) -> Iterator[Operation]:
         """Yield the writes by which it joins the cluster and the private network."""
@@ -75,7 +79,8 @@ class Machine:
         yield commands.put(key_of(MACHINES, self.id), record.dump())
         yield commands.put_leased(key_of(ALIVE, self.id), alive.dump(), self.lease)
         yield commands.put(key_of(PEERS, self.id), replace(peer, applied=NETWORK, driver="kernel", mtu=MTU_MAX).dump())
-        yield commands.put(key_of(SUBNETS, self.id), SubnetRecord(self._subnet, peer.address, peer.public_key).dump())
+        subnet = SubnetRecord(self._subnets[0], peer.address, peer.public_key)
+        yield commands.put(key_of(SUBNETS, self.id), subnet.dump())
 
     def reports(self, unit: str, place: PlaceRecord, fence: int) -> Iterator[Operation]:
         """Yield the writes which say that it has carried out a placement."""
@@ -101,8 +106,9 @@ class Machine:
         if place.launched and unit != UNIT:
             stem = unit.removesuffix(".service")
             application, _, service = stem.partition("@")[0].rpartition("-")
+            subnet, position = divmod(self.containers, SUBNET_ADDRESSES)
             self.containers += 1
-            address = f"{self._subnet.rpartition('.')[0]}.{2 * self.containers}"
+            address = f"{self._subnets[subnet].rpartition('.')[0]}.{2 * (position + 1)}"
             endpoint = EndpointRecord(
                 service=f"{service}.{application}",
                 unit=unit,

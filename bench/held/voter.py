@@ -13,6 +13,7 @@ from unittest.mock import patch
 
 import msgspec
 
+from actors.agent.messages import CountWatches, WatchCounts
 from actors.host_actors import HostActors
 from actors.operator.command import Command
 from actors.operator.verbs.app import AppStatus
@@ -35,6 +36,7 @@ from ..hollow_apps import Size
 from .application import PASSWORD, deploy_arguments, secret_of
 from .records import KEYRING, blobs_of, machines_of, pushed_image
 from .stand_ins import Agents, Images
+from .watches import Watchers
 
 T = TypeVar("T")
 
@@ -129,6 +131,19 @@ class Voter:
         self.until("the check of the units", lambda: not (scheduler._is_view_new or scheduler._due.has_idle))
         self.until("the names", lambda: not (names._all or names._unread or names._names or names._aliases))
         self.until("the routes", lambda: not (routes._unread or routes._units or routes._routes))
+
+    def open_watches(self, voters: int) -> Watchers:
+        """Open the watches of the agents that this voter would serve as one of so many."""
+        system = self.host.actors.system
+        machines = machines_of(self.size)[::voters]
+        ref = system.spawn(Watchers, machines, system.find("desk"), self.host.replica.store, name="generated-watches")
+        watchers: Watchers = ref.actor_inbox.actor
+        self.until("the watches", lambda: watchers.is_open)
+        return watchers
+
+    def watch_counts(self) -> WatchCounts:
+        """Ask what ``argosy doctor`` asks about watches."""
+        return msgspec.convert(self._answer(self.host.actors.system.find("desk"), CountWatches()), WatchCounts)
 
     def deploy(self, name: str, containers: int) -> None:
         """Store a secret, deploy a new application with it, and wait until its release is live."""
