@@ -16,7 +16,7 @@ from .events import interruptible
 from .keyspace import Change, Event, Keyspace, StoreError, TreeNote, prefix_end
 from .ranges import Ranges, lengths_within
 
-#: Watches one hub may hold.
+#: Watches one hub may hold, unless its owner states another limit.
 WATCHES_MAX = 100_000
 #: Slashes in the deepest directories that are indexed, such as ``/_argosy/place/MACHINE/``.
 INDEX_DEPTH = 4
@@ -37,7 +37,8 @@ def _head_of(key: bytes, end: bytes | None) -> bytes | None:
 class WatchHub:
     """Watches indexed by key, prefix and range, so that the cost of an event depends on its watchers only."""
 
-    def __init__(self) -> None:
+    def __init__(self, watches_max: int | None = None) -> None:
+        self._watches_max = WATCHES_MAX if watches_max is None else watches_max
         self._by_prefix: dict[bytes, dict[int, None]] = {}
         self._lengths: dict[int, int] = {}  # the number of prefixes of each length
         self._odd = Ranges()
@@ -51,8 +52,8 @@ class WatchHub:
 
     def add(self, watch: int, key: bytes, end: bytes | None) -> None:
         """Watch ``key``, or [key, end) when ``end`` is not None (empty: no upper bound)."""
-        if len(self) >= WATCHES_MAX:
-            raise StoreError("watches_max", f"watches_max: this peer serves {WATCHES_MAX} watches already")
+        if len(self) >= self._watches_max:
+            raise StoreError("watches_max", f"watches_max: this peer serves {self._watches_max} watches already")
         self._watches[watch] = (key, end)
         self._starts.add((key, watch))
         head = _head_of(key, end)

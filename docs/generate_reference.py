@@ -415,7 +415,7 @@ def limits() -> Iterator[str]:
     )
     yield table(header, rows(counted_limits.OF_NETWORK))
     yield (
-        "Agents follow the store through watches at a voter, about seven for each Compose container.\n"
+        "Agents follow the store through watches at a voter: two for each network and service that they use.\n"
         "`doctor` also counts those that a voter would take over from a failed one.\n"
         "An agent leaves a full voter if another has room."
     )

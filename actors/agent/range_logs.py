@@ -65,11 +65,11 @@ class RangeLog:
 class RangeLogs:
     """The logs of all followed ranges, which are complete up to ``revision``."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, logs_max: int | None = None) -> None:
         self.store = store
         self.revision = store.revision
         self.examined = 0  # past revisions, as a measure of the work that new watches have caused
-        self._hub = WatchHub()
+        self._hub = WatchHub(logs_max)
         self._index = HistoryIndex()
         self._by_range: dict[tuple[bytes, bytes | None], RangeLog] = {}
         self._by_number: dict[int, RangeLog] = {}

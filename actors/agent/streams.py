@@ -28,10 +28,12 @@ from .urgency import awaited_by, is_vital
 
 #: Watches of one agent.
 AGENT_WATCHES_MAX = 20_000
-#: Watches of all agents at one voter.  Vital ones are accepted beyond this limit and the next.
-VOTER_WATCHES_MAX = 1_000_000
-#: Different ranges that all agents follow at one voter.
-VOTER_RANGES_MAX = 80_000
+#: Watches of all agents at one voter, at about 215 bytes each.  Vital ones are accepted beyond this limit and the next.
+VOTER_WATCHES_MAX = 4_000_000
+#: Different ranges that all agents follow at one voter, at about 1,300 bytes each.
+VOTER_RANGES_MAX = 250_000
+#: Vital ranges that are accepted beyond that limit.
+_VITAL_RANGES_MAX = 50_000
 #: Past revisions that are examined for one request.  The agent asks again for the watches that are left.
 _EXAMINED_MAX = 2_000
 #: Streams that are answered in one turn, if their events cannot wait.
@@ -173,7 +175,7 @@ class Streams:
         if agent in self._streams:
             self._end(self._streams[agent])
         if self._logs is None:
-            self._logs = RangeLogs(self._owner.raft_ref.view.store)
+            self._logs = RangeLogs(self._owner.raft_ref.view.store, VOTER_RANGES_MAX + _VITAL_RANGES_MAX)
             self._owner.start_task(self._follow_store(self._logs))
         # The number must differ from those of an earlier incarnation, which an agent may still use.
         self._last_number = max(self._last_number + 1, first_number(self._owner.now()))

@@ -49,7 +49,7 @@ SOUGHT_MAX = 256
 #: Services that have watches of their own; a machine that uses more watches all at once, as an ingress does.
 SINGLY_FOLLOWED_MAX = 128
 #: That limit on an agent with a stream.  Its watches are cheap, whereas the endpoints of a whole fleet are not.
-_STREAMED_MAX = 512
+_STREAMED_MAX = 2_048
 #: Services that are brought up to date in one turn.
 BATCH_MAX = 256
 #: In a cluster with at most so many services, voters follow all: a first lookup then needs no host process.

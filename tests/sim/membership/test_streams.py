@@ -373,6 +373,14 @@ def test_the_limit_of_ranges_refuses_no_range_that_is_watched_already(world, mon
     assert not new.ready
 
 
+def test_the_limit_of_ranges_does_not_depend_on_that_of_the_stores_own_watches(world, monkeypatch):
+    monkeypatch.setattr("brain.watch.WATCHES_MAX", 200)
+    site = Site(world)
+    wanted = [WantedWatch(number, PLAIN + b"%d" % number, None, site.store.revision + 1) for number in range(250)]
+    answer = site.ask_as_a1(AgentStream(0, 1, 0, wanted))
+    assert (len(answer.accepted), answer.ended) == (250, [])
+
+
 def test_doctor_warns_if_the_voters_could_not_take_the_watches_of_a_failed_one(world, monkeypatch):
     site = Site(world, voters=3, agents=4)
     counts = [voter.host.desk.actor_inbox.actor._streams.watches for voter in site.voters]
