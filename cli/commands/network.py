@@ -78,8 +78,8 @@ def network_enable(
     """Enable the private network, or change its settings.
 
     Omitted settings keep their values. Nothing changes unless every running machine meets the requirements. No unit is
-    restarted. If you change the container range, restart the units yourself, because the address of their DNS resolver
-    changes.
+    restarted. A range can be widened while containers run. If you replace the container range, restart the units
+    yourself, because the address of their DNS resolver changes.
     """
     command = network_verbs.ENABLE(
         mode=Mode(mode) if mode else None,

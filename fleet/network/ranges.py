@@ -15,12 +15,15 @@ from .records import Mode, NetworkConfig
 #: The prefix length of a machine's subnet.
 SUBNET_PREFIX = 24
 #: Ranges for containers and services; a new cluster takes the first pair that is free.  The first two have 8,192
-#: subnets each, and the last has 256.  100.64.0.0/10 would have room for more, but Tailscale drops packets from there.
+#: subnets each, and their services lie outside the /10 to which they can be widened.  The last has 256.
+#: See docs/decisions/network.md#default-ranges-leave-room-to-widen.
 DEFAULT_RANGES = (
-    ("10.128.0.0/11", "10.160.0.0/16"),
-    ("10.32.0.0/11", "10.31.0.0/16"),
+    ("10.128.0.0/11", "10.193.0.0/16"),
+    ("10.32.0.0/11", "10.93.0.0/16"),
     ("198.18.0.0/16", "198.19.0.0/16"),
 )
+#: The step that must come before a range is replaced.
+STOP_CONTAINERS = "stop the containers with 'argosy app stop' or 'argosy unit stop'"
 #: The limits of ``NetworkConfig.mtu``.
 MTU_MIN = 576
 MTU_MAX = 1420
@@ -57,7 +60,9 @@ def hardware_address(address: str) -> str:
 @lru_cache(2)
 def subnets_of(container_range: str) -> tuple[str, ...]:
     """All subnets of a range, in ascending order."""
-    return tuple(str(subnet) for subnet in IPv4Network(container_range).subnets(new_prefix=SUBNET_PREFIX))
+    network = IPv4Network(container_range)
+    starts = range(int(network.network_address), int(network.broadcast_address), 1 << (32 - SUBNET_PREFIX))
+    return tuple(f"{start >> 24}.{start >> 16 & 255}.{start >> 8 & 255}.0/{SUBNET_PREFIX}" for start in starts)
 
 
 def default_configs(hosts: Iterable[str]) -> list[NetworkConfig]:
@@ -93,15 +98,27 @@ def check_config(config: NetworkConfig) -> None:
         raise BadRequest(f"--mtu {config.mtu}: not between {MTU_MIN} and {MTU_MAX}, or 0 for automatic")
 
 
+def check_widening(before: NetworkConfig, after: NetworkConfig) -> None:
+    """Raise :class:`BadRequest`, with the way around it, if the container range would grow over the services."""
+    containers = _parse("--container-range", after.container_range, SUBNET_PREFIX - 1)
+    if after.service_range != before.service_range or not containers.overlaps(IPv4Network(before.service_range)):
+        return
+    free = next(services for _, services in DEFAULT_RANGES if not containers.overlaps(IPv4Network(services)))
+    raise BadRequest(
+        f"the container range {containers} overlaps the service range {before.service_range}, which can move only "
+        f"while no container uses the private network; {STOP_CONTAINERS}, run 'argosy network enable "
+        f"--container-range {containers} --service-range {free}', and start them again"
+    )
+
+
 def _parse(option: str, text: str, prefix_max: int) -> IPv4Network:
     try:
-        network = IPv4Network(text)
+        network = IPv4Network(text, strict=False)
     except ValueError:
         network = None
     if network is None or str(network) != text:
-        raise BadRequest(
-            f"{option} {text!r}: not the first address and prefix length of an IPv4 range, like 10.32.0.0/11"
-        )
+        example = network or DEFAULT_RANGES[0][0]
+        raise BadRequest(f"{option} {text!r}: not the first address and prefix length of an IPv4 range, like {example}")
     if not any(network.subnet_of(IPv4Network(block)) for block in _PRIVATE):
         raise BadRequest(
             f"{option} {text}: it would hide addresses of the internet; use a part of {', '.join(_PRIVATE)}"

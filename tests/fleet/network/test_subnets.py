@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ipaddress import IPv4Network
 from typing import Any
 
 import pytest
@@ -35,10 +36,19 @@ def test_default_ranges_are_valid_and_hold_5000_machines(ranges: tuple[str, str]
     assert len(subnets_of(ranges[0])) >= (256 if ranges == DEFAULT_RANGES[-1] else 5000)
 
 
+@pytest.mark.parametrize(("containers", "services"), DEFAULT_RANGES[:-1])
+def test_a_default_range_can_be_widened_for_5000_machines_with_three_subnets(containers: str, services: str) -> None:
+    wider = IPv4Network(containers).supernet()
+    check_config(NetworkConfig(Mode.WIREGUARD, str(wider), services))
+    assert subnets_of(str(wider)) == tuple(map(str, wider.subnets(new_prefix=24)))
+    assert len(subnets_of(str(wider))) >= 3 * 5000
+
+
 @pytest.mark.parametrize(
     ("change", "complaint"),
     [
         ({"container_range": "10.128.0.1/11"}, "not the first address"),
+        ({"container_range": "10.32.0.0/10"}, "not the first address.*like 10.0.0.0/10"),
         ({"container_range": "10.128.0.0/255.224.0.0"}, "not the first address"),
         ({"container_range": "10.0.0.0/8 } flush ruleset"}, "not the first address"),
         ({"container_range": "fd00::/48"}, "IPv4"),
@@ -60,7 +70,7 @@ def test_a_collision_names_the_route_but_halves_of_a_default_route_are_none() ->
     assert "container range 10.128.0.0/11 overlaps the route to 10.0.0.0/8 on eth1" in collision(
         CONFIG, [Route("10.0.0.0/8", "eth1")]
     )
-    assert "--service-range" in collision(CONFIG, [Route("10.160.3.4", "eth0")])
+    assert "--service-range" in collision(CONFIG, [Route("10.193.3.4", "eth0")])
 
 
 def test_defaults_avoid_the_regions_of_a_cloud() -> None:

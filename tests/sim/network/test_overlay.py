@@ -130,6 +130,32 @@ def test_ranges_are_replaced_only_while_no_container_uses_them(fleet: Networked)
     assert fleet["a1"].plan.subnet == rows[0]["subnet"]
 
 
+@pytest.mark.parametrize(
+    ("containers", "services", "wider"),
+    [
+        ("10.128.0.0/11", "10.160.0.0/16", "10.128.0.0/10"),
+        ("10.32.0.0/11", "10.31.0.0/16", "10.0.0.0/10"),
+        ("198.18.0.0/16", "198.19.0.0/16", "198.18.0.0/15"),
+    ],
+)
+def test_services_in_the_way_of_a_wider_range_move_as_the_error_says(
+    fleet: Networked, containers: str, services: str, wider: str
+) -> None:
+    for number, name in enumerate(fleet.networks, 1):
+        fleet[name].peer = structs.replace(fleet[name].peer, address=f"192.168.0.{number}")
+        fleet._about[name] = {"address": f"192.168.0.{number}:7001"}
+    fleet.ready()
+    before = [row["subnet"] for row in fleet.do("network.enable", container_range=containers, service_range=services)]
+    fleet["a1"].containers = 1
+    text = fleet.refusal("network.enable", container_range=wider)
+    assert "'argosy app stop'" in text
+    free = text.partition(f"--container-range {wider} --service-range ")[2].partition("'")[0]
+    assert "a1: containers use" in fleet.refusal("network.enable", container_range=wider, service_range=free)
+    fleet["a1"].containers = 0
+    rows = fleet.do("network.enable", container_range=wider, service_range=free)
+    assert [(row["subnet"], row["state"]) for row in rows] == [(subnet, "ready") for subnet in before]
+
+
 def test_a_founder_enables_it_and_a_machine_with_a_collision_reports_that(fleet: Networked) -> None:
     fleet["m1"].founds = True
     fleet["a2"].routes = [Route("10.0.0.0/8", "eth1")]

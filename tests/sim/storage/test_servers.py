@@ -316,6 +316,9 @@ def test_no_other_command_stops_the_daemons(site: Site) -> None:
         site.ask("machine.metadata", machine="m1", metadata={ROLE_KEY: ""})
     with pytest.raises(ArgosyError, match="can only be widened"):
         site.ask("network.enable", container_range="10.64.0.0/16")
+    rows = site.ask("network.enable", container_range="10.128.0.0/9", service_range="10.93.0.0/16")
+    assert {row["service_range"] for row in rows} == {"10.93.0.0/16"}, "the storage has no address of a service"
+    assert site.ask("storage.status")["state"] == "healthy"
 
 
 def test_a_shutdown_stops_the_daemons_last() -> None:

@@ -13,7 +13,14 @@ from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.network.plan import Survey
 from fleet.network.port import Overlay
-from fleet.network.ranges import address_collision, check_config, default_configs, subnets_of
+from fleet.network.ranges import (
+    STOP_CONTAINERS,
+    address_collision,
+    check_config,
+    check_widening,
+    default_configs,
+    subnets_of,
+)
 from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import load_peer
 from fleet.reach.tunnels import GROUP_MAX
@@ -44,7 +51,7 @@ POLL_S_PER_MACHINE = 0.0005
 #: Seconds for which a machine's problem may still be that of the previous configuration.
 SETTLE_S = 10.0
 LEFT_ALONE = "its host is not root, has a loopback address for --transport, or has private-network = false"
-_IN_USE = "containers use the present ranges; stop their units first, or only widen the ranges"
+_IN_USE = f"containers use the present ranges; only widen the ranges, or first {STOP_CONTAINERS}"
 
 
 def _stored(store: Store) -> dict[bytes, Item]:
@@ -141,6 +148,8 @@ async def checked_config(call: Call, args: EnableArguments, before: NetworkConfi
     bases = [before] if before is not None else default_configs(hosts.values())
     refusals: list[BadRequest | Failed] = []
     for config in dict.fromkeys(replace(base, **given) for base in bases):
+        if before is not None:
+            check_widening(before, config)
         try:
             check_config(config)
         except BadRequest as error:  # a given range may overlap only this default of the other
@@ -149,8 +158,8 @@ async def checked_config(call: Call, args: EnableArguments, before: NetworkConfi
         surveys = await _survey(call, config, _participants(call, config))
         _refuse({name: survey.missing for name, survey in surveys.items()})
         if before is not None and _renumbers(before, config):
-            if await own_storage(call):
-                raise Failed("the replicated storage has addresses of this network; its ranges can only be widened")
+            if not _contains(config.container_range, before.container_range) and await own_storage(call):
+                raise Failed("the replicated storage has addresses of the container range, which can only be widened")
             _refuse({name: _IN_USE for name, survey in surveys.items() if survey.containers})
         try:
             _refuse({name: survey.collision for name, survey in surveys.items()})
@@ -165,7 +174,11 @@ async def checked_config(call: Call, args: EnableArguments, before: NetworkConfi
 def _renumbers(before: NetworkConfig, after: NetworkConfig) -> bool:
     """Whether machines or services would lose their addresses."""
     ranges = ((before.container_range, after.container_range), (before.service_range, after.service_range))
-    return not all(IPv4Network(old).subnet_of(IPv4Network(new)) for old, new in ranges)
+    return not all(_contains(new, old) for old, new in ranges)
+
+
+def _contains(outer: str, inner: str) -> bool:
+    return IPv4Network(inner).subnet_of(IPv4Network(outer))
 
 
 def _participants(call: Call, config: NetworkConfig) -> list[str]:
