@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Hashable, Iterator
 from itertools import groupby
 from pathlib import Path
 
@@ -12,10 +13,11 @@ import msgspec
 from actors.operator.verbs import trouble as trouble_verbs
 from fleet.troubles._incidents import has_own_remedy
 from fleet.troubles.costs import ONE_SERVER
-from fleet.troubles.report import Check, Outcome, Problem, Report, by_fix, by_incident, some
+from fleet.troubles.report import NAMES_MAX, Check, Outcome, Problem, Report, by_fix, by_incident, some
 from fleet.troubles.trouble import Incident, Severity
 
 from ..doctor import local
+from ..doctor._repeats import by_kind, by_remedy, by_wording, kind_of, merged_notes, name_of, wording_of
 from ..doctor.destinations import with_destinations
 from ..doctor.examination import UNREACHABLE as NO_HOST
 from ..doctor.examination import Examination
@@ -44,6 +46,7 @@ _STYLES = {Severity.CRITICAL: "bold red", Severity.WARNING: "bold yellow"}
     "advice that needs more servers.",
 )
 @click.option("--no-accept", multiple=True, metavar="ID", help="Undo --accept; repeatable.")
+@click.option("--verbose", "-v", is_flag=True, help="Print every finding in full, as in a pipe.")
 @as_json_option
 @pass_session
 def doctor(
@@ -52,11 +55,12 @@ def doctor(
     as_json: bool,
     accept: tuple[str, ...] = (),
     no_accept: tuple[str, ...] = (),
+    verbose: bool = False,
 ) -> None:
     """Check the cluster, and print each problem with its fix.
 
     It also lists what is missing for production, the most costly first. Run the suggested commands, in which words in
-    capitals are placeholders, and repeat until nothing is left.
+    capitals are placeholders, and repeat until nothing is left. In a terminal, findings of one kind are printed once.
 
     The checks change nothing, and need no quorum. Before it suggests a health check, it tries that in the service's
     container. It exits with 1 if there is a problem, and with 3 if no host responds.
@@ -84,7 +88,7 @@ def doctor(
     if as_json:
         print_json(msgspec.to_builtins(report))
     else:
-        for line, style in _lines(report):
+        for line, style in _lines(report, is_brief=sys.stdout.isatty() and not verbose):
             screen.console.print(visible_line(line), style=style, markup=False, highlight=False, soft_wrap=True)
     if report.problems:
         raise SystemExit(UNREACHABLE if any(problem.id == NO_HOST for problem in report.problems) else FAILED)
@@ -95,17 +99,21 @@ def _is_emergency(report: Report) -> bool:
     return any(one.severity is Severity.CRITICAL and one.check is Check.QUORUM for one in report.problems)
 
 
-def _lines(report: Report) -> Iterator[tuple[str, str]]:
+def _lines(report: Report, is_brief: bool) -> Iterator[tuple[str, str]]:
     """The lines for people, each with its style."""
     incidents = by_incident(report)
     explained = {problem.id for problems in incidents.values() for problem in problems}
-    blocks = {
-        alike[0].id: _problems(alike) for alike in by_fix(one for one in report.findings if one.id not in explained)
-    }
-    blocks |= {problems[0].id: _incident(incident, problems) for incident, problems in incidents.items()}
+    others = [finding for finding in report.findings if finding.id not in explained]
+    repeated = [kind for kind in by_kind(others) if len(kind) > 1] if is_brief else []
+    folded = {finding.id for kind in repeated for finding in kind}
+    blocks = {alike[0].id: _problems(alike) for alike in by_fix(one for one in others if one.id not in folded)}
+    printed_edits: set[tuple[str, str]] = set()
+    blocks |= {kind[0].id: _kind(kind, printed_edits) for kind in repeated}
+    blocks |= {problems[0].id: _incident(incident, problems, is_brief) for incident, problems in incidents.items()}
     for finding in report.findings:
         yield from blocks.get(finding.id, ())
-    yield from ((f"note: {text}", "") for texts in report.notes.values() for text in texts)
+    for notes in report.notes.values():
+        yield from ((f"note: {text}", "") for text in (merged_notes(notes) if is_brief else notes))
     by_reason: dict[str, list[str]] = {}
     for gap in report.unchecked:
         by_reason.setdefault(gap.reason, []).append(gap.check)
@@ -121,6 +129,8 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
         yield f"accepted: {some(finding.id for finding in report.accepted)}", "dim"
     if any(finding.is_advice for finding in report.findings):
         yield f"To live with a risk, accept its id with --accept. If one server is enough, accept {ONE_SERVER}.", "dim"
+    if repeated:
+        yield "To see each finding with its own id and command, add --verbose.", "dim"
     count = len(report.problems) - len(explained) + len(incidents)
     noun = "problem" if count == 1 else "problems"
     found = f"{count or 'no'} {noun}"
@@ -134,7 +144,7 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
     yield found, "bold"
 
 
-def _incident(incident: Incident, consequences: list[Problem]) -> Iterator[tuple[str, str]]:
+def _incident(incident: Incident, consequences: list[Problem], is_brief: bool) -> Iterator[tuple[str, str]]:
     """A cause and its remedy, with the problems that follow from it. The worst of those comes first."""
     severity = consequences[0].severity
     yield f"{severity}: {incident.summary}", _STYLES[severity]
@@ -144,8 +154,12 @@ def _incident(incident: Incident, consequences: list[Problem]) -> Iterator[tuple
     yield f"  {incident.remedy}:", ""
     yield f"    {incident.fix}", "cyan"
     yield "  Consequences:", ""
-    for problem in consequences:
-        yield f"  - {problem.summary}", ""
+    groups = [[problem] for problem in consequences]
+    if is_brief:
+        groups = [same for kind in by_kind(consequences) for alike in by_remedy(kind) for same in by_wording(alike)]
+    for problem, *others in groups:
+        likewise = f"; likewise {some(map(name_of, others))}" if others else ""
+        yield f"  - {problem.summary}{likewise}", ""
         if has_own_remedy(problem.id):
             yield f"    {problem.reason}. {problem.remedy}:", ""
             yield f"      {problem.fix}", "cyan"
@@ -160,6 +174,42 @@ def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:
         yield f"  {reason}", ""
     if ids := [one.id for one in alike if one.is_advice]:
         yield f"  id: {', '.join(ids)}", "dim"
+    yield from _remedy(problem)
+    yield "", ""
+
+
+def _kind(findings: list[Problem], printed_edits: set[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+    """Findings of one kind, with an example of each remedy. An application's edit is printed only once."""
+    first = findings[0]
+    heading = f"{first.label}: {kind_of(first)}, {len(findings)} times: {some(map(name_of, findings))}"
+    yield heading, _STYLES[first.severity]
+    previous: Hashable = None
+    remedies = by_remedy(findings)
+    for alike in remedies:
+        wordings = by_wording(alike)
+        for example, *_ in wordings[:NAMES_MAX]:
+            if wording_of(example) != previous:
+                yield f"  {example.summary}: {example.reason}", ""
+            previous = wording_of(example)
+        if unshown := [name_of(one) for worded in wordings[NAMES_MAX:] for one in worded]:
+            yield f"  The details differ for {some(unshown)}.", ""
+        example = alike[0]
+        if len(remedies) > 1:
+            yield f"  For {name_of(example)}:", "bold"
+        if example.edit and (example.app, example.edit) in printed_edits:
+            yield f"  Use the {example.edit_file} of {example.app} above.", ""
+        else:
+            yield from _remedy(example)
+        printed_edits.add((example.app, example.edit))
+        if len(alike) > 1 and (len(remedies) > 1 or len(by_fix(alike)) > 1):
+            yield f"  Likewise for {some(map(name_of, alike[1:]))}.", ""
+    if first.is_advice:
+        yield f"  id: {kind_of(first)} for all, or one like {first.id}", "dim"
+    yield "", ""
+
+
+def _remedy(problem: Problem) -> Iterator[tuple[str, str]]:
+    """Where to find out more about a problem, and how to fix it."""
     if problem.details:
         yield f"  see: {problem.details}", "dim"
     if problem.edit:
@@ -170,4 +220,3 @@ def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:
         yield f"    {problem.fix}", "cyan"
     else:
         yield f"  {problem.remedy}.", ""
-    yield "", ""
