@@ -170,7 +170,10 @@ class _RelayedConnection:
         asker.reply([self.number, piece, is_all])
         if is_all:
             self._relay.forget(self)
-        elif self.request.on_drain is not None and not self.full:
+
+    def resume(self) -> None:
+        """Let the handler write more if there is room. Handlers do not expect this call during their own write."""
+        if self.request.on_drain is not None and not (self.full or self.is_over):
             self.request.on_drain()
 
 
@@ -264,6 +267,7 @@ class Relay(Actor):
         promise = relayed.asker = Promise()
         if relayed.waiting or relayed.is_over:
             relayed.answer()
+            relayed.resume()
             self.count(relayed)
         else:
             relayed.poll_timer = self.after(min(max(wait, 0.0), WAIT_S_MAX), relayed.answer)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from gateway.http import budget
+from gateway.http.connection import STREAM_BYTES_FULL
 from gateway.http.request import Request
 from gateway.http.server import HttpServer
 from gateway.relay import Relay, RelayBody, RelayClose, RelayError, RelayMore, RelayOpen
@@ -69,3 +70,15 @@ def test_requests_of_agents_have_a_budget(voter: Voter, monkeypatch: pytest.Monk
     with pytest.raises(RelayError, match="gateway_bytes_max"):
         voter.open(bytes(100_000)).get()
     assert len(voter.requests) == 2 and voter.server.bytes.kept == 200_004
+
+
+def test_a_handler_is_resumed_by_a_fetch_and_never_within_its_own_write(voter: Voter) -> None:
+    """The handler of keepalives would end its answer between the head and the first message."""
+    future = voter.open()
+    (request,) = voter.requests
+    request.on_drain = request.end
+    request.begin({})
+    assert request.chunk(bytes(STREAM_BYTES_FULL + 1)) and request.full
+    number, _, _ = future.get()
+    voter.ask(RelayMore(number, 0)).get()
+    assert request.done
