@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from actors.replica.distance import stored_machines
+from actors.replica.messages import ReplicaStatus
 from actors.replica.state import Replica
 from brain import locks
 from brain.store import Store
@@ -25,7 +26,7 @@ from .http.budget import Bytes
 from .http.caller import Caller
 from .http.request import Request
 from .large_reads import Gateway, LargeReads
-from .members import Member, urls_for
+from .members import Member, as_one_member, urls_for
 from .policy import FleetAccess, Policy
 from .settings import ApiSettings
 from .status import CORS
@@ -160,6 +161,10 @@ class Backend:
         if status == 405 and allow:
             headers["Allow"] = allow
         request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8", headers)
+
+    def shown_status(self, status: ReplicaStatus, caller: Caller) -> ReplicaStatus:
+        """Return the status as a caller may see it. A container learns nothing about the machines."""
+        return status if caller.placed is None else as_one_member(status, self.cluster_id)
 
     def shown(self, members: list[Member], caller: Caller) -> list[Member]:
         """The members for a listing.  Clients switch to the URLs in it, so hosts list those of the caller's scheme."""

@@ -89,7 +89,7 @@ class ListeningActor(Actor):
             yield Sample("grpc_server_handled", count, outcome)
 
     def _receive(self, request: Request) -> None:
-        if request.caller.placed is not None and not policy.is_open_to_containers(request.path):
+        if request.caller.placed is not None and not policy.is_open_to_containers(request.path, request.method):
             request.answer(403, policy.CONFINED.encode() + b"\n", "text/plain; charset=utf-8")
             return
         if self.fleet is not None:

@@ -8,7 +8,10 @@ from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from actors.replica.messages import ChangeConfig, ReplicaStatus
+from msgspec.structs import replace
+
+from actors.replica.messages import ChangeConfig, MemberInfo, ReplicaStatus
+from fleet.unitfile.container._store_access import ENDPOINT
 from kernel.errors import Grpc
 from kernel.host_port import join_host_port
 
@@ -65,6 +68,23 @@ def members_of(status: ReplicaStatus, secure: bool) -> list[Member]:
         clients = [url for url in urls.split(",") if url]
         out.append(Member(ident, name, peers, clients, ident in status.learners))
     return out
+
+
+def as_one_member(status: ReplicaStatus, cluster_id: str) -> ReplicaStatus:
+    """Return the status that a container sees: one member at its own endpoint, which has the cluster's id.
+
+    That member leads as long as the cluster has a leader.
+    """
+    return replace(
+        status,
+        id=cluster_id,
+        leader=cluster_id if status.leader else "",
+        voters=[cluster_id],
+        learners=[],
+        info={cluster_id: MemberInfo("argosy", "", ENDPOINT)},
+        active=[],
+        match={},
+    )
 
 
 def urls_for(member: Member, has_tls: bool) -> list[str]:

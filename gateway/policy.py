@@ -164,13 +164,17 @@ def is_scrape(request: Request) -> bool:
     return request.path == "/metrics" and request.method in ("GET", "HEAD")
 
 
-def is_open_to_containers(path: str) -> bool:
+def is_open_to_containers(path: str, method: str = "GET") -> bool:
     """Return whether a unit may request a path inside its own container. In v3, the method decides."""
+    if path.removesuffix("/") in ("/v2/machines", "/v2/members", "/v2/members/leader", "/v2/stats/self"):
+        return method in ("GET", "HEAD")
     return path.startswith(("/v2/keys/", "/v3/", "/v3beta/")) or path in ("/v2/keys", "/version", "/health")
 
 
 def is_method_of_containers(path: str) -> bool:
     """Return whether a unit may call a v3 method inside its own container."""
+    if path in ("/cluster/member/list", "/maintenance/status"):
+        return True
     return path.startswith(V3_KEY_METHODS) and path != "/kv/compaction"
 
 

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
+from actors.replica.messages import ReplicaStatus, Status
 from brain import auth
 
 from ..http.request import HttpError, Request
@@ -70,6 +71,10 @@ class AdminCall:
                     self.message(503, "the request could not be answered")
 
         self.backend.ask_peer(message, done)
+
+    def with_status(self, then: Callable[[ReplicaStatus], None]) -> None:
+        """Ask for the Raft peer's status, as the caller may see it."""
+        self.ask(Status(), lambda status: then(self.backend.shown_status(status, self.request.caller)))
 
     def json_body(self, reads: str) -> dict[str, Any]:
         """The object in the body; ``reads``: the resource, since etcd words its refusals differently."""

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from actors.replica.messages import ChangeConfig, ReplicaStatus, Status
+from actors.replica.messages import ChangeConfig, ReplicaStatus
 
 from .. import members
 from ..http.request import HttpError
@@ -23,7 +23,7 @@ def machines(call: AdminCall, _: list[str]) -> None:
         urls = sorted(url for member in found for url in member.client_urls)
         call.request.answer(200, ", ".join(urls).encode(), "text/plain; charset=utf-8", call.headers())
 
-    call.ask(Status(), done)
+    call.with_status(done)
 
 
 def members_get(call: AdminCall, rest: list[str]) -> None:
@@ -40,7 +40,7 @@ def members_get(call: AdminCall, rest: list[str]) -> None:
         else:
             call.reply({"members": [_member_json(member) for member in found]})
 
-    call.ask(Status(), done)
+    call.with_status(done)
 
 
 def members_post(call: AdminCall, rest: list[str]) -> None:
@@ -54,7 +54,7 @@ def members_post(call: AdminCall, rest: list[str]) -> None:
         new = members.Member(change.member, "", urls, [], True)
         call.ask(change, lambda _: call.reply(_member_json(new), 201))
 
-    call.ask(Status(), add)
+    call.with_status(add)
 
 
 def members_put(call: AdminCall, rest: list[str]) -> None:
@@ -90,7 +90,7 @@ def _change(
         message = change(found, members.find(found, rest[0]))
         call.ask(message, lambda _: call.request.answer(204, b"", "", call.headers()))
 
-    call.ask(Status(), go)
+    call.with_status(go)
 
 
 def stats(call: AdminCall, rest: list[str]) -> None:
@@ -99,7 +99,7 @@ def stats(call: AdminCall, rest: list[str]) -> None:
     if name == "store":
         call.reply(_store_stats(call), newline=False)
     elif name == "self":
-        call.ask(Status(), lambda status: call.reply(_self_stats(call, status), newline=False))
+        call.with_status(lambda status: call.reply(_self_stats(call, status), newline=False))
     elif name == "leader":
         _leader_stats(call)
     else:

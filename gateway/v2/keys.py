@@ -55,7 +55,7 @@ _POSITION: Final = b"X-Etcd-Index: %d\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n
 
 def identify(backend: Backend, request: Request, then: Callable[[bool, str | None], None]) -> None:
     """``then(known, user)``: the user of a password, else of a certificate; anonymous callers are known."""
-    needed = backend.access.state().enabled and not request.caller.administrator
+    needed = backend.access.state().enabled and not request.caller.administrator and request.caller.placed is None
     header = request.header("authorization") if needed else ""
     if not header:
         certified = request.caller.certified if needed else ""

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Callable
 from typing import Any, Final
 
-from actors.replica.messages import NO_LEADER, Propose, Query
+from actors.replica.messages import NO_LEADER, Propose, Query, ReplicaStatus, Status
 from brain import auth
 from brain.commands import Command
 from brain.store import Store
@@ -104,7 +104,7 @@ class Call:
             raise _denied(CONFINED)
 
     def need_method(self, path: str) -> None:
-        """Raise if a unit calls from its container, and the method concerns more than keys and leases."""
+        """Raise if a unit calls from its container, and the method is not open to containers."""
         if self.placed is not None and not is_method_of_containers(path):
             raise _denied(CONFINED)
 
@@ -139,7 +139,7 @@ class Call:
     def _header(self, revision: int | None) -> Header:
         replica = self.backend.replica()
         cluster = number_of(self.backend.cluster_id)
-        member = number_of(replica.machine)
+        member = number_of(replica.machine) if self.placed is None else cluster
         return Header(cluster, member, replica.store.revision if revision is None else revision, replica.raft.term)
 
     def respond(self, revision: int, fields: dict[str, Any]) -> None:
@@ -175,6 +175,10 @@ class Call:
                 self.fail()
 
         self.backend.peer.ask_back(message, done)
+
+    def with_status(self, then: Callable[[ReplicaStatus], None]) -> None:
+        """Ask for the Raft peer's status, as the caller may see it."""
+        self.ask(Status(), lambda status: then(self.backend.shown_status(status, self.exchange.caller)))
 
     def fail(self) -> None:
         """Log the defect that is being handled, and end the call."""

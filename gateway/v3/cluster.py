@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from actors.replica.messages import ChangeConfig, ReplicaStatus, Save, Status, TransferLeadership
+from actors.replica.messages import ChangeConfig, ReplicaStatus, Save, TransferLeadership
 from brain.snapshot import seal
 from brain.store import Store
 from kernel._aliases import keep_old_names
@@ -33,7 +33,7 @@ TRANSFER_CHECKS_MAX = 250
 
 
 def _with_members(call: Call, then: Callable[[list[members.Member]], None]) -> None:
-    call.ask(Status(), lambda status: then(members.members_of(status, call.backend.secure)))
+    call.with_status(lambda status: then(members.members_of(status, call.backend.secure)))
 
 
 def member_list(call: Call, m: Message) -> None:
@@ -118,7 +118,7 @@ def status(call: Call, _: Message) -> None:
             ),
         )
 
-    call.ask(Status(), done)
+    call.with_status(done)
 
 
 def alarm(call: Call, m: Message) -> None:
@@ -133,7 +133,7 @@ def alarm(call: Call, m: Message) -> None:
         alarms = [{**mine, "alarm": name} for name in _alarms(s) if ALARM.name(m["alarm"]) in ("NONE", name)]
         call.reply(**lean(alarms=alarms if m["action"] == 0 else []))
 
-    call.ask(Status(), done)
+    call.with_status(done)
 
 
 def defragment(call: Call, _: Message) -> None:
@@ -186,7 +186,7 @@ def transfer_leadership(call: Call, m: Message) -> None:
         else:
             call.exchange.refuse(V3Error(Grpc.UNKNOWN, "etcdserver: request timed out, leader transfer took too long"))
 
-    call.ask(Status(), done)
+    call.with_status(done)
 
 
 def downgrade(call: Call, m: Message) -> None:

@@ -10,6 +10,7 @@ import h2.settings
 import pytest
 
 from gateway.grpc.protobuf import CLASSES
+from gateway.http.caller import Caller
 from gateway.http.connection import Connection
 from gateway.http.frames import PREFACE
 from gateway.http.gate import Gate
@@ -23,11 +24,11 @@ _HEAD = [(":method", "POST"), (":scheme", "http"), (":authority", "a"), ("conten
 class Client(Wire):
     """A connection that keeps what the gateway writes."""
 
-    def __init__(self, gateway: FuzzedGateway) -> None:
+    def __init__(self, gateway: FuzzedGateway, caller: Caller = Caller()) -> None:
         super().__init__()
         self.gateway = gateway
         self.written: list[bytes] = []
-        self.set_protocol(Connection(gateway.server))
+        self.set_protocol(Connection(gateway.server, caller))
         self.protocol.connection_made(self)
 
     def write(self, data: bytes) -> None:

@@ -69,6 +69,13 @@ fi
 exec "$@"
 """,
 )
+PATRONI = Image(
+    "patroni:3",
+    "patroni python3-etcd postgresql-15",
+    {"Env": [f"{_PATH}:/usr/lib/postgresql/15/bin"], "User": "postgres"},
+    "postgres",
+    ("var/run/postgresql", "var/lib/postgresql"),
+)
 REDIS = Image(
     "redis:7",
     "redis-server gosu",

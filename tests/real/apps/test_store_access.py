@@ -104,6 +104,8 @@ def test_it_writes_and_locks_below_its_keys_with_its_own_lease(project: Project,
     assert client.status(f"/v2/keys/services/{service}/two", "-XPUT", "-dvalue=2", "-dttl=60") == 201
     assert client.etcdctl("put", key, "1", f"--lease={lease}") == "OK\n"
     assert "keepalived with TTL(600)" in client.etcdctl("lease", "keep-alive", "--once", lease)
+    renewal = client.run("curl", "-s", f"{ENDPOINT}/v3/lease/keepalive", "-d", json.dumps({"ID": int(lease, 16)}))
+    assert json.loads(renewal.stdout)["result"]["TTL"] == "600"
     assert key in client.etcdctl("lease", "timetolive", "--keys", lease)
     assert "held" in client.etcdctl("lock", f"/services/{service}/lock", "/bin/echo", "held")
     assert "revoked" in client.etcdctl("lease", "revoke", lease)
@@ -121,15 +123,26 @@ def test_no_other_key_or_route_is_open(project: Project, service: str) -> None:
         ("/v2/keys/?recursive=true&wait=true",),
         ("/v2/keys/config/db", "-XPUT", "-dvalue=evil"),
         (f"/v2/keys{LOCK}", "-XPUT", "-dvalue={}"),
-        *((path,) for path in ("/", "/metrics", "/v2/members", "/v2/auth/users", "/v2/stats/self", "/fleet/v1/state")),
+        *((path,) for path in ("/", "/metrics", "/v2/auth/users", "/v2/stats/leader", "/fleet/v1/state")),
+        ("/v2/members", "-d{}"),
         ("/v1/pre-reboot", "-d{}"),
     ]
     statuses = {request: client.status(*request) for request in requests}
     assert set(statuses.values()) <= {401, 403}, statuses
     calls = ["get /private/key", "get --prefix /", "put /config/db evil", "del --prefix /services/", f"put {LOCK} x"]
-    calls += ["compaction 1", "member list", "user list", "auth enable", "alarm list", "lock /private/lock true"]
+    calls += ["compaction 1", "member remove 1", "user list", "auth enable", "alarm list", "lock /private/lock true"]
     answers = {call: client.etcdctl(*call.split()) for call in calls}
     assert all("permission denied" in answer for answer in answers.values()), answers
+
+
+@SERVICES
+def test_a_client_that_follows_the_members_stays_at_its_endpoint(project: Project, service: str) -> None:
+    client = Client(project, service)
+    (member,) = json.loads(client.etcdctl("member", "list", "-wjson"))["members"]
+    (found,) = json.loads(client.etcdctl("endpoint", "status", "--cluster", "-wjson"))
+    assert member["clientURLs"] == [found["Endpoint"]] == [ENDPOINT]
+    assert member["ID"] == found["Status"]["leader"] == found["Status"]["header"]["member_id"]
+    assert client.run("curl", "-s", f"{ENDPOINT}/v2/machines").stdout == ENDPOINT
 
 
 def test_a_lease_of_somebody_else_is_out_of_reach(project: Project) -> None:
