@@ -302,6 +302,7 @@ class Machine(StoreClient):
             problems=problems.texts,
             cannot_write=problems.cannot_write,
             network=network,
+            subnets_max=network_state.subnets_max if network_state is not None else 1,
             lacks_programs=network_state is not None and network_state.lacks_programs,
             shuts_down=self._shutdown.has_begun,
             engine=record.engine or self._engine.has_answered or self._engine.is_slow,

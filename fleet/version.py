@@ -135,6 +135,7 @@ EMPTIES_VOLUMES = Feature("0.11.0", Scope.ALL, "a restore with --in-place")
 REPEATS_JOBS = Feature("0.11.0", Scope.VOTERS, "running an unchanged job for a service that starts empty")
 FETCHES_FILES = Feature("0.11.0", Scope.CONCERNED, "'volume fetch'")
 KEEPS_STANDBY = Feature("0.11.0", Scope.VOTERS, "a second server without a vote")
+ADDS_SUBNETS = Feature("0.11.0", Scope.ALL, "running more than 126 Compose containers on a machine")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -63,7 +63,10 @@ def watched_at(voter):
 
 def start(fleet):
     fleet.start()
-    fleet.ask("network.enable", container_range=machines.NETWORK.container_range, no_block=True)
+    network = machines.NETWORK
+    fleet.ask(
+        "network.enable", container_range=network.container_range, service_range=network.service_range, no_block=True
+    )
     fleet.ask("secret.recover", keys=records.KEYRING)
     fleet.leader.actors.raft.ask(Propose(records.CHOOSE_KEY), block=False)
     fleet.timeline.run(2.0)

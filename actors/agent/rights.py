@@ -303,8 +303,8 @@ def _leads_home(store: Store, agent: str, put: PutView) -> bool:
     subnet = store.live.get(key_of(SUBNETS, agent))
     if config is None:
         return not record.container_address
-    own = SubnetRecord.load(subnet.value).subnet if subnet is not None else ""
-    return stays_in(record, own, NetworkConfig.load(config.value))
+    own = SubnetRecord.load(subnet.value).subnets if subnet is not None else ("",)
+    return any(stays_in(record, one, NetworkConfig.load(config.value)) for one in own)
 
 
 def _may_put_member(store: Store, agent: str, put: PutView) -> bool:
@@ -315,9 +315,8 @@ def _may_put_member(store: Store, agent: str, put: PutView) -> bool:
     subnet = store.live.get(key_of(SUBNETS, agent))
     if placed is None or subnet is None or put.value is None:
         return False
-    is_own_address = IPv4Address(MemberRecord.load(put.value).address) in IPv4Network(
-        SubnetRecord.load(subnet.value).subnet
-    )
+    address = IPv4Address(MemberRecord.load(put.value).address)
+    is_own_address = any(address in IPv4Network(one) for one in SubnetRecord.load(subnet.value).subnets)
     return is_own_address and network in _claims(unit, placed.value, _machine(store, agent)).networks
 
 

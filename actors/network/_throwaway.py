@@ -51,7 +51,11 @@ class Throwaway:
         try:
             self._address = await self._attach(attachments)
             run = _throwaway.container(
-                self._name, self._address, state.config, conf or ResolvConf((state.bridge_address,))
+                self._name,
+                self._address,
+                state.config,
+                conf or ResolvConf((state.bridge_address,)),
+                self._ports.network.state.engine_network(self._address),
             )
             await self._require(partial(containers.start_throwaway, self._name, run))
             yield self._address

@@ -22,7 +22,7 @@ from brain.store import Item
 from fleet.cluster.leases import FleetSize
 from fleet.network import attachments, isolation
 from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments
-from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, TableLost
+from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, SubnetsWanted, TableLost
 from fleet.network.records import names_in_member_key
 from fleet.network.seal import VirtualAddresses
 from fleet.workloads import Containers
@@ -210,24 +210,34 @@ class Attachments(StoreClient):
     def _address_for(self, wanted: Attachment) -> str:
         """A unit keeps its address for as long as it stays in the same networks and application."""
         known = self._attached.get(wanted.unit)
-        subnet = self._state.subnet
         if (
             known is not None
             and known.networks == wanted.networks
             and known.owner == wanted.owner
-            and IPv4Address(known.address) in IPv4Network(subnet)
+            and any(IPv4Address(known.address) in IPv4Network(subnet) for subnet in self._state.subnets)
         ):
             return known.address
         taken = {attachment.address for attachment in self._attached.values()}
+        subnet, *further = self._subnets_with_room(bool(wanted.networks), taken)
         holder = wanted.holder
         own = [address for address, last in self._released.items() if last == holder]
         self._last_address = attachments.longest_unused(
-            subnet, bool(wanted.networks), taken, self._last_address, tuple(self._released), own
+            subnet, bool(wanted.networks), taken, self._last_address, tuple(self._released), own, further
         )
         self._released.pop(self._last_address, None)
         if known is not None:
             self._released[known.address] = known.holder
         return self._last_address
+
+    def _subnets_with_room(self, confined: bool, taken: set[str]) -> tuple[str, ...]:
+        """Return the subnets to choose from.  If they are full, ask for another and raise ``NetworkError``."""
+        state = self._state
+        subnets = state.subnets
+        if len(subnets) < state.subnets_max and attachments.is_full(subnets, confined, taken):
+            self.system.publish(SubnetsWanted(len(subnets) + 1))
+            raise NetworkError("this machine waits for a further subnet")
+        reachable = subnets[: state.subnets_max]  # After a downgrade, some hosts reach only the first.
+        return subnets if attachments.is_full(reachable, confined, taken) else reachable
 
     def _is_saved(self, attachment: Attachment) -> bool:
         return self._saved is not None and attachment in self._saved.containers
@@ -406,7 +416,10 @@ class Attachments(StoreClient):
             return
         self._unread = set()  # rules without the members on other machines are safer than none
         attached = list(self._attached.values())
-        members = {name: self._followed[name].addresses(state.subnet, local) for name, local in self._local.items()}
+        members = {
+            name: self._followed[name].addresses(state.subnet, local, state.further)
+            for name, local in self._local.items()
+        }
         if sealed := [attachment for attachment in attached if attachment.is_sealed]:
             self._bridge.allow_peers({attachment.address: self._peers(attachment, members) for attachment in sealed})
         internal = [attachment.address for attachment in attached if attachment.is_internal]

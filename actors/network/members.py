@@ -31,20 +31,23 @@ class NetworkMembers:
         self._stored: dict[bytes, str] = {}  # the address in each record, by key
         self._sorted: list[str] = []  # those of them that are valid
         self._addresses: tuple[str, ...] = ()
-        self._computed_for: tuple[str, list[str]] | None = None
+        self._computed_for: tuple[tuple[str, ...], list[str]] | None = None
         self.mirror = owner.mirror(key_of(MEMBERS, network, ""), self._on_reset, self._on_record)
 
-    def addresses(self, subnet: str, local: list[str]) -> tuple[str, ...]:
+    def addresses(self, subnet: str, local: list[str], further: tuple[str, ...] = ()) -> tuple[str, ...]:
         """Return the sorted addresses of the network's members.
 
-        The machine knows its own ``subnet`` better than the store does, so ``local`` replaces the records in it.
+        The machine knows its own subnets better than the store does, so ``local`` replaces the records in them.
         """
-        if self._computed_for != (subnet, local):
-            stem = subnet.rpartition(".")[0]
-            below = self._sorted[: bisect_left(self._sorted, f"{stem}.")]
-            above = self._sorted[bisect_left(self._sorted, f"{stem}/") :]  # In ASCII, the slash follows the dot.
-            self._addresses = tuple(dict.fromkeys(sorted(below + local + above)))
-            self._computed_for = (subnet, local)
+        subnets = (subnet, *further)
+        if self._computed_for != (subnets, local):
+            remote = self._sorted.copy()
+            for own in subnets:
+                stem = own.rpartition(".")[0]
+                # In ASCII, the slash follows the dot.
+                del remote[bisect_left(remote, f"{stem}.") : bisect_left(remote, f"{stem}/")]
+            self._addresses = tuple(dict.fromkeys(sorted(remote + local)))
+            self._computed_for = (subnets, local)
         return self._addresses
 
     def _on_reset(self, items: Mapping[bytes, Item]) -> None:

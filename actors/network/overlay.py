@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from dataclasses import replace as changed
 from functools import lru_cache, partial
+from itertools import takewhile
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -19,10 +20,18 @@ from brain import commands
 from brain.store import Item
 from fleet.monitoring.listener import MetricsPort
 from fleet.network.plan import Applied, Plan
-from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, ProgramFailed, TableLost
+from fleet.network.port import (
+    ForeignChange,
+    MachineNetwork,
+    NetworkError,
+    NetworkState,
+    ProgramFailed,
+    SubnetsWanted,
+    TableLost,
+)
 from fleet.network.ranges import default_configs, subnets_of
-from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
-from fleet.network.subnets import refusal
+from fleet.network.records import CONFIG, FURTHER_ALLOWED, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
+from fleet.network.subnets import most_subnets, refusal
 from fleet.records import MACHINES, key_of, name_in
 from kernel._defects import report_if_defect
 from kernel.actor import Ref, Timer, handles
@@ -77,6 +86,7 @@ class NetworkManager(StoreClient):
         self._peers: dict[str, tuple[SubnetRecord, ...]] = {}  # a cache of the other machines within each range
         self._plan: Plan | None = None  # the one that was applied last
         self._metrics_port = 0
+        self._subnets_wanted = 1
         self._problem = ""
         self._repairs = Counter[str]()
         self._timer: Timer | None = None
@@ -90,6 +100,7 @@ class NetworkManager(StoreClient):
     def on_start(self) -> None:
         """Continue with the saved plan, and follow the configuration."""
         self.system.subscribe(MetricsPort, self.actor_ref, replay=True)
+        self.system.subscribe(SubnetsWanted, self.actor_ref, replay=True)
         self.start_task(self._begin())
 
     def metrics(self) -> Iterator[Sample]:
@@ -105,6 +116,12 @@ class NetworkManager(StoreClient):
     def _on_metrics_port(self, message: MetricsPort) -> None:
         if message.port != self._metrics_port:
             self._metrics_port = message.port
+            self._wake()
+
+    @handles(SubnetsWanted)
+    def _on_subnets_wanted(self, message: SubnetsWanted) -> None:
+        if message.count != self._subnets_wanted:
+            self._subnets_wanted = message.count
             self._wake()
 
     @handles(Reconcile)
@@ -222,7 +239,9 @@ class NetworkManager(StoreClient):
                 self._plan = None
                 self.system.problems.report(_ENGINE_RULES, "")
         elif self._plan is not None:
-            return (await self._apply(self._plan)).problem
+            return (
+                await self._apply(self._plan, max(self._network.state.subnets_max, len(self._plan.subnets)))
+            ).problem
         return ""
 
     async def _join(self, config: NetworkConfig) -> str:
@@ -242,14 +261,18 @@ class NetworkManager(StoreClient):
         if config.container_range not in self._peers:
             others = (record for machine, record in sorted(self._records.items()) if machine != self._machine)
             self._peers[config.container_range] = tuple(record for record in others if record.subnet in subnets)
-        applied = await self._apply(Plan(config, own.subnet, self._peers[config.container_range], self._metrics_port))
+        further = tuple(takewhile(subnets.__contains__, own.further))
+        plan = Plan(config, own.subnet, self._peers[config.container_range], self._metrics_port, further)
+        may_grow = self._config is not None and FURTHER_ALLOWED in self._config.items
+        applied = await self._apply(plan, most_subnets(config, own, self._records.values()) if may_grow else 1)
+        peer = replace(peer, subnets_wanted=self._subnets_wanted)
         if not applied.problem:
             self._announce(replace(peer, applied=config, driver=applied.driver, mtu=applied.mtu))
         elif not is_accepted:
             self._announce(peer)
         return problem or applied.problem
 
-    async def _apply(self, plan: Plan) -> Applied:
+    async def _apply(self, plan: Plan, subnets_max: int) -> Applied:
         try:
             applied = await self._call(partial(self._overlay.apply, plan))
         except NetworkError as error:
@@ -260,7 +283,9 @@ class NetworkManager(StoreClient):
             return Applied(problem=str(error))
         self._plan = plan
         ready = NetworkState(True, plan.config, plan.subnet, "", applied.engine_problem, is_coming=False)
-        self._publish(changed(ready, lacks_programs=applied.lacks_programs))
+        self._publish(
+            changed(ready, lacks_programs=applied.lacks_programs, further=plan.further, subnets_max=subnets_max)
+        )
         self.system.problems.report(_ENGINE_RULES, applied.engine_rules)
         if applied.repaired:
             logger.warning("network: restored what something else had changed: %s", ", ".join(applied.repaired))

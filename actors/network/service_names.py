@@ -135,7 +135,7 @@ class ServiceNames(StoreClient):
         before = self._state
         self._state = state
         self._serve()
-        if state.is_known and (not before.is_known or (state.config, state.subnet) != (before.config, before.subnet)):
+        if state.is_known and (not before.is_known or (state.config, state.subnets) != (before.config, before.subnets)):
             self._on_table_lost(TableLost(TABLE))
             self._follow_table()
 
@@ -421,6 +421,5 @@ class ServiceNames(StoreClient):
             names = (name_in(SERVICES, key) for key in self._all.items)
             is_complete = self._is_small and all(name in self._table.services or added.get(name) for name in names)
         ranges = (config.container_range, config.service_range) if config is not None else ()
-        return Scope(
-            self._state.subnet or self._table.scope.subnet, ranges, self._clients, is_complete and bool(ranges)
-        )
+        known = self._state if self._state.subnet else self._table.scope
+        return Scope(known.subnet, ranges, self._clients, is_complete and bool(ranges), known.further)

@@ -55,7 +55,7 @@ class Translator:
         self._users = Counter(service.address for service in services)
         self._pools = {}
         self._stamp = Stamp(_TABLE)
-        script = translation.whole_table(state.subnet, state.config.service_range, services, self._pools)
+        script = translation.whole_table(state.subnet, state.config.service_range, services, self._pools, state.further)
         return await self._load(self._stamp.add_to(script))
 
     async def _load(self, script: str) -> NetworkError | None:

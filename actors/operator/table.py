@@ -438,6 +438,7 @@ _ROWS = (
     # the private network
     _define(network_verbs.ENABLE, ADMINISTER, network.enable),
     _define(network_verbs.STATUS, LOOK, network.status),
+    _define(network_verbs.FURTHER_UNITS, READ, network.further_units),
     _define(network_verbs.CHECK, READ, network_check.check),
     _define(network_verbs.SURVEY_HERE, ADMINISTER, network.survey_here, is_logged=False),
     _define(network_verbs.PREPARE_CHECK_HERE, ADMINISTER, network_check.prepare_here, is_logged=False),

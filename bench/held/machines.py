@@ -13,7 +13,16 @@ from fleet.container import host_names
 from fleet.ingress.records import UNIT
 from fleet.network.attachments import READY
 from fleet.network.ranges import MTU_MAX, subnets_of
-from fleet.network.records import MEMBERS, PEERS, SUBNETS, MemberRecord, Mode, NetworkConfig, SubnetRecord
+from fleet.network.records import (
+    MACHINE_SUBNETS_MAX,
+    MEMBERS,
+    PEERS,
+    SUBNETS,
+    MemberRecord,
+    Mode,
+    NetworkConfig,
+    SubnetRecord,
+)
 from fleet.records import (
     AGENTS,
     ALIVE,
@@ -73,6 +82,7 @@ class Machine:
             manages_network=True,
             reads_compact=True,
             cannot_mount="",
+            subnets_max=MACHINE_SUBNETS_MAX,
         )
         alive = AliveRecord(self.name, f"{self.name}-0", writes_endpoints=True, guard=f"{self.name}-0")
         yield commands.put(key_of(AGENTS, self.id), AgentRecord(self.name, address).dump())

@@ -26,7 +26,7 @@ from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.ingress import records as ingress
 from fleet.ingress.unit import unit_file
 from fleet.network import services
-from fleet.network.records import CONFIG
+from fleet.network.records import CONFIG, FURTHER_ALLOWED
 from fleet.records import (
     CURRENT_KEY,
     NONCE_BYTES,
@@ -121,6 +121,7 @@ class Generator:
         proxy = replace(new_record(unit_file(edges)), desired=Desired.LAUNCHED)
         place = _placement(proxy)
         yield commands.put(CONFIG, NETWORK.dump())
+        yield commands.put(FURTHER_ALLOWED, b"")
         yield CHOOSE_KEY
         yield commands.put(ingress.CONFIG, ingress.IngressConfig(edges).dump())
         yield commands.put(ingress.LAST_CLAIM, b"")

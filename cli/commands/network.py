@@ -20,7 +20,7 @@ from .options import answers, lists, no_block_option, pass_session
 STATUS_COLUMNS: Columns = [
     ("MACHINE", "machine"),
     ("STATE", "state"),
-    ("SUBNET", "subnet"),
+    ("SUBNET", lambda row: ",".join([row["subnet"], *row.get("further_subnets", ())])),
     ("ADDRESS", "address"),
     ("DRIVER", "driver"),
     ("MTU", lambda row: row["mtu"] or None),

@@ -18,6 +18,7 @@ from actors.operator.verb import Query
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.lock_status import HolderStatus
 from actors.operator.verbs.machine import MachineRow
@@ -30,7 +31,7 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names as unit_names
 from fleet.unitfile import parser
 from fleet.updates.fitness import fitness, regression
-from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
+from fleet.version import ADDS_SUBNETS, NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -153,6 +154,11 @@ class Upgrade:
                 yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
         if restarting := self._overlaps_lost_by(members).on_other_side:
             yield f"the downgrade restarts these services once, and stops them first: {_some(restarting)}"
+        if cut_off := self._cut_off_by(members):
+            yield (
+                f"the downgrade cuts off the containers in further subnets, {len(cut_off)} in all; leave at most 126 "
+                f"Compose containers on each machine, and afterwards restart these: {', '.join(cut_off)}"
+            )
         rows = self._fetch(machine_verbs.LIST.query())
         voters = {row.id for row in rows if row.voter}
         if len(rows) > 1 and len(voters) < GUARDED_VOTERS_MIN and voters & {one.installed.machine for one in members}:
@@ -314,6 +320,14 @@ class Upgrade:
             if not any(is_older(row.argosy or UNNAMED, STARTS_FIRST) for row in rows):
                 return self._fetch(unit_verbs.OVERLAPS.query())
         return unit_verbs.Overlaps([], [])
+
+    def _cut_off_by(self, members: Sequence[Member]) -> list[str]:
+        """Return the units in further subnets if one of these members gets a version that knows none."""
+        if any(is_older(member.version, ADDS_SUBNETS) for member in members):
+            voters = [row for row in self._fetch(machine_verbs.LIST.query()) if row.role != "agent"]
+            if not any(is_older(row.argosy or UNNAMED, ADDS_SUBNETS) for row in voters):
+                return self._fetch(network_verbs.FURTHER_UNITS.query())
+        return []
 
     def _await_overlaps(self, member: Member) -> None:
         """Wait until no service runs in two versions, since a downgraded host would stop the one that serves."""

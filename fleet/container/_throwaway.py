@@ -8,7 +8,7 @@ from __future__ import annotations
 from ipaddress import IPv4Network
 
 from ..network.names_table import Instance, Service, ServicePort
-from ..network.records import NetworkConfig
+from ..network.records import ENGINE_NETWORK, NetworkConfig
 from ..network.resolv_conf import DOMAIN, ResolvConf
 from ..unitfile import parser
 from ..unitfile.container import pods
@@ -25,7 +25,9 @@ PORT = 8080
 _LIFE_S = 120
 
 
-def container(unit: str, address: str, config: NetworkConfig, conf: ResolvConf) -> ContainerRun:
+def container(
+    unit: str, address: str, config: NetworkConfig, conf: ResolvConf, engine_network: str = ENGINE_NETWORK
+) -> ContainerRun:
     """Return its container.  The published port makes the engine change its rules and start its proxy."""
     spec, _ = parser.load("argosy-self-test.service", f"[Container]\nImage={pods.IMAGE}\n")
     inner = spec.container
@@ -33,7 +35,9 @@ def container(unit: str, address: str, config: NetworkConfig, conf: ResolvConf) 
     pods.hold(inner, "self-test")
     inner.entrypoint = ["/bin/sleep", str(_LIFE_S)]
     inner.publish = [Publish(PORT, address="127.0.0.1")]
-    return connection.on_bridge(run_arguments(inner, unit, {}, {}, {}, {}), spec, address, config.container_range, conf)
+    return connection.on_bridge(
+        run_arguments(inner, unit, {}, {}, {}, {}), spec, address, config.container_range, conf, engine_network
+    )
 
 
 def service(machine: str, address: str, config: NetworkConfig) -> Service:

@@ -291,6 +291,10 @@ class Networking:
     resolver: str = ""
     #: whether the host offers the store on its loopback
     has_store: bool = False
+    #: the engine's network that has its address on the private network
+    engine_network: str = ""
+    #: the only name server that its seal lets it ask
+    sealed_resolver: str = ""
 
 
 @dataclass(frozen=True, slots=True)

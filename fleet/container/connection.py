@@ -20,7 +20,14 @@ _OF_HOLDER = ("Hostname", "Domainname", "MacAddress", "NetworkingConfig", "Expos
 _OPTIONS_OF_HOLDER = ("NetworkMode", "ExtraHosts", "Dns", "DnsSearch", "DnsOptions", "PortBindings")
 
 
-def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: str, conf: ResolvConf) -> ContainerRun:
+def on_bridge(
+    run: ContainerRun,
+    spec: UnitSpec,
+    address: str,
+    container_range: str,
+    conf: ResolvConf,
+    engine_network: str = ENGINE_NETWORK,
+) -> ContainerRun:
     """A container on the private network.
 
     It gets a resolv.conf of its own, and not its ContainerName=: the engine's name server would answer with the names
@@ -28,7 +35,7 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     """
     options = dict(run.create["HostConfig"])
     mac = isolation.mac_address(address)
-    options["NetworkMode"] = ENGINE_NETWORK
+    options["NetworkMode"] = engine_network
     given = options.get("ExtraHosts", [])
     taken = {line.partition(":")[0].lower() for line in given}
     if run.create.get("Domainname"):  # a line of ours would hide the engine's, which has the full name
@@ -42,8 +49,14 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     options["Dns"] = list(conf.servers)  # for programs that ask the engine at 127.0.0.11
     endpoint = {"IPAMConfig": {"IPv4Address": address}, "MacAddress": mac}
     create = {**run.create, "HostConfig": options, "MacAddress": mac}
-    create["NetworkingConfig"] = {"EndpointsConfig": {ENGINE_NETWORK: endpoint}}
-    networking = replace(run.networking, address=address, container_range=container_range, resolv_conf=conf.text())
+    create["NetworkingConfig"] = {"EndpointsConfig": {engine_network: endpoint}}
+    networking = replace(
+        run.networking,
+        address=address,
+        container_range=container_range,
+        resolv_conf=conf.text(),
+        engine_network=engine_network,
+    )
     return replace(run, create=create, name="", networking=networking)
 
 
@@ -85,9 +98,9 @@ def publishes_dns(run: ContainerRun) -> bool:
     return any(binding["HostPort"] == str(DNS_PORT) for given in bindings for binding in given)
 
 
-def behind_seal(run: ContainerRun, service_range: str) -> ContainerRun:
+def behind_seal(run: ContainerRun, service_range: str, resolver: str = "") -> ContainerRun:
     """Move the network settings of :func:`on_bridge` to the holder of a sealed container's namespace."""
-    return _with_holder(run, replace(run.networking, service_range=service_range))
+    return _with_holder(run, replace(run.networking, service_range=service_range, sealed_resolver=resolver))
 
 
 def with_store(run: ContainerRun) -> ContainerRun:

@@ -23,7 +23,7 @@ from ..unitfile.spec import UnitSpec
 from .port import Done, NetworkError, NetworkState
 from .records import MEMBERS, MemberRecord
 
-#: The number of addresses that a machine has for each kind of container.
+#: The number of addresses that a subnet has for each kind of container.
 ADDRESSES_MAX = 126
 #: The private network on a machine, as its record has it: ready (or the engine's networks stand in for it), not
 #: enabled in the cluster, not allowed to this host, or enabled and not ready.
@@ -211,22 +211,30 @@ def is_confined(address: str) -> bool:
     return int(IPv4Address(address)) % 2 == 0
 
 
-def next_address(subnet: str, confined: bool, taken: Collection[str], last: str) -> str:
+def next_address(subnet: str, confined: bool, taken: Collection[str], last: str, further: Sequence[str] = ()) -> str:
     """The first free address of a kind after ``last``, so that none is used again soon; raises ``NetworkError``.
 
     The first address of a subnet is the bridge's, and the last one the probe's.
     """
-    usable = _usable(subnet, confined)
+    usable = _usable((subnet, *further), confined)
     later = usable[bisect_right(usable, IPv4Address(last), key=IPv4Address) :] if last else ()
     free = next((host for host in later + usable if host not in taken), "")
     if not free:
         kind = "with" if confined else "without"
-        raise NetworkError(f"addresses_max: a machine has addresses for {len(usable)} containers {kind} .network files")
+        raise NetworkError(
+            f"addresses_max: this machine has addresses for {len(usable)} containers {kind} .network files"
+        )
     return free
 
 
 def longest_unused(
-    subnet: str, confined: bool, taken: Collection[str], last: str, released: Sequence[str], own: Sequence[str] = ()
+    subnet: str,
+    confined: bool,
+    taken: Collection[str],
+    last: str,
+    released: Sequence[str],
+    own: Sequence[str] = (),
+    further: Sequence[str] = (),
 ) -> str:
     """Return the free address that is least likely to get another container's traffic from machines that lag.
 
@@ -234,17 +242,23 @@ def longest_unused(
     neither uses up the unused ones, nor inherits its predecessor's failed checks.  It gets the address of another unit
     only if nothing else is free.  Raises ``NetworkError``.
     """
-    free = set(_usable(subnet, confined)).difference(taken)
+    free = set(_usable((subnet, *further), confined)).difference(taken)
     if len(free.intersection(own)) > 1 or (free and free.issubset(released)):
         return next(address for address in (*own, *released) if address in free)
-    return next_address(subnet, confined, {*taken, *released}, last)
+    return next_address(subnet, confined, {*taken, *released}, last, further)
 
 
-@lru_cache(2)
-def _usable(subnet: str, confined: bool) -> tuple[str, ...]:
-    network = IPv4Network(subnet)
-    base = int(network.network_address)
-    hosts = range(base + (2 if confined else 3), base + network.num_addresses - 2, 2)
+def is_full(subnets: tuple[str, ...], confined: bool, taken: set[str]) -> bool:
+    """Return whether these subnets have no free address of a kind."""
+    return taken.issuperset(_usable(subnets, confined))
+
+
+@lru_cache(8)
+def _usable(subnets: tuple[str, ...], confined: bool) -> tuple[str, ...]:
+    hosts: list[int] = []
+    for network in sorted(map(IPv4Network, subnets)):
+        base = int(network.network_address)
+        hosts += range(base + (2 if confined else 3), base + network.num_addresses - 2, 2)
     return tuple(str(IPv4Address(host)) for host in hosts)
 
 

@@ -11,7 +11,7 @@ from ipaddress import IPv4Address
 
 from ..records import Record
 from .differences import Stamp, difference, element_changes
-from .records import BRIDGE, NetworkConfig
+from .records import QUOTED_BRIDGES, NetworkConfig
 
 TABLE = "argosy-isolation"
 PORTS_TABLE = "argosy-ports"
@@ -48,7 +48,11 @@ def rules(config: NetworkConfig, bridge: str, networks: Iterable[Collection[str]
 chain forward {{
     type filter hook forward priority filter - 10;
     ip daddr {ours} ip daddr & 0.0.0.255 == 0.0.0.254 accept comment "to the probe of a check"
+    ct status dnat ct original ip daddr != {config.service_range} goto others comment "a published port"
     {from_confined} {to_confined} goto between_members
+    goto others
+}}
+chain others {{
     ct direction reply accept
     ct state related accept
     ip saddr @internal drop
@@ -65,7 +69,7 @@ chain to_member {{
 }}
 chain input {{
     type filter hook input priority filter - 10;
-    iifname "{BRIDGE}" ip saddr @internal ip daddr != {bridge} ct direction original drop
+    iifname {{ {QUOTED_BRIDGES} }} ip saddr @internal ip daddr != {bridge} ct direction original drop
 }}
 """
     return _replaced("ip", TABLE, "".join(sets) + _set("internal", "ipv4_addr", internal) + chains)

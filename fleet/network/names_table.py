@@ -89,6 +89,12 @@ class Scope(Record, frozen=True, omit_defaults=True):
     ranges: tuple[str, ...] = ()  # of the private network
     clients: dict[str, Client] = {}  # by address
     is_complete: bool = False  # a service that is not in the table does not exist
+    further: tuple[str, ...] = ()  # the machine's other subnets
+
+    def subnet_of(self, address: str) -> str:
+        """Return the machine's subnet that has an address, or an empty string."""
+        stem = address.rpartition(".")[0] + "."
+        return next((subnet for subnet in (self.subnet, *self.further) if subnet.startswith(stem)), "")
 
 
 class Change(Record, frozen=True, omit_defaults=True):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..records import Record
 from .ranges import bridge_address
-from .records import NetworkConfig, SubnetRecord
+from .records import BRIDGES, NetworkConfig, SubnetRecord
 
 #: What the names of tunnel interfaces begin with.
 WIREGUARD_PREFIX = "argosy-wg"
@@ -22,6 +22,17 @@ class Plan(Record, frozen=True):
     subnet: str
     peers: tuple[SubnetRecord, ...]  # the other machines
     metrics_port: int = 0  # of the metrics listener on the bridge; 0 while that is off
+    further: tuple[str, ...] = ()  # as in SubnetRecord
+
+    @property
+    def subnets(self) -> tuple[str, ...]:
+        """All subnets of this machine."""
+        return (self.subnet, *self.further)
+
+    @property
+    def bridges(self) -> dict[str, str]:
+        """The subnet of each of this machine's bridges."""
+        return dict(zip(BRIDGES, self.subnets, strict=False))
 
     @property
     def bridge_address(self) -> str:

@@ -11,7 +11,7 @@ from kernel.errors import ArgosyError
 from .check import Finding, Target
 from .plan import Applied, Plan, Survey
 from .ranges import bridge_address
-from .records import NetworkConfig, PeerRecord
+from .records import ENGINE_NETWORK, ENGINE_NETWORKS, NetworkConfig, PeerRecord
 
 T = TypeVar("T")
 #: Gets the output of a program, or a :class:`NetworkError`.  It fits ``Actor.outcome``.
@@ -46,6 +46,20 @@ class NetworkState:
     is_coming: bool = True
     #: whether one of its programs fails; what they have set up may still work, but a change may not
     lacks_programs: bool = False
+    #: the further subnets that have their bridges
+    further: tuple[str, ...] = ()
+    #: how many subnets it can use, with those that it could still take
+    subnets_max: int = 1
+
+    @property
+    def subnets(self) -> tuple[str, ...]:
+        """All subnets of this machine; none until the network is ready."""
+        return (self.subnet, *self.further) if self.subnet else ()
+
+    def engine_network(self, address: str) -> str:
+        """Return the name of the engine's network for an address of this machine."""
+        names = dict(zip(map(bridge_address, self.subnets), ENGINE_NETWORKS, strict=False))
+        return names.get(bridge_address(address), ENGINE_NETWORK)
 
     @property
     def is_ready(self) -> bool:
@@ -56,6 +70,13 @@ class NetworkState:
     def bridge_address(self) -> str:
         """This machine's own address in its subnet; empty until the network is ready."""
         return bridge_address(self.subnet) if self.subnet else ""
+
+
+@dataclass(frozen=True, slots=True)
+class SubnetsWanted:
+    """Published on this host when a container finds no free address: the machine needs so many subnets."""
+
+    count: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,14 @@ from ..records import Record
 #: The engine's network, and the Linux bridge behind it.
 ENGINE_NETWORK = "argosy"
 BRIDGE = "argosy0"
+#: The most subnets that a machine takes.
+MACHINE_SUBNETS_MAX = 8
+#: The engine's network and the bridge for each of a machine's subnets, in their order.  Version 0.10.0 takes a bridge
+#: with such a name for an old tunnel, and deletes it.  Any other would count as a collision, and keep its network down.
+ENGINE_NETWORKS = (ENGINE_NETWORK, *(f"{ENGINE_NETWORK}-{number}" for number in range(1, MACHINE_SUBNETS_MAX)))
+BRIDGES = (BRIDGE, *(f"argosy-wg-br{number}" for number in range(1, MACHINE_SUBNETS_MAX)))
+#: All bridges, as the elements of a set of nftables.
+QUOTED_BRIDGES = ", ".join(f'"{bridge}"' for bridge in BRIDGES)
 
 #: The UDP port of WireGuard or VXLAN, by default.
 UDP_PORT = 7002
@@ -18,6 +26,8 @@ UDP_PORT = 7002
 NETWORK = b"/_argosy/network/"
 #: :class:`NetworkConfig`; it exists once the network is enabled.
 CONFIG = NETWORK + b"config"
+#: It exists while every host understands further subnets.  Whoever follows ``CONFIG`` as a prefix gets it, too.
+FURTHER_ALLOWED = NETWORK + b"config-further"
 #: :class:`PeerRecord` by machine, written by that machine.
 PEERS = NETWORK + b"peers/"
 #: :class:`SubnetRecord` by machine, written by the leader.
@@ -54,14 +64,21 @@ class PeerRecord(Record, frozen=True):
     mtu: int = 0
     has_only_ipv6: bool = False  # it has a default route for IPv6, and none for IPv4
     has_tailscale: bool = False
+    subnets_wanted: int = 1
 
 
-class SubnetRecord(Record, frozen=True):
+class SubnetRecord(Record, frozen=True, omit_defaults=True):
     """A machine that takes part in the network.  Machines trust only these records, which the leader has checked."""
 
     subnet: str  # the addresses of its containers; the first one is that of its bridge
     address: str = ""  # as in its PeerRecord
     public_key: str = ""
+    further: tuple[str, ...] = ()  # the subnets that it has taken since the first was full
+
+    @property
+    def subnets(self) -> tuple[str, ...]:
+        """All subnets of the machine."""
+        return (self.subnet, *self.further)
 
 
 class MemberRecord(Record, frozen=True):

@@ -6,7 +6,8 @@ Every value in them is a validated address, a number, or the name of one of this
 from __future__ import annotations
 
 from .plan import Plan
-from .records import BRIDGE, Mode
+from .ranges import bridge_address
+from .records import QUOTED_BRIDGES, Mode
 
 TABLE = "argosy"
 #: Argosy's chains in the table ``filter`` of iptables, and for each the chain that jumps to it.
@@ -32,17 +33,20 @@ def table_script(plan: Plan, underlay: str, tunnel: str) -> str:
         # After connection tracking, and before any address is translated.
         ("arrive", "filter hook prerouting priority mangle"): _arrival_rules(plan, underlay, tunnel),
         ("clamp", "filter hook forward priority mangle"): [
-            f'iifname "{BRIDGE}" {clamp}',
-            f'oifname "{BRIDGE}" {clamp}',
+            f"iifname {{ {QUOTED_BRIDGES} }} {clamp}",
+            f"oifname {{ {QUOTED_BRIDGES} }} {clamp}",
         ],
         ("leave", "filter hook postrouting priority filter"): [
             f"ip daddr {config.service_range} drop",  # no service has this address
-            f'ip daddr {containers} oifname != {{ "lo", "{BRIDGE}", "{link}" }} drop',
+            f'ip daddr {containers} oifname != {{ "lo", {QUOTED_BRIDGES}, "{link}" }} drop',
         ],
         # Before the engine's own masquerading.
         ("translate", "nat hook postrouting priority srcnat - 1"): [
             f'oifname "{link}" ip daddr {containers} ip saddr != {containers} snat ip to {plan.bridge_address}',
-            f'oifname != "{BRIDGE}" ip saddr {plan.subnet} ip daddr != {containers} masquerade',
+            *(
+                f'oifname != "{bridge}" ip saddr {subnet} ip daddr != {containers} masquerade'
+                for bridge, subnet in plan.bridges.items()
+            ),
         ],
     }
     sets = []
@@ -57,17 +61,20 @@ def table_script(plan: Plan, underlay: str, tunnel: str) -> str:
 
 
 def _arrival_rules(plan: Plan, underlay: str, tunnel: str) -> list[str]:
-    """Only the bridge and the link to other machines carry the addresses of containers."""
+    """Only the bridges and the link to other machines carry the addresses of containers."""
     containers = plan.config.container_range
     services = plan.config.service_range
-    subnet = plan.subnet
+    own = f"{{ {', '.join(plan.subnets)} }}"
     inside = f"{{ {containers}, {services} }}"
     local = f"{{ {plan.bridge_address}, {services} }}"
     return [
         'iifname "lo" accept',
-        f'iifname "{BRIDGE}" ip saddr {subnet} ip saddr != {plan.bridge_address} accept',
-        f'iifname "{BRIDGE}" drop',
-        f'iifname "{tunnel or underlay}" ip saddr {containers} ip saddr != {subnet} ip daddr {subnet} accept',
+        *(
+            f'iifname "{bridge}" ip saddr {subnet} ip saddr != {bridge_address(subnet)} accept'
+            for bridge, subnet in plan.bridges.items()
+        ),
+        f"iifname {{ {QUOTED_BRIDGES} }} drop",
+        f'iifname "{tunnel or underlay}" ip saddr {containers} ip saddr != {own} ip daddr {own} accept',
         *([f'iifname "{tunnel}" drop'] if tunnel else []),
         f"ip saddr {inside} drop",
         f'iifname "{underlay}" ip daddr {inside} drop',
@@ -108,12 +115,12 @@ def iptables_rules(plan: Plan) -> dict[str, list[str]]:
     translated = "-m conntrack --ctstate DNAT"
     forward = [
         f"-s {containers} -d {containers}",
-        f"-i {BRIDGE} {translated}",
-        *(f"-i {bridge} -o {BRIDGE} {translated}" for _, bridge in _ENGINE_BRIDGES),
+        *(f"-i {own} {translated}" for own in plan.bridges),
+        *(f"-i {bridge} -o {own} {translated}" for own in plan.bridges for _, bridge in _ENGINE_BRIDGES),
     ]
     resolver = [
         f"-d {plan.bridge_address}/32 -i {bridge} -p {protocol} -m {protocol} --dport 53"
-        for bridge in (BRIDGE, "docker0")
+        for bridge in (*plan.bridges, "docker0")
         for protocol in ("udp", "tcp")
     ]
     metrics = f"-s {containers} -d {plan.bridge_address}/32 -p tcp -m tcp --dport {plan.metrics_port}"

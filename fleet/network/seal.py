@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from .differences import element_changes
-from .ranges import SUBNET_PREFIX
+from .ranges import bridge_address
 
 _TABLE = "inet argosy-seal"
 #: A script that changes nothing, and fails in a namespace that is not sealed.
@@ -41,13 +41,14 @@ class Refusal(NamedTuple):
     address: str = ""
 
 
-def rules(address: str, container_range: str, service_range: str) -> str:
+def rules(address: str, container_range: str, service_range: str, resolver: str = "") -> str:
     """The script that seals the namespace with this address.  It leaves the peers of :func:`peer_rules` as they are.
 
     A packet for the private network is dropped, not rejected: its destination may be a new member, and
     the retransmission then succeeds.  A machine, whose address ends in 1, gets only replies, such as to a health check.
+    By default, ``resolver`` is the first address of the container's subnet.
     """
-    resolver = IPv4Network((address, SUBNET_PREFIX), strict=False)[1]
+    resolver = str(IPv4Address(resolver or bridge_address(address)))
     containers = IPv4Network(container_range)
     services = IPv4Network(service_range)
     log = f"limit rate 50/second burst 500 packets log group {LOG_GROUP}"

@@ -6,11 +6,14 @@ An agent may write anything into its own :class:`PeerRecord`.  What others pass 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from ipaddress import ip_address
+from itertools import islice, takewhile
+
+from msgspec.structs import replace
 
 from .ranges import address_collision, subnets_of
-from .records import NetworkConfig, PeerRecord, SubnetRecord
+from .records import MACHINE_SUBNETS_MAX, NetworkConfig, PeerRecord, SubnetRecord
 
 #: 32 bytes in canonical base64, so that equal keys are equal texts.
 _PUBLIC_KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
@@ -55,7 +58,7 @@ def allocate(
     released = [machine for machine, record in given.items() if machine not in peers or record.subnet not in valid]
     if released:  # first, so that no subnet or key ever has two holders
         return dict.fromkeys(released[:limit])
-    taken = {record.subnet for record in given.values()}
+    taken = {subnet for record in given.values() for subnet in record.subnets}
     free = (subnet for subnet in subnets if subnet not in taken)
     holders = {record.public_key: machine for machine, record in given.items()}
     changes: dict[str, SubnetRecord | None] = {}
@@ -66,10 +69,46 @@ def allocate(
         if peer_problem(config, peer) or holders.setdefault(peer.public_key, machine) != machine:
             continue
         if subnet := record.subnet if record is not None else next(free, ""):
-            changes[machine] = SubnetRecord(subnet, peer.address, peer.public_key)
+            changes[machine] = SubnetRecord(subnet, peer.address, peer.public_key, record.further if record else ())
         if len(changes) == limit:
             break
     return changes
+
+
+def extend(
+    config: NetworkConfig, wanted: Mapping[str, int], given: Mapping[str, SubnetRecord], limit: int
+) -> dict[str, SubnetRecord]:
+    """Return at most ``limit`` records with other further subnets.  ``wanted`` has each machine's number of subnets.
+
+    They come from the end of the range, because a leader of version 0.10.0 takes them for free, and gives out its
+    beginning.  A machine loses one only if it has left the range, or if such a leader has given it away.
+    """
+    subnets = subnets_of(config.container_range)
+    spare = set(subnets).difference(record.subnet for record in given.values())
+    taken = {subnet for record in given.values() for subnet in record.further}
+    free = (subnet for subnet in reversed(subnets) if subnet in spare and subnet not in taken)
+    changes: dict[str, SubnetRecord] = {}
+    for machine, record in given.items():
+        further = tuple(takewhile(spare.__contains__, record.further))
+        missing = min(wanted.get(machine, 1), MACHINE_SUBNETS_MAX) - 1 - len(further)
+        further += tuple(islice(free, max(missing, 0)))
+        if further != record.further:
+            changes[machine] = replace(record, further=further)
+        if len(changes) == limit:
+            break
+    return changes
+
+
+def count_taken(given: Collection[SubnetRecord]) -> int:
+    """Return how many subnets these machines have."""
+    return len(given) + sum(len(record.further) for record in given)
+
+
+def most_subnets(config: NetworkConfig, own: SubnetRecord, given: Collection[SubnetRecord]) -> int:
+    """Return how many subnets a machine can have while further ones are allowed."""
+    if count_taken(given) < len(subnets_of(config.container_range)):
+        return MACHINE_SUBNETS_MAX
+    return len(own.subnets)
 
 
 def refusal(config: NetworkConfig, machine: str, peer: PeerRecord, given: Mapping[str, SubnetRecord]) -> str:
@@ -80,7 +119,7 @@ def refusal(config: NetworkConfig, machine: str, peer: PeerRecord, given: Mappin
         return (
             "another machine has the same key; delete network/private-key in the data directory, and restart the host"
         )
-    if machine not in given and len(given) >= (count := len(subnets_of(config.container_range))):
+    if machine not in given and count_taken(given.values()) >= (count := len(subnets_of(config.container_range))):
         return (
             f"subnets_max: all {count} subnets of {config.container_range} are taken; remove lost machines, "
             "or widen the range with 'argosy network enable --container-range'"

@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from .differences import difference, element_changes
 from .names_table import Instance, Service
-from .records import BRIDGE
+from .records import QUOTED_BRIDGES
 
 TABLE = "argosy-services"
 #: The group of nfnetlink_log that gets the first packet for an address which this machine does not follow.
@@ -45,13 +45,13 @@ table {table} {{
     reject
   }}
   chain local {{
-    iifname {{ "lo", "{bridge}", "{engine_bridge}" }} accept
+    iifname {{ "lo", {bridges}, "{engine_bridge}" }} accept
     iifname "br-*" accept
     drop
   }}
   chain prerouting {{
     type nat hook prerouting priority dstnat - 10;
-    iifname {{ "{bridge}", "{engine_bridge}" }} ip daddr vmap @services
+    iifname {{ {bridges}, "{engine_bridge}" }} ip daddr vmap @services
     iifname "br-*" ip daddr vmap @services
   }}
   chain output {{
@@ -121,18 +121,23 @@ class Pool:
 
 
 def whole_table(
-    subnet: str, service_range: str, services: Iterable[Service], pools: dict[str, Pool] | None = None
+    subnet: str,
+    service_range: str,
+    services: Iterable[Service],
+    pools: dict[str, Pool] | None = None,
+    further: Iterable[str] = (),
 ) -> str:
-    """The script that replaces the table; ``subnet``: that of this machine's containers.
+    """The script that replaces the table; ``subnet`` and ``further``: those of this machine's containers.
 
     ``pools`` is as for :func:`changes`, and must be empty.
     """
     own = IPv4Network(subnet)
+    containers = [address for one in (own, *map(IPv4Network, further)) for address in list(one.hosts())[1:]]
     frame = _FRAME.format(
         table=_TABLE,
-        hairpins=", ".join(f"{address} . {address}" for address in list(own.hosts())[1:]),
+        hairpins=", ".join(f"{address} . {address}" for address in containers),
         group=LOG_GROUP,
-        bridge=BRIDGE,
+        bridges=QUOTED_BRIDGES,
         engine_bridge=ENGINE_BRIDGE,
         services=IPv4Network(service_range),
         resolver=own[1],

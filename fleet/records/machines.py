@@ -90,6 +90,7 @@ class MachineRecord(Record, frozen=True):
     closes_keys: bool = False  # its configuration has open-keys = false
     lacks_programs: bool = False  # a program of its private network fails, so other machines are preferred
     engine_settings: tuple[str, ...] = ()  # those that are not honoured; see ``fleet/container/_engine_settings.py``
+    subnets_max: int = 1  # of the private network, with those that it could still take
 
 
 class AliveRecord(Record, frozen=True):

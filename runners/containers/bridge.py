@@ -22,7 +22,7 @@ from fleet.network import isolation
 from fleet.network.attachments import Bridge, SavedAttachments
 from fleet.network.isolation import BridgePorts
 from fleet.network.port import Done, NetworkError
-from fleet.network.records import BRIDGE
+from fleet.network.records import BRIDGES
 from fleet.records import R
 from kernel.atomic_file import write_atomically
 
@@ -103,8 +103,10 @@ class MachineBridge(Bridge):
         """Give the ports that have appeared to the container that was being started, and expect the next one."""
 
         def work() -> None:
-            listed = json.loads(run_program(("ip", "-json", "link", "show", "master", BRIDGE)))
-            ports = [link["ifname"] for link in listed if _PORT.fullmatch(link.get("ifname", ""))]
+            listed = json.loads(run_program(("ip", "-json", "link", "show", "type", "veth")))
+            ports = [
+                link["ifname"] for link in listed if link.get("master") in BRIDGES and _PORT.fullmatch(link["ifname"])
+            ]
             bound = self._ports.settled(ports).bound
             new = [port for port, address in bound.items() if address and port not in self._ports.bound]
             self._ports = BridgePorts(container_range, bound, starting)
@@ -121,7 +123,7 @@ class MachineBridge(Bridge):
             await asyncio.wait([job])  # the next start must not overtake it
             raise
         except NetworkError as error:
-            raise OSError(f"its port on {BRIDGE} cannot be protected: {error}") from None
+            raise OSError(f"its port on the bridge cannot be protected: {error}") from None
 
     @staticmethod
     def _load(ports: BridgePorts) -> None:

@@ -117,9 +117,10 @@ class Connector:
     async def _await_private_network(self, check: Callable[[], None]) -> None:
         """Wait for the host's periodic repair if the network is gone. ``docker system prune`` deletes an idle one."""
         deadline = time.monotonic() + NETWORK_WAIT_S
-        while not await self._call(partial(engine_networks.exists, self._engine, ENGINE_NETWORK)):
+        name = self._wanted.engine_network or ENGINE_NETWORK
+        while not await self._call(partial(engine_networks.exists, self._engine, name)):
             if time.monotonic() > deadline:
-                raise Refused(f"the engine has no network {ENGINE_NETWORK}; run 'argosy network check'", 0)
+                raise Refused(f"the engine has no network {name}; run 'argosy network check'", 0)
             check()
             await asyncio.sleep(PAUSE_S)
 

@@ -77,7 +77,7 @@ class UnitSeal:
         if wanted.has_store:
             await self._offer_store(started)
         else:
-            rules = seal.rules(wanted.address, wanted.container_range, wanted.service_range)
+            rules = seal.rules(wanted.address, wanted.container_range, wanted.service_range, wanted.sealed_resolver)
             await self._open(started, wanted.address, rules)
         return holder
 

@@ -19,16 +19,20 @@ _MARK = "-m comment --comment argosy"
 
 
 def admit_peers(plan: Plan, link: str) -> None:
-    """Accept the private network's packets from the interface ``link``.
+    """Accept the private network's packets from the interface ``link``, and between this machine's bridges.
 
     The probe of ``network check`` gets the same guard as a container, so that it fails wherever a container would.
     """
-    accept = f"-s {plan.config.container_range} -d {plan.subnet} -i {link} {_MARK} -j ACCEPT"
+    containers = plan.config.container_range
+    accepts = [f"-s {containers} -d {subnet} -i {link} {_MARK} -j ACCEPT" for subnet in plan.subnets]
+    if plan.further:
+        accepts += [f"-s {subnet} -d {containers} -i {name} {_MARK} -j ACCEPT" for name, subnet in plan.bridges.items()]
     guard = f"-d {probe_address(plan.subnet)}/32 ! -i {BRIDGE} {_MARK} -j DROP"
-    guarding = [rule for rule in _rules() if _MARK in rule or f"! -i {BRIDGE} " in rule]
+    guarding = [rule for rule in _rules() if _MARK in rule or any(f"! -i {name} " in rule for name in plan.bridges)]
     own = [rule for rule in guarding if _MARK in rule]
-    if own != [accept, guard] or guarding[0] != accept:
-        _restore([*(f"-D PREROUTING {rule}" for rule in own), f"-I PREROUTING {accept}", f"-A PREROUTING {guard}"])
+    if own != [*accepts, guard] or guarding[: len(accepts)] != accepts:
+        inserted = [f"-I PREROUTING {rule}" for rule in reversed(accepts)]
+        _restore([*(f"-D PREROUTING {rule}" for rule in own), *inserted, f"-A PREROUTING {guard}"])
 
 
 def remove() -> None:

@@ -1,4 +1,4 @@
-"""The engine's network for the containers of the private network.
+"""The engine's networks for the containers of the private network: one for each subnet, because none can grow.
 
 It is checked every few seconds, also on machines without containers, so the Docker library is not loaded.  It blocks.
 """
@@ -16,15 +16,15 @@ from urllib.parse import urlencode
 
 from fleet.network.plan import VXLAN_INTERFACE, Plan
 from fleet.network.port import NetworkError
-from fleet.network.ranges import probe_address
-from fleet.network.records import BRIDGE, ENGINE_NETWORK
+from fleet.network.ranges import bridge_address, probe_address
+from fleet.network.records import BRIDGES, ENGINE_NETWORK, ENGINE_NETWORKS
 from kernel.unix_http import UnixConnection
 
 from ..containers.engine import QUERY_S_MAX, EngineUnavailable
 
 #: Marks the network as Argosy's; its value is the subnet.
 LABEL = "argosy.network"
-_PATH = f"/networks/{ENGINE_NETWORK}"
+_PATHS = {name: f"/networks/{name}" for name in ENGINE_NETWORKS}
 _LISTING = "/networks?" + urlencode({"filters": json.dumps({"name": [ENGINE_NETWORK], "label": [LABEL]})})
 #: Since Docker 28, packets for containers are dropped unless they arrive on one of the interfaces in this option.
 _TRUSTED = "com.docker.network.bridge.trusted_host_interfaces"
@@ -41,39 +41,49 @@ class EngineNetwork:
 
     def containers(self) -> int:
         """How many containers are attached."""
-        found = self._inspect()
-        return len(found.get("Containers") or ()) if found is not None else 0
+        names = {ENGINE_NETWORK, *self._listed()}
+        return sum(len((self._inspect(name) or {}).get("Containers") or ()) for name in names)
 
     def ensure(self, plan: Plan, underlay: str, mtu: int) -> bool:
-        """Create the network, or replace one with another subnet; returns whether anything had to change."""
+        """Create the networks, or replace those with other subnets; returns whether anything had to change."""
         trusted = f"{self._tunnels}:{underlay}"
-        if self._is_listed(plan.subnet, trusted):
-            return False
-        found = self._inspect()
-        if found is not None:
-            is_current = found["Options"].get(_TRUSTED) == trusted
-            if found["Labels"][LABEL] == plan.subnet and (is_current or found.get("Containers")):
-                return False
-            if found.get("Containers"):
-                raise NetworkError(
-                    f"containers still have addresses of the subnet {found['Labels'][LABEL]}; "
-                    f"stop those that 'docker network inspect {ENGINE_NETWORK}' lists"
-                )
-            self._request("DELETE", _PATH)
+        listed = self._listed()
+        wanted = dict(zip(ENGINE_NETWORKS, plan.subnets, strict=False))
+        # All deletions come first, because a subnet may pass from one network to another.
+        stale = [name for name in listed if listed[name] != (wanted.get(name), trusted)]
+        deleted = [name for name in stale if self._delete_unused(name, wanted.get(name, ""))]
+        missing = [name for name in wanted if name in deleted or (name not in listed and self._inspect(name) is None)]
+        for name in missing:
+            self._create(name, wanted[name], trusted, mtu)
+        return bool(deleted or missing)
+
+    def _delete_unused(self, name: str, subnet: str) -> bool:
+        """Return whether a network is gone.  One that has containers stays, and must have the wanted ``subnet``."""
+        found = self._inspect(name)
+        if found is None or not found.get("Containers"):
+            self._request("DELETE", _PATHS[name])
+            return True
+        if found["Labels"][LABEL] != subnet:
+            raise NetworkError(
+                f"containers still have addresses of the subnet {found['Labels'][LABEL]}; "
+                f"stop those that 'docker network inspect {name}' lists"
+            )
+        return False
+
+    def _create(self, name: str, subnet: str, trusted: str, mtu: int) -> None:
         addresses = {
-            "Subnet": plan.subnet,
-            "Gateway": plan.bridge_address,
-            "AuxiliaryAddresses": {"probe": probe_address(plan.subnet)},
+            "Subnet": subnet,
+            "Gateway": bridge_address(subnet),
+            "AuxiliaryAddresses": {"probe": probe_address(subnet)},
         }
         options = {
-            "com.docker.network.bridge.name": BRIDGE,
+            "com.docker.network.bridge.name": BRIDGES[ENGINE_NETWORKS.index(name)],
             "com.docker.network.bridge.enable_ip_masquerade": "false",  # it would hide the senders in the tunnel
             _TRUSTED: trusted,
             "com.docker.network.driver.mtu": str(mtu),
         }
-        body = {"Name": ENGINE_NETWORK, "Driver": "bridge", "CheckDuplicate": True, "Labels": {LABEL: plan.subnet}}
+        body = {"Name": name, "Driver": "bridge", "CheckDuplicate": True, "Labels": {LABEL: subnet}}
         self._request("POST", "/networks/create", body | {"IPAM": {"Config": [addresses]}, "Options": options})
-        return True
 
     def major_version(self) -> int:
         """Return the first number of the engine's version, or 0 if it has none."""
@@ -81,21 +91,19 @@ class EngineNetwork:
         return int(number) if number.isdigit() else 0
 
     def delete(self) -> None:
-        """Delete the network if it exists."""
-        if self._inspect() is not None:
-            self._request("DELETE", _PATH)
+        """Delete the networks that exist."""
+        for name in self._listed():
+            self._request("DELETE", _PATHS[name])
 
-    def _is_listed(self, subnet: str, trusted: str) -> bool:
-        """Return whether the network is in order. Unlike an inspection, a listing does not read all its containers."""
-        listed = (one for one in self._request("GET", _LISTING) if one["Name"] == ENGINE_NETWORK)
-        return [(one["Labels"][LABEL], one["Options"].get(_TRUSTED)) for one in listed] == [(subnet, trusted)]
+    def _listed(self) -> dict[str, tuple[str, str]]:
+        """Return each network's subnet and trusted interfaces. Unlike an inspection, a listing reads no containers."""
+        listed = (one for one in self._request("GET", _LISTING) if one["Name"] in ENGINE_NETWORKS)
+        return {one["Name"]: (one["Labels"][LABEL], one["Options"].get(_TRUSTED, "")) for one in listed}
 
-    def _inspect(self) -> dict[str, Any] | None:
-        found: dict[str, Any] | None = self._request("GET", _PATH)
+    def _inspect(self, name: str) -> dict[str, Any] | None:
+        found: dict[str, Any] | None = self._request("GET", _PATHS[name])
         if found is not None and LABEL not in (found.get("Labels") or {}):
-            raise NetworkError(
-                f"the engine's network {ENGINE_NETWORK} is not Argosy's; run: docker network rm {ENGINE_NETWORK}"
-            )
+            raise NetworkError(f"the engine's network {name} is not Argosy's; run: docker network rm {name}")
         return found
 
     def _request(self, method: str, path: str, body: object = None) -> Any:
@@ -115,7 +123,7 @@ class EngineNetwork:
             raise EngineUnavailable(f"the engine at {self._url} does not answer") from None
         finally:
             connection.close()
-        if response.status == HTTPStatus.NOT_FOUND and path == _PATH:
+        if response.status == HTTPStatus.NOT_FOUND and path in _PATHS.values():
             return None
         if response.status >= HTTPStatus.BAD_REQUEST:
             raise NetworkError(

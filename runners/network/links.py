@@ -10,7 +10,7 @@ from typing import NamedTuple
 from fleet.network.plan import VXLAN_INTERFACE, WIREGUARD_PREFIX
 from fleet.network.port import NetworkError
 from fleet.network.ranges import SUBNET_PREFIX, Route, hardware_address
-from fleet.network.records import BRIDGE
+from fleet.network.records import BRIDGE, BRIDGES
 
 from .programs import run_program
 
@@ -56,7 +56,7 @@ class OwnRoute(NamedTuple):
 
 def is_tunnel(name: str) -> bool:
     """Whether an interface is one of Argosy's tunnels, also of an earlier identity of this machine."""
-    return name == VXLAN_INTERFACE or name.startswith(WIREGUARD_PREFIX)
+    return name == VXLAN_INTERFACE or (name.startswith(WIREGUARD_PREFIX) and name not in BRIDGES)
 
 
 def read_links() -> dict[str, Link]:
@@ -99,7 +99,7 @@ def read_routes() -> tuple[set[OwnRoute], list[Route]]:
             gateway = row.get("gateway") or row.get("via", {}).get("host", "")
             mtu = next((metrics["mtu"] for metrics in row.get("metrics", ()) if "mtu" in metrics), 0)
             own.add(OwnRoute(destination, interface, gateway, row.get("prefsrc", ""), mtu, row.get("metric", 0)))
-        elif destination != "default" and interface != BRIDGE and not is_tunnel(interface):
+        elif destination != "default" and interface not in BRIDGES and not is_tunnel(interface):
             others.append(Route(destination, interface))
     return own, others
 
@@ -122,20 +122,20 @@ def set_routes(wanted: set[OwnRoute], present: set[OwnRoute]) -> bool:
     )
 
 
-def set_bridge(present: Link | None, address: str, mtu: int) -> bool:
+def set_bridge(present: Link | None, address: str, mtu: int, name: str = BRIDGE) -> bool:
     """Create the bridge, which the engine then adopts; returns whether anything had to change.
 
     Its MAC address is fixed: it would otherwise change with its ports, and containers would send to the old one.
     """
     if present is not None and present.kind != "bridge":
-        raise NetworkError(f"the interface {BRIDGE} exists and is not a bridge; rename or delete it")
+        raise NetworkError(f"the interface {name} exists and is not a bridge; rename or delete it")
     wanted = f"{address}/{SUBNET_PREFIX}"
     mac = hardware_address(address)
     addresses = [own for own in present.addresses if ":" not in own] if present is not None else []
-    commands = [] if present is not None else [f"link add {BRIDGE} mtu {mtu} type bridge"]
-    commands += [f"address delete {own} dev {BRIDGE}" for own in addresses if own != wanted]
+    commands = [] if present is not None else [f"link add {name} mtu {mtu} type bridge"]
+    commands += [f"address delete {own} dev {name}" for own in addresses if own != wanted]
     if wanted not in addresses:
-        commands.append(f"address add {wanted} broadcast + dev {BRIDGE}")
+        commands.append(f"address add {wanted} broadcast + dev {name}")
     if present is None or not present.is_up or present.hardware_address != mac:
-        commands.append(f"link set {BRIDGE} address {mac} up")
+        commands.append(f"link set {name} address {mac} up")
     return run_batch(commands)

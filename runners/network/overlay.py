@@ -23,12 +23,12 @@ from fleet.network.keepalives import kept_open
 from fleet.network.plan import VXLAN_INTERFACE, Applied, Plan, Survey, container_mtu, path_mtu
 from fleet.network.port import NetworkError, Overlay, ProgramFailed
 from fleet.network.ranges import bridge_address, collision
-from fleet.network.records import BRIDGE, Mode, NetworkConfig, PeerRecord
+from fleet.network.records import BRIDGE, BRIDGES, Mode, NetworkConfig, PeerRecord
 from kernel.atomic_file import write_atomically
 
 from ..containers.engine import EngineUnavailable
 from ..machine.interfaces import has_only_ipv6, has_tailscale
-from . import _direct_routing, firewall
+from . import _direct_routing, _kernel_limits, firewall
 from ._kernel_view import KernelView
 from .check import PathCheck, send_ping
 from .engine_network import EngineNetwork
@@ -147,7 +147,7 @@ class HostOverlay(Overlay):
         may_differ = is_test or generation is None or firewall_state != self._verified
         changed = {
             "rules": may_differ and self._table.load(rules.table_script(plan, underlay.name, tunnel), is_test),
-            "bridge": set_bridge(links.get(BRIDGE), plan.bridge_address, container_mtu(underlay.mtu)),
+            "bridge": _set_bridges(plan, links, container_mtu(underlay.mtu)),
         }
         problems: list[Exception] = [NetworkError(overlap)] if overlap else []
         driver = ""
@@ -167,13 +167,19 @@ class HostOverlay(Overlay):
             self._wireguard.greet(plan)
         with _noted(problems):
             changed["iptables"] = may_differ and firewall.set_chains(rules.iptables_rules(plan), force=is_test)
+        if plan.further:
+            _kernel_limits.make_room()
         if is_test:
             with _noted(problems):
                 _start_other_programs(driver)
         try:
             changed["engine"] = self._engine.ensure(plan, underlay.name, container_mtu(underlay.mtu))
             changed["engine"] |= firewall.enable_forwarding()
-            if may_differ and plan.peers and self._engine.major_version() >= _direct_routing.GUARDING_SINCE:
+            if (
+                may_differ
+                and (plan.peers or plan.further)
+                and self._engine.major_version() >= _direct_routing.GUARDING_SINCE
+            ):
                 _direct_routing.admit_peers(plan, tunnel or underlay.name)
             engine_rules = self._engine_rules.problem(bool(plan.peers)) if may_differ else ""
         except EngineUnavailable as error:
@@ -248,7 +254,7 @@ class HostOverlay(Overlay):
         self._claim_namespace()
         with contextlib.suppress(EngineUnavailable):
             self._engine.delete()
-        run_batch(f"link delete {name}" for name in read_links() if is_tunnel(name) or name == BRIDGE)
+        run_batch(f"link delete {name}" for name in read_links() if is_tunnel(name) or name in BRIDGES)
         set_routes(set(), read_routes()[0])
         firewall.delete_chains()
         _direct_routing.remove()
@@ -306,6 +312,15 @@ def _start_other_programs(driver: str) -> None:
             run_program([name, "--version"])
 
 
+def _set_bridges(plan: Plan, links: dict[str, Link], mtu: int) -> bool:
+    """Give each subnet its bridge, and delete the others.  Return whether anything had to change."""
+    wanted = plan.bridges
+    has_changed = run_batch(f"link delete {name}" for name in BRIDGES if name in links and name not in wanted)
+    for name, subnet in wanted.items():
+        has_changed |= set_bridge(links.get(name), bridge_address(subnet), mtu, name)
+    return has_changed
+
+
 def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool:
     """``link``: the interface towards other machines; empty while it is broken."""
     config = plan.config
@@ -319,7 +334,7 @@ def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool
     elif link:
         for peer in plan.peers:
             gateway = bridge_address(peer.subnet) if config.mode is Mode.VXLAN else peer.address
-            wanted.add(OwnRoute(peer.subnet, link, gateway, source, mtu))
+            wanted.update(OwnRoute(subnet, link, gateway, source, mtu) for subnet in peer.subnets)
     try:
         return set_routes(wanted, present)
     except NetworkError as error:
@@ -329,7 +344,9 @@ def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool
     accepted = read_routes()[0]
     off_link = {route for route in wanted - accepted if route.gateway}
     set_routes(wanted - off_link, accepted)
-    if 2 * len(off_link) > len(plan.peers):  # this machine's link has at most half of the machines
+    if 2 * len({route.gateway for route in off_link}) > len(
+        plan.peers
+    ):  # this machine's link has at most half of the machines
         raise NetworkError(
             f"plain routes need all machines on the link of {link}; use 'argosy network enable --mode vxlan'"
         )

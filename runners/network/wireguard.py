@@ -35,7 +35,7 @@ _DISCARD_PORT = 9
 
 class _Peer(NamedTuple):
     endpoint: str
-    allowed: str
+    allowed: frozenset[str]
     handshake: int  # Unix time; 0 for never
     received: int  # bytes
     has_keepalive: bool
@@ -107,7 +107,7 @@ class WireGuard:
         for peer in plan.peers:
             key = peer.public_key
             if changes := self._changes(peer, endpoints[key], peer.subnet in kept_open, peers.get(key)):
-                lines += [f"[Peer]\nPublicKey={key}\nAllowedIPs={peer.subnet}", *changes]
+                lines += [f"[Peer]\nPublicKey={key}\nAllowedIPs={','.join(peer.subnets)}", *changes]
         removals = [word for key in peers if key not in endpoints for word in ("peer", key, "remove")]
         if removals:
             run_program(["wg", "set", self.name, *removals])
@@ -135,7 +135,7 @@ class WireGuard:
 
     def _differs(self, peer: SubnetRecord, endpoint: str, present: _Peer | None) -> bool:
         """WireGuard follows a peer whose packets come from another address; a new host process keeps that too."""
-        if present is None or present.allowed != peer.subnet:
+        if present is None or present.allowed != set(peer.subnets):
             return True
         is_recent = time.time() - present.handshake < _ROAMED_S
         has_roamed = is_recent and self._endpoints.get(peer.public_key, endpoint) == endpoint
@@ -145,18 +145,20 @@ class WireGuard:
         """The interface's public key and port, and its peers by key."""
         own, *rows = (line.split("\t") for line in run_program(["wg", "show", self.name, "dump"]).splitlines())
         peers = {
-            key: _Peer(endpoint, allowed, int(handshake), int(received), has_keepalive=keepalive != "off")
+            key: _Peer(
+                endpoint, frozenset(allowed.split(",")), int(handshake), int(received), has_keepalive=keepalive != "off"
+            )
             for key, _, endpoint, allowed, handshake, received, _, keepalive, *_ in rows
         }
         return (own[1], int(own[2])), peers
 
     def received(self) -> dict[str, int]:
-        """Return the bytes from each peer, by its subnet. They also count if a firewall then drops them."""
-        return {peer.allowed: peer.received for peer in self._read()[1].values()}
+        """Return the bytes from each peer, by its subnets. They also count if a firewall then drops them."""
+        return {subnet: peer.received for peer in self._read()[1].values() for subnet in peer.allowed}
 
     def sessions(self) -> set[str]:
         """The subnets of the peers with which there is a session."""
-        return {peer.allowed for peer in self._read()[1].values() if peer.has_session}
+        return {subnet for peer in self._read()[1].values() if peer.has_session for subnet in peer.allowed}
 
     def greet(self, plan: Plan) -> None:
         """Start handshakes.  Peers would otherwise use their sessions with a previous interface for 15 s more."""

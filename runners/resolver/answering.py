@@ -105,10 +105,10 @@ class Answering:
     def _is_stranger(self, source: str) -> bool:
         """Whether a query comes from a container on the bridge that the table does not list yet."""
         scope = self._table.scope
-        if not scope.subnet or source in scope.clients:
+        if source in scope.clients or not (own := scope.subnet_of(source)):
             return False
         address = ip_address(source)
-        subnet = IPv4Network(scope.subnet)
+        subnet = IPv4Network(own)
         return address in subnet and address not in (subnet[1], subnet[-2])  # the bridge, and the probe
 
     def _servers(self, listener: Listener, source: str) -> Sequence[Address]:

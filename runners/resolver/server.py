@@ -77,7 +77,7 @@ class Server:
         self._answering.queries["answered"] += hits
 
     def _may_ask(self, source: str) -> bool:
-        if self._local.contains(source, self._answering.host.table.scope.subnet):
+        if self._local.contains(source, self._answering.host.table.scope.subnet_of(source)):
             return True
         self._answering.queries["refused"] += 1
         return False

@@ -93,10 +93,10 @@ def test_the_containers_of_a_network_that_is_in_order_are_not_inspected(monkeypa
 
     network = EngineNetwork("unix:///none", "wg")
     monkeypatch.setattr(network, "_request", request)
-    plan = Mock(subnet="10.128.0.0/24")
+    plan = Mock(subnets=("10.128.0.0/24",))
     assert [network.ensure(plan, "eth0", 1420) for _ in range(3)] == [True, False, False]
     assert len(inspections) == 1
-    assert network.ensure(Mock(subnet="10.128.1.0/24"), "eth0", 1420)
+    assert network.ensure(Mock(subnets=("10.128.1.0/24",)), "eth0", 1420)
 
 
 def test_behind_nat_a_host_listens_on_one_address_and_advertises_the_other(tmp_path: Path) -> None:

@@ -163,7 +163,8 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         updates=_updates(about, order),
         awaits_reboot=order.request.waits_for_work if order.request else False,
         engine_waited_s=about.engine_waited_s,
-        addresses=0 if is_loopback(host_of(about.address)) else ADDRESSES_MAX,  # locally, Docker assigns them
+        # Locally, Docker assigns the addresses.
+        addresses=0 if is_loopback(host_of(about.address)) else ADDRESSES_MAX * max(about.subnets_max, 1),
     )
 
 

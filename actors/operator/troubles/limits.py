@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
 
 from brain.keyspace import count_between
-from brain.store import Item, Store, prefix_end
+from brain.store import Store, prefix_end
 from fleet.apps.clones.records import CLONES_MAX, ClonePhase
 from fleet.apps.records import APPS
 from fleet.cluster.limits import APPS_LIMIT, IMAGES_LIMIT, SECRETS_LIMIT, Limit
@@ -18,7 +18,15 @@ from fleet.ingress.certificates import ADDED_MAX, CERTIFICATES, Source
 from fleet.ingress.records import ROUTES
 from fleet.network.attachments import ADDRESSES_MAX, READY
 from fleet.network.ranges import DEFAULT_RANGES, SUBNET_PREFIX
-from fleet.network.records import CONFIG, MEMBERS, SUBNETS, NetworkConfig, names_in_member_key
+from fleet.network.records import (
+    CONFIG,
+    MACHINE_SUBNETS_MAX,
+    MEMBERS,
+    SUBNETS,
+    NetworkConfig,
+    SubnetRecord,
+    names_in_member_key,
+)
 from fleet.network.services import ADDRESSES
 from fleet.records import ACCESS, ENDPOINTS, MACHINES, UNITS, endpoints_prefix, key_of, names_in_endpoint_key
 from fleet.storage.volumes import REPLICATED, REPLICATED_MAX
@@ -27,7 +35,8 @@ from fleet.troubles.trouble import argosy
 
 from ...leader.scheduling.inventory import candidate
 from ...network.followed import INSTANCES_MAX
-from ...pace import TURN_RECORDS, TURN_ROWS, Pace
+from ...pace import TURN_ROWS, Pace
+from .._state._pages import pages
 from .._state.route_claims import ROUTES_LIMIT
 from .._state.secrets import SecretCensus
 from .._state.units import CLUSTER_UNITS_MAX
@@ -37,20 +46,6 @@ from ..clone_guard import all_clones
 from . import watches
 
 _MIB = 1024**2
-_Page = list[tuple[bytes, Item]]
-
-
-def _page(first: bytes, end: bytes, store: Store) -> _Page:
-    return store.range(first, end, 0, TURN_RECORDS)
-
-
-async def _pages(call: Call, prefix: bytes) -> AsyncIterator[_Page]:
-    """The items below a prefix.  The pages do not show a single moment."""
-    first = prefix
-    end = prefix_end(prefix)
-    while page := await call.read(partial(_page, first, end), linearizable=False):
-        yield page
-        first = page[-1][0] + b"\0"
 
 
 async def _stored(prefix: bytes, call: Call) -> int:
@@ -76,7 +71,7 @@ async def _clones(call: Call) -> int:
 
 async def _shipped_mib(call: Call) -> int:
     size = 0
-    async for page in _pages(call, ARCHIVES):
+    async for page in pages(call, ARCHIVES):
         size += sum(max(ArchiveRecord.load(item.value).size, COUNTED_BYTES_MIN) for _, item in page)
     return size // _MIB
 
@@ -185,9 +180,9 @@ COUNTED: list[tuple[Limit, Callable[[Call], Awaitable[int]]]] = [
 _ADDRESSES = Limit(
     "addresses_max",
     "addresses for Compose containers",
-    ADDRESSES_MAX,
+    ADDRESSES_MAX * MACHINE_SUBNETS_MAX,
     "further containers wait for a machine, also after a failover",
-    "Add machines",
+    "Add machines. Each has only 126 until all run Argosy 0.11.0, and takes no more once the range is full",
     ("machine", "list"),
 )
 _SUBNETS = Limit(
@@ -239,13 +234,20 @@ async def _network_usage(call: Call) -> list[tuple[Limit, int]]:
         return []
     config = NetworkConfig.load(item.value)
     usage = [
-        (replace(_SUBNETS, most=_subnets_in(config.container_range)), await _stored(SUBNETS, call)),
+        (replace(_SUBNETS, most=_subnets_in(config.container_range)), await _subnets(call)),
         (replace(_SERVICE_ADDRESSES, most=_addresses_in(config.service_range)), await _stored(ADDRESSES, call)),
     ]
     addresses = replace(_ADDRESSES, most=await _container_addresses(call))
     if addresses.most and addresses.is_near(await _stored(MEMBERS, call), older=()):  # The exact count takes long.
         usage.append((addresses, await _containers(call)))
     return usage
+
+
+async def _subnets(call: Call) -> int:
+    taken = 0
+    async for page in pages(call, SUBNETS):
+        taken += sum(len(SubnetRecord.load(item.value).subnets) for _, item in page)
+    return taken
 
 
 async def _container_addresses(call: Call) -> int:
@@ -265,7 +267,7 @@ async def _container_addresses(call: Call) -> int:
 async def _containers(call: Call) -> int:
     """The containers in private networks.  One that is in several has one address."""
     found = set[tuple[str, str]]()
-    async for page in _pages(call, MEMBERS):
+    async for page in pages(call, MEMBERS):
         members = (names_in_member_key(key) for key, _ in page)
         found.update((member.machine, member.unit) for member in members if call.fleet.is_alive(member.machine))
     return len(found)

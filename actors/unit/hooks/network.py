@@ -86,9 +86,11 @@ class NetworkHook(Hook):
         conf = conf or ResolvConf((state.bridge_address,))
         if run.networking.is_sealed:  # The machine's search domains would only cause lookups that the seal refuses.
             conf = ResolvConf((state.bridge_address,), (DOMAIN,), conf.options)
-        run = connection.on_bridge(run, spec, self._address, state.config.container_range, conf)
+        run = connection.on_bridge(
+            run, spec, self._address, state.config.container_range, conf, state.engine_network(self._address)
+        )
         if run.networking.is_sealed:
-            return connection.behind_seal(run, state.config.service_range)
+            return connection.behind_seal(run, state.config.service_range, state.bridge_address)
         return connection.with_routes(run, spec, state.config)
 
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:

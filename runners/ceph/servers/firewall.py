@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fleet.network.records import BRIDGE
+from fleet.network.records import QUOTED_BRIDGES
 from fleet.storage.cluster import MONITOR_PORT
 
 from ...network.firewall import Table, delete_chains, set_chains, transactions
@@ -86,7 +86,7 @@ delete table inet {TABLE}
 table inet {TABLE} {{
 chain arrive {{
     type filter hook input priority filter;
-    {servers} iifname {{ "{BRIDGE}", "docker0" }} drop
+    {servers} iifname {{ {QUOTED_BRIDGES}, "docker0" }} drop
     {servers} iifname "br-*" drop
     {servers} ip saddr & 0.0.0.255 != 0.0.0.1 drop
 {bars}}}

@@ -59,7 +59,7 @@ KEYS = {
         alive audit done endpoints last-file-offer last-volume-operation machines moves past-clones past-stalls place
         reacted recovery-key-saved refusals removed stalls state timers updates volume-reclaimed
         routes last-claim serving confirmations peers reach subnets members tests notices reported waiting failure clients usage
-        sites repositories unreached backup-images
+        config-further sites repositories unreached backup-images
         services addresses aliases doubts testimonies snapshots status lineage image-holders app-failure-logs pauses
     """,
 }
@@ -189,7 +189,7 @@ VERBS = {
         cluster.snapshot file.compare file.written image.layers image.resolve image.show image.unused image.volumes
         machine.exposure machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
-        secret.users unit.overlaps
+        network.further-units secret.users unit.overlaps
         volume.backups volume.open-dump volume.open-files volume.path volume.plan-restore volume.read-dump
     """,
 }

@@ -97,6 +97,7 @@ def deploy(yard: Yard, name: str, containers: int) -> None:
 
 def test_an_application_does_not_survive_if_the_other_machines_lack_addresses(yard, monkeypatch):
     monkeypatch.setattr(inventory, "ADDRESSES_MAX", 4)
+    monkeypatch.setattr("fleet.network.subnets.MACHINE_SUBNETS_MAX", 1)
     monkeypatch.setattr(SimContainers, "open", ReportingRunner.open)
     add_bridges(yard.fleet, monkeypatch)
     for machine in yard.fleet.machines:

@@ -1,0 +1,98 @@
+"""A machine takes further subnets when it needs them, and only while every host understands them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import Mock
+
+import msgspec
+import pytest
+
+from actors.replica.messages import Propose
+from brain import commands
+from cli.provision import upgrade
+from fleet.network import attachments
+from fleet.network.records import FURTHER_ALLOWED
+from fleet.records import MACHINES, MachineRecord, key_of
+from fleet.version import VERSION
+from kernel.sim import Faults, World
+
+from . import connected
+from .connected import Connected
+
+
+@pytest.fixture
+def site(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connected]:
+    with World(1, Faults()) as world:
+        yield Connected(world, monkeypatch, agents=1)
+
+
+@pytest.fixture
+def small_subnets(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave three addresses of each kind in a subnet."""
+    usable = attachments._usable
+
+    def first_three(subnets: tuple[str, ...], confined: bool) -> tuple[str, ...]:
+        return tuple(address for address in usable(subnets, confined) if int(address.rpartition(".")[2]) < 8)
+
+    monkeypatch.setattr(attachments, "_usable", first_three)
+
+
+def further(site: Connected) -> list[str]:
+    return [subnet for row in site.fleet.do("network.status") for subnet in row["further_subnets"]]
+
+
+def add_lost_machine(site: Connected, version: str) -> None:
+    record = MachineRecord("old", "old", "", {}, "", role="agent", argosy=version)
+    site.fleet.leader().host.raft.ask(Propose(commands.put(key_of(MACHINES, "old"), record.dump()), 5.0), block=False)
+    site.require("the leader has decided", lambda: bool(site.stored(FURTHER_ALLOWED)) == (version == VERSION))
+    site.world.run(2)
+
+
+def test_the_scheduler_fills_more_than_one_subnet(site: Connected) -> None:
+    site.deploy("shop", 124)
+    assert further(site) == []
+    before = site.containers("a1")
+    site.deploy("blog", 2)
+    assert len(site.running()) == 130
+    assert len(further(site)) == 1
+    assert site.containers("a1")[: len(before)] == before
+    site.require("rules and names equal the store", lambda: not site.differences())
+    assert site.resolve("blog-web@1", "cache").addresses
+    before = site.containers("a1")
+    add_lost_machine(site, "0.10.0")
+    site.world.run(10)
+    assert site.containers("a1") == before, "an older host must not displace what runs"
+
+
+@pytest.mark.usefixtures("small_subnets")
+def test_an_older_host_delays_them(site: Connected) -> None:
+    add_lost_machine(site, "0.10.0")
+    site.fleet.do("app.deploy", **site.arguments("shop", 2))
+    site.world.run(10)
+    assert (len(site.running()), further(site)) == (3, [])
+    assert site.fleet.networks["a1"].state.subnets_max == 1
+    add_lost_machine(site, VERSION)
+    site.require("all run", lambda: len(site.running()) == 4)
+    assert len(further(site)) == 1
+
+
+@pytest.mark.usefixtures("small_subnets")
+def test_a_downgrade_names_the_containers_in_them(site: Connected) -> None:
+    site.deploy("shop", 3)
+    stem = further(site)[0].removesuffix("0/24")
+    affected = sorted(one.unit for one in site.containers("a1") if one.address.startswith(stem))
+    session = Mock()
+    session.try_fetch = lambda query, _: msgspec.convert(site.fleet.do(query.command.verb), query.answer)
+    installed = Mock(machine="a1", version=VERSION, load_s=0, is_compiled=False)
+    member = upgrade.Member(Mock(), installed, Path("p"), "0.10.0", is_current=False)
+    (risk,) = (risk for risk in upgrade.Upgrade(session, print).risks([member]) if "further subnets" in risk)
+    assert len(affected) == 2
+    assert risk.endswith(f"restart these: {', '.join(affected)}")
+
+
+@pytest.mark.usefixtures("small_subnets")
+@pytest.mark.parametrize("seed", [1, 2])
+def test_isolation_and_names_hold_amid_faults(seed: int) -> None:
+    connected.play(seed)
