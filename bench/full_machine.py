@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import NamedTuple
 
+from tests import docker_compose
 from tests.real.network import images
 from tests.real.network.site import Site, missing, running_site
 
@@ -33,7 +34,8 @@ def containers(lab: Lab) -> list[Row]:
     folder = lab.folder / "full-machine"
     folder.mkdir()
     names = [f"site{number}" for number in range(APPLICATIONS)]
-    with running_site(folder) as site, ThreadPoolExecutor(8) as threads:
+    with running_site(folder) as site, ThreadPoolExecutor(16) as threads:
+        site.operator = tuple(site.client.command("env", f"ARGOSY_COMPOSE={docker_compose.program()}"))
         site.ok("network", "enable")
         list(threads.map(lambda name: _deploy(site, name), names))
         running = _running(site)
