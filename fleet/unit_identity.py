@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
@@ -16,24 +17,43 @@ KEYS_MAX = 100
 #: The token's file in the unit's credentials directory; it is hidden, so that a listing shows only secrets.
 TOKEN_FILE = ".argosy-token"  # noqa: S105 - a file's name
 _PREFIX = "argosy-unit."
-_ACCEPTED = "KEY read or KEY write, separated by commas: /config/ read, /services/api/ write"
+_ACCEPTED = (
+    "KEY read or KEY write, optionally followed by the word prefix, and separated by commas: "
+    "/config/ read, /services/api/ write, traefik read prefix"
+)
+#: How a key begins that has a leading slash on every machine: with one, or with the specifier of a path.
+_ROOTED = re.compile("/|%[CDELSTVdfhst]")
 
 
 @dataclass(frozen=True, slots=True)
 class KeyRight:
-    """One entry of ``Keys=``: a key, and all keys below it."""
+    """One entry of ``Keys=``: a key and all keys below it, or all keys that begin with a prefix."""
 
-    key: str  # without a trailing slash, so the root is empty
+    key: str  # a prefix as it is written; any other key without a trailing slash, so the root is empty
     may_write: bool = False  # besides reading
+    is_prefix: bool = False
+
+    @property
+    def prefix(self) -> str:
+        """The beginning of all its keys, other than :attr:`key` itself."""
+        return self.key if self.is_prefix else f"{self.key}/"
 
     def includes(self, other: KeyRight) -> bool:
         """Return whether this entry allows all that another one does."""
-        return f"{other.key}/".startswith(f"{self.key}/") and (self.may_write or not other.may_write)
+        has_range = other.prefix.startswith(self.prefix)
+        has_key = other.key in ("", self.key) or other.key.startswith(self.prefix)
+        return has_range and has_key and (self.may_write or not other.may_write)
 
 
 def check_key(key: str) -> str:
-    """Return a key that a unit file may name; raises ``ValueError`` for any other."""
-    if not key.startswith("/") or "//" in key:
+    """Return a key with a leading slash that a unit file may name; raises ``ValueError`` for any other."""
+    if not key.startswith("/"):
+        raise ValueError(f"{key!r} is not a key of the store like /services/api")
+    return _check_any_key(key)
+
+
+def _check_any_key(key: str) -> str:
+    if not key or "//" in key:
         raise ValueError(f"{key!r} is not a key of the store like /services/api")
     if key.startswith("/_"):
         raise ValueError("keys that start with /_ are Argosy's own")
@@ -44,20 +64,38 @@ def parse_keys(value: str, expand: Callable[[str], str]) -> list[KeyRight]:
     """The entries of one ``Keys=``; raises ``ValueError``."""
     found = []
     for entry in value.split(","):
-        words = entry.split()
-        if len(words) != 2 or words[1] not in ("read", "write"):
-            raise ValueError(f"{entry.strip()!r} is not {_ACCEPTED}")
-        found.append(KeyRight(check_key(expand(words[0])).rstrip("/"), words[1] == "write"))
+        match entry.split():
+            case [key, "read" | "write" as access]:
+                found.append(KeyRight(_check_any_key(expand(key)).rstrip("/"), access == "write"))
+            case [key, "read" | "write" as access, "prefix"]:
+                found.append(KeyRight(_check_any_key(expand(key)), access == "write", is_prefix=True))
+            case _:
+                raise ValueError(f"{entry.strip()!r} is not {_ACCEPTED}")
     return found
+
+
+def has_bare_keys(value: str) -> bool:
+    """Return whether a valid ``Keys=`` has a prefix, or a key that may lack the leading slash. 0.10.0 refuses both."""
+    entries = filter(None, map(str.split, value.split(",")))
+    return any(words[2:] or not _ROOTED.match(words[0]) for words in entries)
 
 
 def about_wildcards(rights: Iterable[KeyRight]) -> list[str]:
     """Warn of each entry with ``*``, which is valid in a key, but was probably meant as a wildcard."""
     return [
-        f"{key} names a key with a literal *; write {key.partition('*')[0].rpartition('/')[0]}/ for all keys below that"
-        for key in (right.key for right in rights)
-        if "*" in key
+        f"{right.key} names a key with a literal *; {_instead_of_wildcard(right)}"
+        for right in rights
+        if "*" in right.key
     ]
+
+
+def _instead_of_wildcard(right: KeyRight) -> str:
+    start = right.key.partition("*")[0]
+    if not start:
+        return "there are no wildcards, so name the keys"
+    if start.endswith("/"):
+        return f"write {start} for all keys below that"
+    return f"write '{start} {'write' if right.may_write else 'read'} prefix' for all keys that begin with that"
 
 
 def make_token(machine: str, unit: str, secret: str) -> str:

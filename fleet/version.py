@@ -136,6 +136,7 @@ REPEATS_JOBS = Feature("0.11.0", Scope.VOTERS, "running an unchanged job for a s
 FETCHES_FILES = Feature("0.11.0", Scope.CONCERNED, "'volume fetch'")
 KEEPS_STANDBY = Feature("0.11.0", Scope.VOTERS, "a second server without a vote")
 ADDS_SUBNETS = Feature("0.11.0", Scope.ALL, "running more than 126 Compose containers on a machine")
+LISTS_NEWER_SETTINGS = Feature("0.11.0", Scope.VOTERS, "naming the units that a downgrade would stop")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -35,7 +35,7 @@ from kernel.address import Address
 from transport.local import COMMAND_PATH
 
 from .auth.operators import token_of
-from .auth.unit_tokens import UnitTokens
+from .auth.unit_tokens import UnitTokens, describe
 from .auth.users import Access
 from .http.caller import Caller, foreign
 from .http.request import Request
@@ -286,8 +286,11 @@ class Policy:
     def denial(self, sender: Credentials, user: str | None) -> str:
         """Return what a sender is told when it may not touch a key, or an empty string for etcd's own words."""
         if sender.caller.placed is not None:
-            return CONFINED
-        return CLOSED if self.needs_token(sender, user) else ""
+            return f"{CONFINED}; this one has {describe(self._unit_tokens.grants_of_placed(sender.caller.placed))}"
+        if not self.needs_token(sender, user):
+            return ""
+        of_unit = self._unit_tokens.grants(sender.authorization)
+        return CLOSED if of_unit is None else f"{CLOSED}; this one has {describe(of_unit)}"
 
     def protects_lock(self, sender: Credentials, key: bytes, end: bytes | None = None) -> bool:
         """Whether a range contains locksmith's record of the reboot lock, and the sender may not change it."""

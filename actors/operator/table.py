@@ -197,6 +197,7 @@ _ROWS = (
     _define(unit.RESTART, OPERATE, units.restart),
     _define(unit.RESTART_ROLLING, OPERATE, restarts.restart_rolling),
     _define(unit.OVERLAPS, ADMINISTER, restarts.list_overlaps),
+    _define(unit.NEWER_SETTINGS, ADMINISTER, restarts.list_newer_settings),
     _define(unit.RELOAD, OPERATE, units.reload),
     _define(unit.DESTROY, OPERATE, units.destroy),
     _define(unit.RELOAD_HERE, ADMINISTER, units.reload_here),

@@ -9,7 +9,7 @@ from fleet.records import ORDERS, UNITS, Orders, UnitRecord, name_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.unitfile import first_versions
 from fleet.updates import rollbacks
-from fleet.version import KNOWS_SITES, RETIRES_MACHINES, VERSION, is_older
+from fleet.version import KNOWS_SITES, NAMED_MAX, RETIRES_MACHINES, VERSION, is_older
 from kernel.ports import Slots
 
 from ..local.store import StoreAccess
@@ -43,12 +43,12 @@ def _examine(slots: Slots, is_member: bool, is_forced: bool) -> PreviousSystem:
 
 
 async def unreadable_records(actor: StoreClient, argosy: str) -> list[str]:
-    """Return what a version of Argosy would misread in the store, one example of each kind. Agents cannot ask."""
+    """Return what a version of Argosy would misread in the store, with examples of each kind. Agents cannot ask."""
     if not argosy or not is_older(argosy, VERSION):
         return []
     found = []
-    if setting := await _newer_setting(actor, argosy):
-        found.append(f"cannot read {setting}; deploy it without that setting")
+    if settings := await newer_settings(actor, argosy):
+        found.append(rollbacks.about_unreadable(settings))
     storage = await _storage(actor)
     if is_older(argosy, KNOWS_SITES) and storage is not None and storage.is_spread:
         found.append(f"cannot keep the storage spread over {storage.spread}; run 'argosy storage spread machines'")
@@ -58,8 +58,10 @@ async def unreadable_records(actor: StoreClient, argosy: str) -> list[str]:
     return [f"its previous system has Argosy {argosy}, which {reason}" for reason in found]
 
 
-async def _newer_setting(actor: StoreClient, argosy: str) -> str:
+async def newer_settings(actor: StoreClient, argosy: str) -> list[str]:
+    """Return the first settings of stored files that a version cannot read, and one more than a message names."""
     pace = Pace(actor)
+    found: dict[str, None] = {}
     seen: set[str] = set()
     async for unit, value in _records(actor, UNITS):
         record = UnitRecord.load(value)
@@ -70,8 +72,10 @@ async def _newer_setting(actor: StoreClient, argosy: str) -> str:
             await pace.spend(len(file.content))
             for version, setting in first_versions.needs_of_file(unit, file.content):
                 if is_older(argosy, version):
-                    return f"{setting.key}= in {unit}"
-    return ""
+                    found[f"{setting.key}= in {unit}"] = None
+                if len(found) > NAMED_MAX:
+                    return list(found)
+    return list(found)
 
 
 async def _storage(actor: StoreClient) -> StorageCluster | None:

@@ -98,6 +98,18 @@ class _Document(msgspec.Struct):
     configs: dict[str, _Content] = {}
 
 
+class _Keys(msgspec.Struct):
+    keys: str | list[str] = []
+
+
+class _UninterpolatedService(msgspec.Struct):
+    extension: _Keys | str | None = msgspec.field(default=None, name=EXTENSION)  # An empty section is read as text.
+
+
+class _Uninterpolated(msgspec.Struct):
+    services: dict[str, _UninterpolatedService] = {}
+
+
 class _Reading(msgspec.Struct):
     """What the first runs of Compose tell about a project."""
 
@@ -223,11 +235,8 @@ def read_translator(
     file = _main_file(path, named_files)
     directory = file.parent.resolve()
     env_options = [f"--env-file={given_file.resolve()}" for given_file in env_files]
-    options = [f"--file={given_file.parent.resolve() / given_file.name}" for given_file in named_files]
-    unnamed_options = [*options] if name else None
-    if name:
-        options += ["--project-name", check_name(name)]
-    options += [f"--profile={profile}" for profile in profiles]
+    options = _project_options(named_files, name, profiles)
+    unnamed_options = _project_options(named_files) if name else None
     needs_listing = _may_have_profiles(directory, named_files, env_files)
 
     def program_of(compose: list[str]) -> _Program:
@@ -265,6 +274,7 @@ def read_translator(
         written=msgspec.json.decode(to_json(reading.written)) if b"x-argosy" in reading.written.lower() else None,
         included_values=_values_from_includes(compose, named_files or [file], own_env_files, unset_variables),
         inactive_services=_inactive_services(program, options, document) if inactive_profiles else {},
+        uninterpolated_keys=_uninterpolated_keys(program, options, document),
     )
     own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if read_file.is_file()])
     invocation = invocation_of(
@@ -294,6 +304,14 @@ def read_translator(
         )
 
     return translated
+
+
+def _project_options(files: Sequence[Path], name: str = "", profiles: Sequence[str] = ()) -> list[str]:
+    """Return the options that tell Compose a project's files, its name and its profiles."""
+    options = [f"--file={file.parent.resolve() / file.name}" for file in files]
+    if name:
+        options += ["--project-name", check_name(name)]
+    return options + [f"--profile={profile}" for profile in profiles]
 
 
 def _with_recent_compose(read: Callable[[list[str], list[str]], _Reading]) -> tuple[list[str], _Reading]:
@@ -454,6 +472,24 @@ def _inactive_services(program: _Program, options: list[str], active: _Document)
         return {}
     inactive = {name: service for name, service in everything.services.items() if name not in active.services}
     return {name: service.profiles for name, service in inactive.items() if service.profiles}
+
+
+def _uninterpolated_keys(program: _Program, options: list[str], document: _Document) -> dict[str, list[str]]:
+    """Return each service's ``x-argosy.keys`` with its variables, or nothing if Compose cannot leave those in place.
+
+    That takes another run of Compose, so it is done only for a project that names keys.
+    """
+    if not any(isinstance(one.extension, dict) and one.extension.get("keys") for one in document.services.values()):
+        return {}
+    try:
+        output, _ = program.config(options, ["--no-interpolate"])
+        services = msgspec.json.decode(to_json(output), type=_Uninterpolated).services
+    except _Unfinished:
+        raise
+    except (ProjectError, msgspec.DecodeError, ValueError):
+        return {}
+    found = {name: one.extension.keys for name, one in services.items() if isinstance(one.extension, _Keys)}
+    return {name: [keys] if isinstance(keys, str) else keys for name, keys in found.items()}
 
 
 def _environment(program: _Program, environment: Mapping[str, str] | Sequence[str]) -> dict[str, str | None]:

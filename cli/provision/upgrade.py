@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from actors.operator.arguments import PAGE_MAX
+from actors.operator.first_versions import MACHINE_VERSIONS, why_off
 from actors.operator.verb import Query
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import lock as lock_verbs
@@ -31,7 +32,8 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names as unit_names
 from fleet.unitfile import parser
 from fleet.updates.fitness import fitness, regression
-from fleet.version import ADDS_SUBNETS, NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
+from fleet.updates.rollbacks import about_unreadable
+from fleet.version import ADDS_SUBNETS, LISTS_NEWER_SETTINGS, NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -152,6 +154,7 @@ class Upgrade:
         for old, new in sorted(changes, key=lambda change: [sort_key(version) for version in change]):
             if old and is_older(new, old):
                 yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
+        yield from self._unreadable_settings(members)
         if restarting := self._overlaps_lost_by(members).on_other_side:
             yield f"the downgrade restarts these services once, and stops them first: {_some(restarting)}"
         if cut_off := self._cut_off_by(members):
@@ -312,6 +315,19 @@ class Upgrade:
         return progress
 
     # -- the cluster's view -----------------------------------------------------------------------
+
+    def _unreadable_settings(self, members: Sequence[Member]) -> Iterator[str]:
+        """Name the units that a downgrade would stop. Once a voter has an earlier version, it cannot be asked."""
+        versions = [
+            member.version for member in members if is_older(member.version, member.installed.version or UNNAMED)
+        ]
+        if not versions:
+            return
+        oldest = min(versions, key=sort_key)
+        if why_off([LISTS_NEWER_SETTINGS], self._fetch(MACHINE_VERSIONS)):
+            return
+        if settings := self._fetch(unit_verbs.NEWER_SETTINGS.query(argosy=oldest)):
+            yield f"the downgrade stops services, because {oldest} {about_unreadable(settings)}"
 
     def _overlaps_lost_by(self, members: Sequence[Member]) -> unit_verbs.Overlaps:
         """Return the overlaps of the cluster if these members are the first to get a version that knows none."""

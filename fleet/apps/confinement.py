@@ -279,7 +279,12 @@ def _narrows_keys(value: str, stored: Iterable[Setting]) -> bool:
 
 
 def _key_rights(value: str) -> list[KeyRight]:
-    return parse_keys(value, str) if value else []
+    return parse_keys(value, _with_whole_specifiers) if value else []
+
+
+def _with_whole_specifiers(key: str) -> str:
+    """Escape a final percent sign, which a longer key could otherwise turn into a specifier."""
+    return f"{key}%" if key.replace("%%", "").endswith("%") else key
 
 
 def _is_allowed(setting: Setting, is_approved: bool) -> bool:

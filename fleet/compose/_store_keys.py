@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from msgspec import json
 
-from ..unit_identity import parse_keys
+from ..unit_identity import has_bare_keys, parse_keys
 from ..unitfile.container._store_access import ENDPOINT, KERNEL_RUNTIMES, VARIABLE
+from ._widened_keys import widenings
 from .context import Context, Unit
 from .model import EXTENSION
 
 _SINCE = "0.10.0"
+_BARE_KEYS_SINCE = "0.11.0"
 _KEY = f"{EXTENSION}.keys"
 
 
@@ -21,8 +23,11 @@ def translate(context: Context, unit: Unit) -> None:
     elif obstacle := _obstacle(unit):
         unit.text.refuse(_KEY, obstacle)
     elif context.requires(_SINCE, unit, _KEY):
-        for entry in [entries] if isinstance(entries, str) else entries:
-            _add(unit, entry)
+        listed = [entries] if isinstance(entries, str) else entries
+        for entry in listed:
+            _add(context, unit, entry)
+        for warning in widenings(context.source.uninterpolated_keys.get(unit.name, ()), listed):
+            unit.text.warn(_KEY, warning)
         unit.text.note(_KEY, "clones and previews cannot reach these keys, and 'app backup' does not save them")
         if unit.service.network_mode == "host":
             unit.text.warn(_KEY, "with network_mode: host, it uses the machine's own listener, which may allow more")
@@ -30,12 +35,13 @@ def translate(context: Context, unit: Unit) -> None:
             unit.text.warn(_KEY, f"its own value of {VARIABLE} turns the keys off; remove it from 'environment'")
 
 
-def _add(unit: Unit, entry: str) -> None:
+def _add(context: Context, unit: Unit, entry: str) -> None:
     try:
         parse_keys(entry, str)
     except ValueError as error:
         unit.text.refuse(_KEY, str(error))
-    else:
+        return
+    if not has_bare_keys(entry.replace("%", "%%")) or context.requires(_BARE_KEYS_SINCE, unit, _KEY):
         unit.text.add(_KEY, "X-Argosy.Keys", entry.strip())
 
 

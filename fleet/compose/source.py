@@ -107,6 +107,8 @@ class Source:
     #: what the options remove on purpose: some choices or routes, and all routes from Traefik's labels
     removed_choices: Sequence[ChoiceKey] = ()
     drops_adopted_routes: bool = False
+    #: by service, the entries of ``x-argosy.keys`` before their variables are replaced
+    uninterpolated_keys: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     def is_since(self, version: str) -> bool:
         """Whether the translation has the changes that this release has made to it."""

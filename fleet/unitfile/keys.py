@@ -560,7 +560,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "SecretVersion": _version("secret_versions", files.parse_secret_version),
         since("0.4.0", "File", when=files.mount_of): _file,
         "FileVersion": _version("file_versions", files.parse_file_version),
-        "Keys": _list("keys", _keys),
+        since("0.11.0", "Keys", when=unit_identity.has_bare_keys): _list("keys", _keys),
         since("0.4.0", "MovableVolumes"): _words("movable_volumes"),
         since("0.4.0", "OnVolumeLoss"): _choice("on_volume_loss", ("wait", "start-empty")),
         "SharedVolumes": _words("shared_volumes"),

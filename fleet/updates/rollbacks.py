@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from kernel.boot_record import BootRecord
 from kernel.slot_contents import SlotComparison
 
-from ..version import is_older
+from ..version import NAMED_MAX, is_older
 
 #: The oldest version of Argosy that opens the files of this one.
 OLDEST_READER = "0.7.0"
@@ -62,3 +62,10 @@ def objections(slots: SlotComparison, *, is_member: bool, is_forced: bool) -> It
             f"its previous system would hide files such as {', '.join(slots.hidden_files)}, and keep new ones "
             "there in memory; move them below /var, or accept that with --force"
         )
+
+
+def about_unreadable(settings: Sequence[str]) -> str:
+    """Return what to say of a version that cannot read these settings of units."""
+    named = ", ".join(settings[:NAMED_MAX]) + (", and more" if len(settings) > NAMED_MAX else "")
+    remedy = "it without that setting" if len(settings) == 1 else "them without those settings"
+    return f"cannot read {named}; deploy {remedy}"

@@ -21,6 +21,9 @@ from ..http.caller import PlacedUnit
 
 #: Units whose files are remembered as the rights that they give.
 UNITS_KEPT_MAX = 10_000
+#: The entries that a refusal names, and the characters of each key. gRPC carries it in a header, whose size is limited.
+_SHOWN_ENTRIES_MAX = 10
+_SHOWN_CHARACTERS_MAX = 80
 
 
 class UnitTokens:
@@ -108,8 +111,22 @@ def _grants_of(machine: str, unit: str, placement: bytes, alive: bytes) -> tuple
     found: list[Grant] = []
     for right in rights:
         what = READ + WRITE if right.may_write else READ
-        key = right.key.encode()  # a * in it is a character like others
-        found.append((what, key + b"/", prefix_end(key + b"/")))
-        if key:
-            found.append((what, key, None))
+        prefix = right.prefix.encode()  # a * in it is a character like others
+        found.append((what, prefix, prefix_end(prefix)))
+        if right.key and not right.is_prefix:
+            found.append((what, right.key.encode(), None))
     return tuple(found)
+
+
+def describe(grants: tuple[Grant, ...]) -> str:
+    """Return the ranges of a unit as the entries of ``Keys=`` that give them."""
+    entries = []
+    for what, start, end in dict.fromkeys(grants):
+        if end is not None:
+            is_folder = start == b"/" or (start.endswith(b"/") and (what, start[:-1], None) in grants)
+            key = start.decode()
+            shown = key if len(key) <= _SHOWN_CHARACTERS_MAX else f"{key[:_SHOWN_CHARACTERS_MAX]}..."
+            entries.append(f"{shown} {'write' if WRITE in what else 'read'}{'' if is_folder else ' prefix'}")
+    if len(entries) > _SHOWN_ENTRIES_MAX:
+        entries[_SHOWN_ENTRIES_MAX:] = [f"and {len(entries) - _SHOWN_ENTRIES_MAX} more"]
+    return ", ".join(entries) or "no keys"

@@ -64,8 +64,9 @@ class Call:
         """Raise unless the caller may read (r) or write (w) the range."""
         policy = self.backend.policy
         if not policy.allows(self.exchange, self.user, what, key, end):
-            # A container gets etcd's exact words, by which ``etcdctl endpoint health`` knows a store that works.
-            raise _denied("" if self.placed is not None else policy.denial(self.exchange, self.user))
+            # ``etcdctl endpoint health`` reads this key, and knows a store that works by etcd's exact words.
+            is_probe = self.placed is not None and (what, key, end) == (auth.READ, b"health", None)
+            raise _denied("" if is_probe else policy.denial(self.exchange, self.user))
         if what == auth.WRITE and policy.protects_lock(self.exchange, key, end):
             raise _denied(LOCKSMITH)
 

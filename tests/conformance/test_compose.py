@@ -134,6 +134,24 @@ def test_a_converted_folder_is_the_same_project(shop: Path) -> None:
     assert "is not empty" in CliRunner().invoke(cli, ["app", "convert", str(shop), "--out", str(out)]).output
 
 
+@pytest.mark.parametrize("stage", [None, "", "live"])
+def test_an_empty_variable_in_a_key_is_named(shop: Path, monkeypatch: pytest.MonkeyPatch, stage: str | None) -> None:
+    monkeypatch.delenv("STAGE", raising=False)
+    if stage is not None:
+        monkeypatch.setenv("STAGE", stage)
+    (shop / "compose.override.yaml").write_text("services: {web: {x-argosy: {keys: ['/tenants/${STAGE} read']}}}")
+    warning = "warning: web: x-argosy.keys: an unset or empty variable has widened '/tenants/${STAGE} read'"
+    assert (warning in notes(read_compose(shop))) is (not stage)
+
+
+def test_keys_without_a_slash_wait_for_the_upgrade(shop: Path) -> None:
+    (shop / "compose.override.yaml").write_text("services: {web: {x-argosy: {keys: 'traefik read prefix'}}}")
+    translate = compose.read_translator(shop)
+    assert "Keys=traefik read prefix" in lines(translate())
+    with pytest.raises(ProjectError, match=r"web.x-argosy.keys: needs Argosy 0.11.0 on all machines"):
+        translate(version="0.10.0")
+
+
 def test_errors_name_the_cause(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (shop / "compose.override.yaml").write_text("services: {web: {x-argosy: {route: '${SITE}'}}}")
     with pytest.raises(ProjectError, match=r'(?s)services.web.x-argosy: .*"SITE" variable is not set'):

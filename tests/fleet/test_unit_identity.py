@@ -6,7 +6,7 @@ import pytest
 
 from fleet import unit_identity
 from fleet.unit_identity import KeyRight
-from fleet.unitfile import parser
+from fleet.unitfile import first_versions, parser
 from fleet.unitfile.syntax import UnitFileError
 
 FILE = "[Service]\nExecStart=/bin/true\n[X-Argosy]\n"
@@ -33,7 +33,10 @@ def test_keys_name_subtrees_for_reading_and_writing() -> None:
         ("/config/ rw", "'/config/ rw' is not KEY read or KEY write"),
         ("/config/ read /services/ read", "separated by commas: /config/ read, /services/api/ write"),
         ("/a read,", "'' is not KEY read"),
-        ("config read", "'config' is not a key of the store like /services/api"),
+        ("config prefix", "'config prefix' is not KEY read"),
+        ("read prefix", "'read prefix' is not KEY read"),
+        ("%%//b read prefix", "is not a key"),
+        ("/_ read prefix", "Argosy's own"),
         ("/a//b read", "'/a//b' is not a key"),
         ("/_argosy/secrets read", "Argosy's own"),
         (", ".join(["/a read"] * 101), "keys_max: a unit has at most 100"),
@@ -43,6 +46,29 @@ def test_keys_that_are_refused(value: str, reason: str) -> None:
     with pytest.raises(UnitFileError, match="Keys") as refused:
         keys(value)
     assert reason in str(refused.value)
+
+
+def test_a_key_needs_no_slash_and_a_prefix_is_kept_as_written() -> None:
+    assert keys("traefik/ read, a write") == [KeyRight("traefik"), KeyRight("a", True)]
+    assert keys("a read prefix, b/ write prefix") == [KeyRight("a", False, True), KeyRight("b/", True, True)]
+
+
+@pytest.mark.parametrize("line", ["Keys=%i read prefix", "Keys=%i write", "Announce=services/a"])
+def test_an_empty_key_and_an_announcement_without_a_slash_are_refused(line: str) -> None:
+    with pytest.raises(UnitFileError, match="is not a key"):
+        parser.load("a.service", f"{FILE}{line}\n")
+
+
+@pytest.mark.parametrize(
+    ("value", "is_new"),
+    [
+        *((value, False) for value in ("", "/ read", "/a* read, /prefix write", "%f read", "%S/a read")),
+        *((value, True) for value in ("a read", "/a read, b/ write", "/a read prefix", "%p/ read", "%%h read")),
+    ],
+)
+def test_only_the_new_forms_need_the_new_version(value: str, is_new: bool) -> None:
+    needs = first_versions.needs_of_file("a.service", f"{FILE}Keys={value}\n")
+    assert [version for version, _ in needs] == ["0.11.0"] * is_new
 
 
 def test_no_secret_may_replace_the_token() -> None:

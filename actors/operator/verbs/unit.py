@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from ..arguments import Arguments, FilesArguments, PageArguments, UnitArguments, UnitsArguments
 from ..verb import Deferred, Verb, either
@@ -196,6 +196,12 @@ class Destroyed(Struct):
     stopped: list[str]
 
 
+class VersionArguments(Arguments, frozen=True):
+    """``argosy``: the version to which machines would be downgraded."""
+
+    argosy: Annotated[str, Meta(pattern=r"^[0-9]{1,9}(\.[0-9]{1,9})*$")]
+
+
 class Overlaps(Struct):
     """The first units that have two runs, and the first that run on side 1. Hosts before 0.9.0 know neither."""
 
@@ -211,6 +217,7 @@ UNLOAD = Verb("unit.unload", ChangeArguments)
 RESTART = Verb("unit.restart", ChangeArguments).answering(_rows)
 RESTART_ROLLING = Verb("unit.restart-rolling", ChangeArguments)
 OVERLAPS = Verb("unit.overlaps", Arguments).answering(Overlaps)
+NEWER_SETTINGS = Verb("unit.newer-settings", VersionArguments).answering(list[str])
 RELOAD = Verb("unit.reload", UnitsArguments)
 DESTROY = Verb("unit.destroy", ChangeArguments).answering(either(Destroyed, bool))
 RELOAD_HERE = Verb("host.reload", UnitArguments)

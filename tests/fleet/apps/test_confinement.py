@@ -145,6 +145,14 @@ def test_an_operator_can_only_lower_a_priority(before: str, after: str, is_allow
         ("/a/%i read", "/a/1 read", False),
         ("/a/ read\nKeys=\nKeys=/b/ read", "/a/ read", False),
         ("", "/a/ read", False),
+        ("a write prefix", "ab read prefix, a/ write, abc read", True),
+        ("/a/ read", "/a/ read prefix, /a/b read prefix", True),
+        ("/a/ read", "/a read prefix", False),
+        ("/a/ read prefix", "/a/ read", False),
+        ("ab read prefix", "a read prefix", False),
+        ("/ write", "a/ read", False),
+        ("a/ write", "/a/ read", False),
+        ("/a% read prefix", "/a%i read", False),
     ],
 )
 def test_an_operator_can_narrow_keys_but_not_widen_them(before: str, keys: str, is_allowed: bool) -> None:

@@ -7,10 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from actors.unit.drivers import has_own_listener
+from fleet.compose._widened_keys import widenings
 from fleet.compose.model import Extension
 from fleet.container.arguments import ContainerRun, EngineNetwork, Networking
 from fleet.container.connection import with_store
-from fleet.unit_identity import KeyRight
+from fleet.unit_identity import KeyRight, about_wildcards
 from fleet.unitfile import parser
 from fleet.unitfile.container._store_access import wants_listener
 
@@ -74,6 +75,33 @@ def test_a_container_keeps_its_name_on_a_network_of_the_engine():
 def test_keys_that_cannot_work_are_refused(services, words):
     error = refusal(services)
     assert "services.web.x-argosy.keys" in error and words in error
+
+
+@pytest.mark.parametrize(
+    ("written", "resolved", "is_warned"),
+    [
+        ("/t/${S} read", "/t/ read", True),
+        ("/t/$S read", "/t/ read", True),
+        ("/t/${S:-${T}} read", "/t/ read", True),
+        ("${S}/ write", "/ write", True),
+        ("/a read, /${A}/${S}${T} read", "/a read, /shop/ read", True),
+        ("t-${S} read prefix", "t- read prefix", True),
+        ("/t/${S} read", "/t/live read", False),
+        ("/t/${S} read", "/t/live/ read", False),
+        ("/${A}/${S} read", "/shop/live read", False),
+        ("/t-${S} read", "/t- read", False),
+        ("${S}/t/ read", "/t/ read", False),
+        ("/t/$$S read", "/t/$S read", False),
+        ("${ALL}", "/t/ read", False),
+        ("/t/ read", "/t/ read", False),
+    ],
+)
+def test_an_empty_variable_at_the_end_widens_an_entry(written, resolved, is_warned):
+    assert len(list(widenings([written], [resolved]))) == is_warned
+
+
+def test_a_star_in_a_name_leads_to_the_form_for_a_prefix():
+    assert "write 'traefik read prefix' for" in about_wildcards([KeyRight("traefik*")])[0]
 
 
 def test_a_star_is_no_wildcard():

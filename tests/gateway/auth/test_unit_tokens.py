@@ -10,7 +10,7 @@ from brain import auth
 from brain.store import Store, prefix_end
 from fleet import unit_identity
 from fleet.records import ALIVE, PLACES, STATES
-from gateway.auth.unit_tokens import UnitTokens
+from gateway.auth.unit_tokens import UnitTokens, describe
 from gateway.http.caller import PlacedUnit
 
 CONTENT = "[Service]\nExecStart=/bin/true\n[X-Argosy]\nKeys=/config/ read, /services/%H/ write\n"
@@ -112,3 +112,38 @@ def test_a_state_gives_no_keys_to_a_machine_that_never_had_the_unit(store: Store
     write(store, ALIVE + b"agent", {"name": "h9", "boot_id": "b"})
     write(store, STATES + b"agent/a.service", {"fence": store.live[PLACES + WHERE].create})
     assert not allows_container(store, b"/config/a", "agent")
+
+
+def grants_of(store: Store, keys: str) -> tuple[auth.Grant, ...]:
+    write(store, PLACES + WHERE, {"content": f"{CONTENT}Keys=\nKeys={keys}\n"})
+    return UnitTokens(lambda: store).grants_of_placed(PlacedUnit("m", "a.service"))
+
+
+@pytest.mark.parametrize(
+    ("keys", "covered"),
+    [
+        ("/a read", "/a /a/b"),
+        ("/a/ read", "/a /a/b"),
+        ("/a* read", "/a*"),
+        ("/ read", "/a /a/b /ab /a* /b"),
+        ("a/ read", "a a/b"),
+        ("a read prefix", "a a/b ab"),
+        ("a/ read prefix", "a/b"),
+        ("/a read prefix", "/a /a/b /ab /a*"),
+        ("/ read prefix", "/a /a/b /ab /a* /b"),
+        ("_argosy/ read, _ read prefix", ""),
+    ],
+)
+def test_what_each_form_covers(store: Store, keys: str, covered: str) -> None:
+    grants = grants_of(store, keys)
+    tried = "/a /a/b /ab /a* /b a a/b ab b /_argosy/auth".split()
+    assert [key for key in tried if auth.covers(grants, "r", key.encode(), None)] == covered.split()
+    assert not any(auth.covers(grants, "w", key.encode(), None) for key in tried)
+
+
+def test_a_refusal_names_a_limited_number_of_entries(store: Store) -> None:
+    entries = "/ read, /a/ write, b/ read, b read prefix, c/ write prefix"
+    assert describe(grants_of(store, entries) * 2) == entries
+    assert describe(()) == "no keys"
+    many = describe(grants_of(store, ", ".join(f"/{number}{'x' * 200} read" for number in range(30))))
+    assert many.endswith("... read, and 20 more") and len(many) < 1000

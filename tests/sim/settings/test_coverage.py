@@ -88,7 +88,7 @@ RECORDS = {
     AppRecord: (
         model.AppSettings,
         "keep starts_first",
-        "releases current deployment checkout half_restored failed_images platforms window retired",
+        "releases current deployment checkout half_restored failed_images platforms window retired sealed_out",
     ),
 }
 #: The same for the options of commands.
@@ -105,7 +105,7 @@ OPTIONS = {
     "app backup": (model.BackupSettings, "name daily weekly monthly dump_s verify tests", "take_over"),
     "cluster backup": (model.BackupSettings, "daily weekly monthly", "take_over"),
     "cluster name": (model.ClusterSettings, "new_name remove", ""),
-    "doctor": (model.ClusterSettings, "accept no_accept", "skip"),
+    "doctor": (model.ClusterSettings, "accept no_accept", "skip verbose"),
     "cluster voters": (model.ClusterSettings, "size", "promote demote"),
     "cluster stall-grace": (model.ClusterSettings, "duration", ""),
     "cluster metrics": (model.MetricsSettings, "choice", ""),
@@ -189,7 +189,7 @@ VERBS = {
         cluster.snapshot file.compare file.written image.layers image.resolve image.show image.unused image.volumes
         machine.exposure machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
-        network.further-units secret.users unit.overlaps
+        network.further-units secret.users unit.newer-settings unit.overlaps
         volume.backups volume.open-dump volume.open-files volume.path volume.plan-restore volume.read-dump
     """,
 }

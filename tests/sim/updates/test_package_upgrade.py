@@ -94,6 +94,18 @@ def test_downgrades_are_recognised_and_listed_by_their_numbers(machines: Machine
     assert downgrades("0.8.0") == ["0.9.0 to 0.8.0", "0.10.0 to 0.8.0"]
 
 
+def test_a_downgrade_names_the_units_that_the_earlier_version_cannot_read(machines: Machines, monkeypatch, tmp_path):
+    for name, keys in {"bare": "traefik/ read", "prefix": "/a read prefix", "plain": "/a/ read"}.items():
+        file = tmp_path / f"{name}.service"
+        file.write_text(f"{SERVICE}\n[X-Argosy]\nKeys={keys}\n")
+        machines.shell.ok("unit", "submit", file)
+    machines.change("m1", version="0.11.0")
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.10.0", "amd64", "b"))
+    steps, members = machines.inspect()
+    named = "0.10.0 cannot read Keys= in bare.service, Keys= in prefix.service; deploy them without those settings"
+    assert any(named in risk for risk in steps.risks(members))
+
+
 def test_a_new_problem_rolls_a_machine_back_and_an_old_one_does_not(machines: Machines) -> None:
     problems = {machine.name: machine.host.system.problems for machine in machines.shell.fleet.machines}
     problems["m2"].report("names", "names down: before")

@@ -16,6 +16,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits
+from ....update.previous_system import newer_settings
 from ..._changes.admission import admit
 from ..._changes.edits import EDIT_TRIES, refuse_many_instances
 from ..._changes.storage_guards import refuse_storage_units
@@ -26,7 +27,7 @@ from ...arguments import PAGE_MAX, Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.rows import UnitRow
-from ...verbs.unit import ChangeArguments, Overlaps
+from ...verbs.unit import ChangeArguments, Overlaps, VersionArguments
 from .explanations import in_short
 from .listings import rows_in_turns
 
@@ -76,6 +77,11 @@ async def list_overlaps(call: Call, _: Arguments) -> Overlaps:
         if record.side and record.desired is Desired.LAUNCHED and len(found.on_other_side) < PAGE_MAX:
             found.on_other_side.append(name_in(UNITS, key))
     return found
+
+
+async def list_newer_settings(call: Call, args: VersionArguments) -> list[str]:
+    """Return the first settings for which an earlier version would stop their units."""
+    return await newer_settings(call.actor, args.argosy)
 
 
 def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
